@@ -12,7 +12,7 @@
  */
 import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { freeOf, type PromiseRow, type PromiseTableSummary } from "../src/core/placement/book.ts";
+import { freeOf, type PromiseRow, type PromiseTableSummary } from "../src/core/placement/promise-table.ts";
 import { createSpreadPolicy } from "../src/core/placement/policy.ts";
 import { quote } from "../src/core/placement/quote.ts";
 import { createRng, shuffled } from "../src/core/rng.ts";

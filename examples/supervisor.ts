@@ -11,7 +11,7 @@ import { MemoryMachine, waitingProgram } from "../src/adapters/runtimes/memory-m
 import { MemoryRuntime } from "../src/adapters/runtimes/memory-runtime.ts";
 import { SqliteStore } from "../src/adapters/stores/sqlite-store.ts";
 import { SystemClock } from "../src/adapters/system/system-clock.ts";
-import { containerLabels } from "../src/core/supervisor/container-ids.ts";
+import { containerLabels } from "../src/core/supervisor/containers/container-ids.ts";
 import { SupervisorMachine } from "../src/core/supervisor/machine.ts";
 import type {
   PromiseTableRecord,
@@ -19,7 +19,7 @@ import type {
   SupervisorEffect,
   SupervisorInput,
   StepEffect,
-} from "../src/core/supervisor/messages.ts";
+} from "../src/core/supervisor/protocol.ts";
 import { supervisorDefaults } from "../src/core/supervisor/options.ts";
 import { replicaAddress } from "../src/model/network/address.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../src/model/promise.ts";

@@ -1,10 +1,10 @@
 /** Convergence checks: conditions that must become true after the faults end. */
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
-import { isWaiting } from "../../src/core/cohort/order.ts";
+import { isWaiting } from "../../src/core/cohort/dependencies.ts";
 import { isReached } from "../../src/model/order.ts";
 import { isWantedSlot } from "../../src/core/cohort/slots.ts";
-import { freeOf, type PromiseTableSummary } from "../../src/core/placement/book.ts";
-import { isSpent } from "../../src/core/cohort/once.ts";
+import { freeOf, type PromiseTableSummary } from "../../src/core/placement/promise-table.ts";
+import { isSpent } from "../../src/core/cohort/run-once.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../../src/core/cohort/state.ts";
 import type { World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";

@@ -24,7 +24,7 @@ import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
 import { MemoryRuntime } from "../../src/adapters/runtimes/memory-runtime.ts";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
 import { MemoryNetwork, type LinkConditions } from "../../src/adapters/transports/memory-network.ts";
-import { containerLabel, promiseLabel } from "../../src/core/supervisor/container-ids.ts";
+import { containerLabel, promiseLabel } from "../../src/core/supervisor/containers/container-ids.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { Ipv4Range } from "../../src/model/network/ipv4-range.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { historyMax, requestsMax } from "../core/cohort/state.ts";
 import { waitingRequestsMax } from "../core/cohort/machine.ts";
 import { versionLengthMax, versionsMax } from "../core/cohort/versions/versions.ts";
-import { promisesMax } from "../core/placement/book.ts";
+import { promisesMax } from "../core/placement/promise-table.ts";
 import { accessNamesMax, grantNamespacesMax, usersMax } from "../model/permissions/access.ts";
 import { adviceCommands } from "../model/advice-words.ts";
 import { marksBytesMax } from "../model/node-marks.ts";

@@ -2,8 +2,8 @@ import { expect, test } from "bun:test";
 import { cpuMsOf } from "../../test/cpu-time.ts";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { World } from "../core/cohort/testing/played-fleet.ts";
-import { badVersion, specOf } from "../core/cohort/testing/played-node.ts";
+import { World } from "../core/cohort/testing/simulated-fleet.ts";
+import { badVersion, specOf } from "../core/cohort/testing/simulated-node.ts";
 import { historyKinds, type HistoryEvent, type HistoryKind } from "../model/event.ts";
 import { formatCause, formatKind, formatReason, formatSchedulingReasons } from "./event-cause.ts";
 

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
-import { applyCommand } from "../core/cohort/apply.ts";
-import type { UserChange } from "../core/cohort/commands.ts";
-import { World } from "../core/cohort/testing/played-fleet.ts";
-import { specOf } from "../core/cohort/testing/played-node.ts";
+import { applyCommand } from "../core/cohort/log/apply.ts";
+import type { UserChange } from "../core/cohort/log/commands.ts";
+import { World } from "../core/cohort/testing/simulated-fleet.ts";
+import { specOf } from "../core/cohort/testing/simulated-node.ts";
 import { defined } from "../model/assert.ts";
 import { machineProblem } from "../model/permissions/confinement.ts";
 import { machineAccesses } from "../model/permissions/machine-access.ts";

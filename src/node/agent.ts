@@ -4,7 +4,7 @@
  */
 import { renewOwnImages } from "./promises/own-image.ts";
 import type { MembershipEvent } from "../core/membership/protocol.ts";
-import type { PromiseTableSummary } from "../core/placement/book.ts";
+import type { PromiseTableSummary } from "../core/placement/promise-table.ts";
 import type { NodeId } from "../model/ids.ts";
 import { pause } from "../ports/clock.ts";
 import type { Address, PeerAddress, TransportHandlers } from "../ports/transport.ts";

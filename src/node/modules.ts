@@ -8,7 +8,7 @@ import type { Members } from "../core/cohort/messages.ts";
 import { supervisorDefaults } from "../core/supervisor/options.ts";
 import { stretchedDefaults } from "../core/membership/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
-import { freeOf } from "../core/placement/book.ts";
+import { freeOf } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
 import type { Charter } from "../model/charter.ts";
 import { reportedProblemsSince } from "../model/protocol.ts";

@@ -102,7 +102,7 @@ export const groupMessagesSchema = v.object({
   messages: v.pipe(v.array(messageSchema), v.maxLength(1_024)),
 });
 
-/** Set for a quiesced group (`src/core/consensus/rest.ts`). Omitted if the receiver might not support it. */
+/** Set for a quiesced group (`src/core/consensus/quiescence.ts`). Omitted if the receiver might not support it. */
 const quiescedSchema = v.optional(v.boolean());
 const heartbeatSchema = v.tuple([groupIdSchema, countSchema, countSchema, countSchema, quiescedSchema]);
 const heartbeatResponseSchema = v.tuple([groupIdSchema, countSchema, countSchema, quiescedSchema]);

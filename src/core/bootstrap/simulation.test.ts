@@ -6,7 +6,7 @@ import { expect, test } from "bun:test";
 import { rounds } from "../../../test/rounds.ts";
 import { defined } from "../../model/assert.ts";
 import { createRng } from "../rng.ts";
-import { BootstrapSimulation } from "./testing/played-fleet.ts";
+import { BootstrapSimulation } from "./testing/bootstrap-simulation.ts";
 
 function play(seed: number): BootstrapSimulation {
   const rng = createRng(seed * 7919);

@@ -11,7 +11,7 @@ import { portsOf } from "../../model/template.ts";
 import { isOccupying, isRunning, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { listedCauseMax, type ListedVersion } from "../../model/version-order.ts";
 import { causeOfRun, progressOfJob, runOfTemplate } from "./jobs/progress.ts";
-import { hasFailedDependency } from "./order.ts";
+import { hasFailedDependency } from "./dependencies.ts";
 import { portsClaimedField } from "./port-claims.ts";
 import { waitingUpdate } from "./versions/held-update.ts";
 

@@ -7,7 +7,7 @@ import { createRng } from "../rng.ts";
 import { CohortMachine } from "./machine.ts";
 import { defaultCohortOptions as options } from "./options.ts";
 
-import { Harness, running, specOf } from "./testing/bench.ts";
+import { Harness, running, specOf } from "./testing/harness.ts";
 import { nextVersion, simulateNewHostnameField } from "./testing/next-version.ts";
 
 describe("a new leader", () => {

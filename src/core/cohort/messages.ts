@@ -13,7 +13,7 @@ import type { Problem } from "../../model/problem.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/promise.ts";
 import type { ReplicaTemplate, Resources } from "../../model/spec.ts";
 import type { SharedVolume } from "../../model/template.ts";
-import type { CohortCommand, UserChange } from "./commands.ts";
+import type { CohortCommand, UserChange } from "./log/commands.ts";
 import type { CohortState, WriteReceipt } from "./state.ts";
 import type { ReportedVersion } from "../../model/version-order.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";

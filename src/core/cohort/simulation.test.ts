@@ -7,8 +7,8 @@ import { defined } from "../../model/assert.ts";
 import { mainContainer } from "../../model/template.ts";
 import { createRng } from "../rng.ts";
 import { seeds } from "../../../test/rounds.ts";
-import { World } from "./testing/played-fleet.ts";
-import { badVersion, specOf } from "./testing/played-node.ts";
+import { World } from "./testing/simulated-fleet.ts";
+import { badVersion, specOf } from "./testing/simulated-node.ts";
 
 function expectAllRunning(world: World, replicas: number, image: string, seed: number): void {
   const slots = Array.from(world.running().values(), (kept) =>

@@ -4,7 +4,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Prerequisites } from "../../model/order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
-import { homesOf } from "./places/homes.ts";
+import { homesOf } from "./scheduling/data-nodes.ts";
 import type { Relations } from "../../model/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
 import type { CohortState, PromiseRecord, RequestOutcome } from "./state.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import type { NodeId } from "../../model/ids.ts";
 import { fleetOf } from "./fleet.ts";
-import { initialCohortState } from "./founding.ts";
+import { initialCohortState } from "./bootstrap.ts";
 import type { CohortState } from "./state.ts";
 import { planVoters, toleranceNotes, votersTarget } from "./voters.ts";
 import { singleContainer } from "../../model/template.ts";

@@ -1,7 +1,7 @@
 import type { MemberId } from "./entry.ts";
 import type { Append, AppendResponse, Heartbeat, InstallSnapshot } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
-import { maybeQuiesceFollower } from "./rest.ts";
+import { maybeQuiesceFollower } from "./quiescence.ts";
 
 /** Accepts the sender as the leader of this term, and renews the leader lease. */
 export function followSender(raft: RaftState, message: Append | Heartbeat | InstallSnapshot): void {

@@ -12,7 +12,7 @@ import {
   maybeCommit,
   maybeSendAppend,
 } from "./replication.ts";
-import { maybeQuiesceLeader } from "./rest.ts";
+import { maybeQuiesceLeader } from "./quiescence.ts";
 import type { Progress } from "./tracker/progress.ts";
 import { finishTransferIfReady, endTransfer } from "./transfer.ts";
 

@@ -13,7 +13,7 @@ import { followSender, handleAppend, handleHeartbeat, handleSnapshot } from "./f
 import { stepLeader, tickLeader } from "./leader.ts";
 import type { Message, VoteRequest } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
-import { wakeLeader, needsLeaderWakeTimer, wakeOnMessage } from "./rest.ts";
+import { wakeLeader, needsLeaderWakeTimer, wakeOnMessage } from "./quiescence.ts";
 
 /** Advances a member's clock by one tick. */
 export function tick(raft: RaftState): void {

@@ -25,7 +25,7 @@ import { receive, tick } from "./raft.ts";
 import { type RaftOptions, RaftState } from "./raft-state.ts";
 import type { ReadyRead } from "./read-queue.ts";
 import { startRead } from "./replication.ts";
-import { needsLeaderWakeTimer, shutdownMessages, wake, watch } from "./rest.ts";
+import { needsLeaderWakeTimer, shutdownMessages, wake, watch } from "./quiescence.ts";
 import type { Progress } from "./tracker/progress.ts";
 import { startTransfer } from "./transfer.ts";
 

@@ -2,7 +2,7 @@ import { defined } from "../../model/assert.ts";
 import { type MemberId, payloadBytes } from "./entry.ts";
 import type { RaftState } from "./raft-state.ts";
 import { jointCommitted } from "./quorum/joint.ts";
-import { canQuiesce } from "./rest.ts";
+import { canQuiesce } from "./quiescence.ts";
 import type { Progress } from "./tracker/progress.ts";
 
 /**

@@ -29,7 +29,7 @@ import {
   type RecordRef,
 } from "./record.ts";
 import { digestOf, Replicator } from "./replicator.ts";
-import { sizeOf } from "./shelf.ts";
+import { sizeOf } from "./record-store.ts";
 
 interface Put {
   readonly requestId: number;

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import * as v from "valibot";
-import { nearestIds } from "./guardians.ts";
+import { nearestIds } from "./nearest-nodes.ts";
 import { recordSchema } from "./kinds/record-schema.ts";
 import { recordKinds } from "./kinds/table.ts";
 import { isNews, mergeRecords, validateRecord, recordHash, type DirectoryRecord } from "./record.ts";

@@ -7,7 +7,7 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
-import { nearestIds } from "./guardians.ts";
+import { nearestIds } from "./nearest-nodes.ts";
 import type { Outbox } from "./outbox.ts";
 import type { Copy, Digest, DirectoryMessage, DirectoryOptions } from "./protocol.ts";
 import {
@@ -20,7 +20,7 @@ import {
   type DirectoryRecord,
   type RecordRef,
 } from "./record.ts";
-import { hashOf, RecordStore, sizeOf, type StoredRecord } from "./shelf.ts";
+import { hashOf, RecordStore, sizeOf, type StoredRecord } from "./record-store.ts";
 
 /** Delay between the response to a full page and sending the next page. */
 const NEXT_PAGE_MS = 50;

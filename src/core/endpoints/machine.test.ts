@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { Charter } from "../../model/charter.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { createRng } from "../rng.ts";
-import { EndpointChangeLog } from "./ledger.ts";
+import { EndpointChangeLog } from "./change-log.ts";
 import { EndpointsMachine } from "./machine.ts";
 import { endpointsDefaults } from "./options.ts";
 import {

@@ -11,7 +11,7 @@ import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Instant, Machine } from "../machine.ts";
 import type { Rng } from "../rng.ts";
-import { endpointsIn, Subscriber } from "./follower.ts";
+import { endpointsIn, Subscriber } from "./subscriber.ts";
 import type { EndpointsOptions } from "./options.ts";
 import type { EndpointsEffect, EndpointsInput, EndpointsMessage } from "./protocol.ts";
 import { Publisher } from "./publisher.ts";

@@ -4,8 +4,8 @@
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
-import { EndpointChangeLog } from "./ledger.ts";
-import { RetransmitQueue } from "./mail.ts";
+import { EndpointChangeLog } from "./change-log.ts";
+import { RetransmitQueue } from "./retransmit-queue.ts";
 import type { EndpointsOptions } from "./options.ts";
 import {
   isFollowedByAllNodes,
@@ -14,7 +14,7 @@ import {
   type ListingUpdate,
   type Version,
 } from "./protocol.ts";
-import { AckWaits } from "./settling.ts";
+import { AckWaits } from "./ack-waits.ts";
 
 /** One cohort that this node leads. */
 interface LedCohort {

@@ -15,7 +15,7 @@ import type { Rng } from "../rng.ts";
 import { Awareness } from "./awareness.ts";
 import { BroadcastQueue } from "./broadcast-queue.ts";
 import { LostMembers } from "./lost-members.ts";
-import { DatagramSender } from "./mailer.ts";
+import { DatagramSender } from "./datagram-sender.ts";
 import type { MembershipOptions } from "./options.ts";
 import { Prober } from "./prober.ts";
 import { Outbox, type MembershipEffect, type MembershipInput, type Message } from "./protocol.ts";

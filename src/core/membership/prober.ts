@@ -7,7 +7,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
 import type { Awareness } from "./awareness.ts";
-import type { DatagramSender } from "./mailer.ts";
+import type { DatagramSender } from "./datagram-sender.ts";
 import type { MembershipOptions } from "./options.ts";
 import type { MessageBody, Outbox, StreamProbeOutcome } from "./protocol.ts";
 import type { RoundTrips } from "./round-trips.ts";

@@ -2,8 +2,8 @@
 import type { Move } from "../../model/move.ts";
 import type { Instant } from "../machine.ts";
 import { retryMs } from "./departure.ts";
-import type { ArrivalStep } from "./ledger.ts";
-import type { NodeStatusOf, StepResult } from "./messages.ts";
+import type { ArrivalStep } from "./move-records.ts";
+import type { NodeStatusOf, StepResult } from "./protocol.ts";
 
 export interface Arrival {
   readonly move: Move;

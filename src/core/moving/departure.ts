@@ -2,8 +2,8 @@
 import { formatPassTime } from "../../format/duration.ts";
 import type { Move, MoveStage } from "../../model/move.ts";
 import type { Instant } from "../machine.ts";
-import { haveSameVolumes, type DepartureStep } from "./ledger.ts";
-import type { NodeStatusOf, StepResult } from "./messages.ts";
+import { haveSameVolumes, type DepartureStep } from "./move-records.ts";
+import type { NodeStatusOf, StepResult } from "./protocol.ts";
 
 export interface Departure {
   readonly move: Move;

@@ -2,9 +2,9 @@ import { expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { Move } from "../../model/move.ts";
 import { stageOf } from "./departure.ts";
-import { emptyMoveRecords, type MoveRecords } from "./ledger.ts";
+import { emptyMoveRecords, type MoveRecords } from "./move-records.ts";
 import { MovingMachine } from "./machine.ts";
-import type { MovingInput, NodeStatusOf, Step, StepResult } from "./messages.ts";
+import type { MovingInput, NodeStatusOf, Step, StepResult } from "./protocol.ts";
 
 const owner = { deployment: "db", namespace: "shop", name: "db" };
 const move: Move = {

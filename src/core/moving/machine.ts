@@ -22,8 +22,8 @@ import {
   volumeKey,
   type Forwarding,
   type MoveRecords,
-} from "./ledger.ts";
-import type { MovingEffect, MovingInput, NodeStatusOf } from "./messages.ts";
+} from "./move-records.ts";
+import type { MovingEffect, MovingInput, NodeStatusOf } from "./protocol.ts";
 
 /** Number of finished moves that are kept for status queries. */
 const overMax = 32;

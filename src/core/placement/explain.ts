@@ -4,7 +4,7 @@ import { formatCpu } from "../../format/cpu.ts";
 import { mostPerNode } from "../../model/place.ts";
 import type { CommonRefusal } from "../../model/obstacle.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
-import { isFixed } from "./book.ts";
+import { isFixed } from "./promise-table.ts";
 import { resourceRefusal } from "./quote.ts";
 
 export interface Explanation {

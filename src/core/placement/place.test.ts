@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { Offer, PlacementRequest } from "../../model/placement.ts";
 import type { Place, Site } from "../../model/place.ts";
 import { createRng } from "../rng.ts";
-import type { PromiseRow, PromiseTableSummary } from "./book.ts";
+import type { PromiseRow, PromiseTableSummary } from "./promise-table.ts";
 import { assign, sample } from "./choose.ts";
 import { explain } from "./explain.ts";
 import { quote } from "./quote.ts";

@@ -4,7 +4,7 @@ import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts"
 import type { PromiseTerms } from "../../model/promise.ts";
 import { anyPort, type PortSpec, type Resources } from "../../model/spec.ts";
 import { createRng } from "../rng.ts";
-import { freeOf, promisesMax, type PromiseRow, type PromiseTableSummary } from "./book.ts";
+import { freeOf, promisesMax, type PromiseRow, type PromiseTableSummary } from "./promise-table.ts";
 import { assign, sample } from "./choose.ts";
 import { exhaustion, explain } from "./explain.ts";
 import { createSpreadPolicy } from "./policy.ts";

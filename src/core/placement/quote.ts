@@ -26,8 +26,8 @@ import type { PromiseTerms } from "../../model/promise.ts";
 import { portsConflict, placeOf, formatHostPort } from "../../model/network/port-place.ts";
 import { policyRefusal } from "../../model/node-policy.ts";
 import { deploymentName, type Resources } from "../../model/spec.ts";
-import { displacedBy } from "./displacement.ts";
-import { freeOf, isFixed, portsInUse, promisesMax, type PromiseTableSummary } from "./book.ts";
+import { displacedBy } from "./preemption.ts";
+import { freeOf, isFixed, portsInUse, promisesMax, type PromiseTableSummary } from "./promise-table.ts";
 import { needsOf, type PortNeeds } from "../../model/template.ts";
 
 /**

@@ -1,5 +1,5 @@
 import type { PromiseId } from "../../model/ids.ts";
-import type { PromiseTableRecord, SupervisorEffect, SupervisorEvent } from "./messages.ts";
+import type { PromiseTableRecord, SupervisorEffect, SupervisorEvent } from "./protocol.ts";
 
 /** Collects the effects of one input and orders them around the `persist` effect, as K1 requires. */
 export class Effects {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { CohortRef, PromiseTerms } from "../../model/promise.ts";
-import { containerIdOf, containerLabels, endpointIdOf } from "./container-ids.ts";
+import { containerIdOf, containerLabels, endpointIdOf } from "./containers/container-ids.ts";
 import { SupervisorMachine } from "./machine.ts";
 import type {
   PromiseTableRecord,
@@ -11,7 +11,7 @@ import type {
   ObservedEndpoint,
   StepFailure,
   StepName,
-} from "./messages.ts";
+} from "./protocol.ts";
 import { supervisorDefaults } from "./options.ts";
 import { simulatedTerms } from "./testing/simulated-terms.ts";
 

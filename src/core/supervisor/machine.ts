@@ -10,12 +10,12 @@ import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { areSameCounts } from "../../model/limit-hits.ts";
 import type { Instant, Machine } from "../machine.ts";
-import { adoptAll, noteNetworks, straysOf } from "./adoption.ts";
-import { PromiseTable, splitRecords } from "./held-promises.ts";
-import { ownerOf } from "./container-ids.ts";
+import { adoptAll, noteNetworks, straysOf } from "./reconcile/adoption.ts";
+import { PromiseTable, splitRecords } from "./promises/promise-table.ts";
+import { ownerOf } from "./containers/container-ids.ts";
 import { Effects } from "./effects.ts";
-import { containerEnded, restartRun } from "./ends.ts";
-import { isHalted, isQuiesced } from "./halt.ts";
+import { containerEnded, restartRun } from "./containers/exits.ts";
+import { isHalted, isQuiesced } from "./containers/halt.ts";
 import {
   updateEntry,
   updateContainerEntry,
@@ -25,8 +25,8 @@ import {
   setMessage,
   setProblems,
   type Instance,
-} from "./instance.ts";
-import { stopIfLeaseExpiring, applyGrant } from "./lease.ts";
+} from "./promises/instance.ts";
+import { stopIfLeaseExpiring, applyGrant } from "./promises/lease.ts";
 import type {
   PromiseEntryView,
   HeldPromise,
@@ -34,16 +34,21 @@ import type {
   SupervisorInput,
   ObservedContainer,
   SweepTarget,
-} from "./messages.ts";
+} from "./protocol.ts";
 import type { SupervisorOptions } from "./options.ts";
-import { isSidecar, type Part } from "./part.ts";
-import { ReconcilePass } from "./pass.ts";
-import { probed } from "./probing.ts";
-import { networkStepDone, networkStepFailed, partStepDone, partStepFailed } from "./progress.ts";
-import { viewOf } from "./report.ts";
-import { Sweeps } from "./sweeps.ts";
+import { isSidecar, type Part } from "./containers/part.ts";
+import { ReconcilePass } from "./reconcile/pass.ts";
+import { probed } from "./health/probes.ts";
+import {
+  networkStepDone,
+  networkStepFailed,
+  partStepDone,
+  partStepFailed,
+} from "./reconcile/step-transitions.ts";
+import { viewOf } from "./promises/report.ts";
+import { Sweeps } from "./reconcile/sweeps.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import { markAttached } from "./attendance.ts";
+import { markAttached } from "./containers/attach-wait.ts";
 
 type Input<Kind extends SupervisorInput["kind"]> = Extract<SupervisorInput, { readonly kind: Kind }>;
 

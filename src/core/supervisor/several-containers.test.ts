@@ -1,12 +1,12 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
-import { containerIdOf, containerLabels, endpointIdOf } from "./container-ids.ts";
+import { containerIdOf, containerLabels, endpointIdOf } from "./containers/container-ids.ts";
 import { createRng } from "../rng.ts";
 import { SupervisorMachine } from "./machine.ts";
-import type { SupervisorEffect, SupervisorInput } from "./messages.ts";
+import type { SupervisorEffect, SupervisorInput } from "./protocol.ts";
 import { supervisorDefaults } from "./options.ts";
 import { probeOf as probeOfCheck } from "../../model/container/health-check.ts";
-import { Harness, cohort } from "./testing/bench.ts";
+import { Harness, cohort } from "./testing/harness.ts";
 import { containerOf, probeOf, replicaOf, simulatedTerms } from "./testing/simulated-terms.ts";
 
 const [app, proxy] = [containerOf("app"), containerOf("proxy")];

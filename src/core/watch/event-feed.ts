@@ -8,7 +8,7 @@ import type { EventLine } from "../../model/watch.ts";
 import { advanced, bookmarkText, markOf, parseBookmark } from "./bookmark.ts";
 import { lineageIn } from "./position.ts";
 import type { MemberUpdate, HistoryRead, ReaderId, WatchSubscription } from "./protocol.ts";
-import type { WatchedDeployment } from "./subject.ts";
+import type { WatchedDeployment } from "./watched-deployment.ts";
 
 /** Maximum number of concurrent history fetches per reader. */
 const readsMax = 16;

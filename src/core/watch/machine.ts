@@ -15,7 +15,7 @@ import {
   type WatchInput,
 } from "./protocol.ts";
 import { Reader, type WatchState } from "./reader.ts";
-import { WatchedDeployment } from "./subject.ts";
+import { WatchedDeployment } from "./watched-deployment.ts";
 
 /** Maximum number of concurrent directory lookups. */
 const lookupsMax = 32;

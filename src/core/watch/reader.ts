@@ -8,7 +8,7 @@ import type { Instant } from "../machine.ts";
 import { EventFeed } from "./event-feed.ts";
 import { namespaceIn, watchTimes, type Listing, type ReaderId, type WatchSubscription } from "./protocol.ts";
 import { StateFeed } from "./state-feed.ts";
-import type { WatchedDeployment } from "./subject.ts";
+import type { WatchedDeployment } from "./watched-deployment.ts";
 
 /** Maximum number of deployment states in one batch. */
 const statesMax = 100;

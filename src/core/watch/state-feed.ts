@@ -3,7 +3,7 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { DeploymentLine } from "../../model/watch.ts";
 import type { Instant } from "../machine.ts";
 import { isCoveredByTombstone, parseVersion, versionOf } from "./position.ts";
-import { positionOf, type HeldPosition, type WatchedDeployment } from "./subject.ts";
+import { positionOf, type HeldPosition, type WatchedDeployment } from "./watched-deployment.ts";
 
 export class StateFeed {
   /** The reader's version of each deployment. The value is undefined if the version was malformed. */

@@ -1,5 +1,5 @@
 /** Locates the data of the deployment that a one-off is based on. */
-import { homesAmong } from "../../core/cohort/places/homes.ts";
+import { homesAmong } from "../../core/cohort/scheduling/data-nodes.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import type { DataLocations } from "../fleet/data-places.ts";

@@ -2,14 +2,14 @@
  * The initial state of a new cohort: the placement of its first replicas, and the snapshot that each voter
  * receives.
  */
-import { recoveredState } from "../../core/cohort/lineages/founded-anew.ts";
-import { initialCohortState } from "../../core/cohort/founding.ts";
-import { homesAmong, type Homes } from "../../core/cohort/places/homes.ts";
+import { recoveredState } from "../../core/cohort/lineages/recovered-state.ts";
+import { initialCohortState } from "../../core/cohort/bootstrap.ts";
+import { homesAmong, type Homes } from "../../core/cohort/scheduling/data-nodes.ts";
 import { encodeState } from "../../core/cohort/state-codec.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { bootstrapState } from "../../core/consensus/bootstrap.ts";
 import type { Snapshot } from "../../core/consensus/entry.ts";
-import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
+import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import { defined } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";
 import { byField } from "../../model/event.ts";

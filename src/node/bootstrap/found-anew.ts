@@ -3,7 +3,7 @@
  * from the result.
  */
 import type { WriteResponse } from "../../api/writes.ts";
-import { applyCommand } from "../../core/cohort/apply.ts";
+import { applyCommand } from "../../core/cohort/log/apply.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
 import type { CohortState } from "../../core/cohort/state.ts";

@@ -1,5 +1,5 @@
 /** User-facing errors and notes about creating a deployment. */
-import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
+import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
 import { advise, brieflyForEach } from "../../model/advice-words.ts";
 import { unreachable } from "../../model/assert.ts";

@@ -5,8 +5,8 @@
  */
 import type { WriteResponse } from "../../api/writes.ts";
 import { fleetOf, supportsProtocol } from "../../core/cohort/fleet.ts";
-import { firstAwards, bootstrapTerm } from "../../core/cohort/founding.ts";
-import { ancestryAfter } from "../../core/cohort/lineages/founded-anew.ts";
+import { firstAwards, bootstrapTerm } from "../../core/cohort/bootstrap.ts";
+import { ancestryAfter } from "../../core/cohort/lineages/recovered-state.ts";
 import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
 import { protocolOfState } from "../../core/cohort/state.ts";
 import { toleranceNotes, votersTarget } from "../../core/cohort/voters.ts";

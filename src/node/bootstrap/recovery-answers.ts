@@ -1,5 +1,5 @@
 /** Executes the recovery state machine's queries, using RPCs, the directory and the local member. */
-import type { UserChange } from "../../core/cohort/commands.ts";
+import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
 import type {
   RecoveryResponse,

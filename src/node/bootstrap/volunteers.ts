@@ -2,7 +2,7 @@
  * The request for offers that precedes a new cohort. It finds the nodes that can be voters or run replicas.
  */
 import type { Members } from "../../core/cohort/messages.ts";
-import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
+import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import { resourceRefusal } from "../../core/placement/quote.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";

@@ -2,7 +2,7 @@
  * Asks the fleet's machines, whether up or not, which cohort of a deployment they know.
  * core/bootstrap/witnesses.ts evaluates the responses.
  */
-import { nearestIds } from "../../core/directory/guardians.ts";
+import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import type { WitnessResponse } from "../../core/bootstrap/witnesses.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";

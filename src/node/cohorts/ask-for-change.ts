@@ -1,6 +1,6 @@
 /** A single attempt to send a change to a node that may be the deployment's leader. */
 import type { WriteResponse } from "../../api/writes.ts";
-import type { UserChange } from "../../core/cohort/commands.ts";
+import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";

@@ -3,7 +3,7 @@
  * constantly, so it goes immediately only to cohorts that are scheduling a replica. The others get it
  * periodically, and only while the load is unbalanced or a node is nearly full.
  */
-import { isNearlyFull } from "../../core/cohort/leadership.ts";
+import { isNearlyFull } from "../../core/cohort/leader/leadership-transfer.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Group } from "./group.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { initialCohortState } from "../../core/cohort/founding.ts";
+import { initialCohortState } from "../../core/cohort/bootstrap.ts";
 import { encodeState } from "../../core/cohort/state-codec.ts";
 import { bootstrapState, joiningState } from "../../core/consensus/bootstrap.ts";
 import type { Message } from "../../core/consensus/message.ts";

@@ -10,10 +10,10 @@
 import { errorMessage } from "../../model/error-message.ts";
 import { LockClaims } from "./lock-asks.ts";
 import { CohortMachine } from "../../core/cohort/machine.ts";
-import type { UserChange } from "../../core/cohort/commands.ts";
+import type { UserChange } from "../../core/cohort/log/commands.ts";
 import type { CohortEffect, CohortInput, Members } from "../../core/cohort/messages.ts";
 import { defaultCohortOptions } from "../../core/cohort/options.ts";
-import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
+import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import type { CohortState, WriteReceipt } from "../../core/cohort/state.ts";
 import { ConsensusMachine, defaultConsensusOptions } from "../../core/consensus/consensus-machine.ts";
 import type { ConsensusEffect, ConsensusInput } from "../../core/consensus/effect.ts";

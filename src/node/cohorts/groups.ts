@@ -4,7 +4,7 @@ import type { CohortState } from "../../core/cohort/state.ts";
 import * as v from "valibot";
 import { assert, defined } from "../../model/assert.ts";
 import { compareCharters, type Charter } from "../../model/charter.ts";
-import { bootstrapTerm } from "../../core/cohort/founding.ts";
+import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import { isUntouched } from "../../core/bootstrap/standing.ts";
 import { acceptsRollback } from "../../core/bootstrap/voter.ts";
 import { joiningState } from "../../core/consensus/bootstrap.ts";

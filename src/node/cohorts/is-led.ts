@@ -1,6 +1,6 @@
 /** Polls a cohort's voters to learn whether the group has a leader and whether they know it. */
 import type { VoterResponse } from "../../core/bootstrap/recovery/protocol.ts";
-import { isLedBy } from "../../core/bootstrap/recovery/voter-words.ts";
+import { isLedBy } from "../../core/bootstrap/recovery/voter-responses.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Peers } from "../peers/peers.ts";
 import { requestView } from "./ask-for-view.ts";

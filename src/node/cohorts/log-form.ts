@@ -1,6 +1,6 @@
 /** The encoding of cohort commands and snapshots in the Raft log and on disk. */
 import * as v from "valibot";
-import type { CohortCommand } from "../../core/cohort/commands.ts";
+import type { CohortCommand } from "../../core/cohort/log/commands.ts";
 import type { VoterChange } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { decodeState, encodeState } from "../../core/cohort/state-codec.ts";

@@ -1,5 +1,5 @@
 /** Tracks this member's Raft role, and decides when the cohort state machine starts acting as the leader. */
-import { bootstrapTerm } from "../../core/cohort/founding.ts";
+import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import type { CohortInput } from "../../core/cohort/messages.ts";
 import type { ConsensusMachine } from "../../core/consensus/consensus-machine.ts";
 import type { ConsensusEffect } from "../../core/consensus/effect.ts";

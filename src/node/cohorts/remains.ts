@@ -1,8 +1,8 @@
 /**
  * A member's surviving cohort state, including uncommitted log entries. Used for recovery after quorum loss.
  */
-import { applyCommand } from "../../core/cohort/apply.ts";
-import { bootstrapIndex } from "../../core/cohort/founding.ts";
+import { applyCommand } from "../../core/cohort/log/apply.ts";
+import { bootstrapIndex } from "../../core/cohort/bootstrap.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { LogDump } from "../../core/consensus/consensus-machine.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { initialCohortState } from "../../core/cohort/founding.ts";
+import { initialCohortState } from "../../core/cohort/bootstrap.ts";
 import type { CohortState, PromiseRecord } from "../../core/cohort/state.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import type { GroupStatus } from "./group-status.ts";

@@ -1,6 +1,6 @@
 /**
  * Liveness monitoring of the nodes that share cohorts with this one, which lets idle groups quiesce
- * (`src/core/consensus/rest.ts`). One check per pair of nodes replaces the heartbeats of all the groups that
+ * (`src/core/consensus/quiescence.ts`). One check per pair of nodes replaces the heartbeats of all the groups that
  * they share.
  *
  * A peer is healthy if a message from it arrived recently, its agent has not restarted, and membership

@@ -1,5 +1,5 @@
 /** Converts the reasons why replicas cannot be scheduled into the uniform `Why` shape of the API. Pure. */
-import { slotsByHome } from "../../core/cohort/places/homes.ts";
+import { slotsByHome } from "../../core/cohort/scheduling/data-nodes.ts";
 import { wantedSlots } from "../../core/cohort/slots.ts";
 import { isOccupying, type CohortState } from "../../core/cohort/state.ts";
 import { unreachable } from "../../model/assert.ts";

@@ -1,5 +1,9 @@
 /** Current resource usage of the containers on this node, and on all nodes. */
-import { containerLabel, deploymentLabel, replicaLabel } from "../../core/supervisor/container-ids.ts";
+import {
+  containerLabel,
+  deploymentLabel,
+  replicaLabel,
+} from "../../core/supervisor/containers/container-ids.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { mainContainerName } from "../../model/template.ts";

@@ -6,7 +6,7 @@
  * request.
  */
 import { endpointsOf } from "../../core/cohort/endpoints.ts";
-import { bootstrapTerm } from "../../core/cohort/founding.ts";
+import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { EndpointsMachine, type Followed } from "../../core/endpoints/machine.ts";

@@ -5,7 +5,7 @@
  * with a directory node's. Both use direct RPCs.
  */
 import * as v from "valibot";
-import { nearestIds } from "../../core/directory/guardians.ts";
+import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import { kinds, type Entries, type RecordKind } from "../../core/directory/kinds/table.ts";
 import { directoryDefaults } from "../../core/directory/protocol.ts";
 import { entriesMax, recordHash, recordOf, type RecordRef } from "../../core/directory/record.ts";

@@ -14,7 +14,7 @@
  * - S4: A node that restarted before creating the directory may have been replaced by a node that is now
  *   unreachable. It continues only if it sees more than half of the fleet.
  */
-import { reachMax, type VolumeHome } from "../../core/directory/kinds/volume-home.ts";
+import { reachMax, type VolumeHome } from "../../core/directory/kinds/volume-location.ts";
 import type { RecordRef } from "../../core/directory/record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";

@@ -2,8 +2,8 @@
  * Metrics for the resource usage of this machine and its containers, and for container restarts and limit
  * hits.
  */
-import { endpointIdOf } from "../../core/supervisor/container-ids.ts";
-import type { PromiseEntryView } from "../../core/supervisor/messages.ts";
+import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
+import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { single, type MetricFamily, type MetricLabels } from "../../model/usage/metric.ts";
 import type { ContainerReport } from "../../model/promise.ts";
 import type { ContainerCounters, ContainerUsageView, MachineUsage } from "../../model/usage/usage.ts";

@@ -1,6 +1,6 @@
 /** The target node's side of a volume move: its steps, and its responses to the source node. */
-import { volumeKey, type ArrivalStep } from "../../core/moving/ledger.ts";
-import type { StepResult } from "../../core/moving/messages.ts";
+import { volumeKey, type ArrivalStep } from "../../core/moving/move-records.ts";
+import type { StepResult } from "../../core/moving/protocol.ts";
 import { formatMemory } from "../../format/bytes.ts";
 import { removeVolumeCommand } from "../../model/advice-words.ts";
 import { isOver, formatVolumeName, type Move } from "../../model/move.ts";

@@ -1,6 +1,6 @@
 /** The source node's side of a volume move. */
-import type { DepartureStep } from "../../core/moving/ledger.ts";
-import type { StepResult } from "../../core/moving/messages.ts";
+import type { DepartureStep } from "../../core/moving/move-records.ts";
+import type { StepResult } from "../../core/moving/protocol.ts";
 import { defined } from "../../model/assert.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { Move, MoveRequest } from "../../model/move.ts";

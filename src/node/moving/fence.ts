@@ -1,6 +1,6 @@
 /** Prevents this node's replicas from using volumes that are being moved or have moved away (M3, M6). */
 import type { DeploymentsApi } from "../../api/deployments.ts";
-import { slotKey, volumeKey, type Forwarding } from "../../core/moving/ledger.ts";
+import { slotKey, volumeKey, type Forwarding } from "../../core/moving/move-records.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MoveSet } from "../../model/move.ts";
 import type { Refusal } from "../../model/placement.ts";

@@ -5,9 +5,9 @@ import {
   departureSteps,
   emptyMoveRecords,
   type MoveRecords,
-} from "../../core/moving/ledger.ts";
+} from "../../core/moving/move-records.ts";
 import { MovingMachine } from "../../core/moving/machine.ts";
-import type { MovingEffect, MovingInput, NodeStatusOf, StepResult } from "../../core/moving/messages.ts";
+import type { MovingEffect, MovingInput, NodeStatusOf, StepResult } from "../../core/moving/protocol.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { encode } from "../../wire/codec.ts";
 import { moveSchema } from "../../wire/moving.ts";

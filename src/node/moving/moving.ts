@@ -3,8 +3,8 @@
  * in each move.
  */
 import { stageOf, type Departure } from "../../core/moving/departure.ts";
-import { arrivalSteps, type ArrivalStep } from "../../core/moving/ledger.ts";
-import type { NodeStatusOf, Step } from "../../core/moving/messages.ts";
+import { arrivalSteps, type ArrivalStep } from "../../core/moving/move-records.ts";
+import type { NodeStatusOf, Step } from "../../core/moving/protocol.ts";
 import { volumeLabel, type MoveSetVolume, type MoveView } from "../../model/move.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { methods } from "../../wire/calls.ts";

@@ -3,7 +3,7 @@
  * must be rejected or must wait before stopping replicas.
  */
 import type { DeploymentsApi } from "../../api/deployments.ts";
-import { moveSetOf } from "../../core/moving/cargo.ts";
+import { moveSetOf } from "../../core/moving/move-set.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MoveSet, MoveSetVolume, MoveRequest } from "../../model/move.ts";

@@ -1,8 +1,8 @@
 /** Notifies the cohorts in a move of its progress, through an entry in their logs. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteOptions } from "../../api/writes.ts";
-import type { UserChange } from "../../core/cohort/commands.ts";
-import type { DataMove } from "../../core/cohort/places/moved-homes.ts";
+import type { UserChange } from "../../core/cohort/log/commands.ts";
+import type { DataMove } from "../../core/cohort/scheduling/data-moves.ts";
 import { joined } from "../../format/counting.ts";
 import { byField } from "../../model/event.ts";
 import type { Move } from "../../model/move.ts";

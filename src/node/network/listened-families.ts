@@ -6,7 +6,7 @@
  * which resets on every change. Two consecutive polls must agree, because a process opens its ports one by
  * one.
  */
-import { endpointIdOf } from "../../core/supervisor/container-ids.ts";
+import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
 import type { Instant } from "../../core/machine.ts";
 import { addressFamilies, type AddressFamily } from "../../model/network/endpoints.ts";
 import type { PromiseId } from "../../model/ids.ts";

@@ -8,7 +8,7 @@
  */
 import type { Instant } from "../../core/machine.ts";
 import type { MembershipEvent } from "../../core/membership/protocol.ts";
-import type { TakenPort } from "../../core/placement/book.ts";
+import type { TakenPort } from "../../core/placement/promise-table.ts";
 import { fleetNetwork } from "../../model/network/address.ts";
 import type { Advised } from "../../model/advice.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";

@@ -3,7 +3,7 @@
  * deployments cannot both own it everywhere. The older claim wins, except on nodes where a replica of the
  * other deployment already publishes the port.
  */
-import { isFixed, type TakenPort } from "../../core/placement/book.ts";
+import { isFixed, type TakenPort } from "../../core/placement/promise-table.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { isCovered } from "../../model/network/port-claims.ts";

@@ -2,8 +2,8 @@
  * Admission control for an award. Each promise is admitted to the promise table or refused with a reason,
  * possibly after starting a preemption.
  */
-import type { PromiseRow, PromiseTableSummary } from "../../core/placement/book.ts";
-import { displacedBy } from "../../core/placement/displacement.ts";
+import type { PromiseRow, PromiseTableSummary } from "../../core/placement/promise-table.ts";
+import { displacedBy } from "../../core/placement/preemption.ts";
 import { admit } from "../../core/placement/quote.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import type { Refusal } from "../../model/placement.ts";

@@ -2,7 +2,7 @@
  * Decides which replicas on this node have an API socket. The edge serves the sockets. The promise table
  * determines which replicas get one, and starts a program only once its socket accepts connections.
  */
-import { endpointIdOf } from "../../core/supervisor/container-ids.ts";
+import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import type { InstanceReport, PromiseTerms } from "../../model/promise.ts";
 import { socketDirectoryInside, socketName, type ProgramReplica } from "../../model/permissions/program.ts";

@@ -2,8 +2,8 @@
  * Processes awards: first the asynchronous checks against the host and the fleet, then one atomic admission
  * step in the supervisor.
  */
-import type { SupervisorInput } from "../../core/supervisor/messages.ts";
-import type { PromiseTableSummary, TakenPort } from "../../core/placement/book.ts";
+import type { SupervisorInput } from "../../core/supervisor/protocol.ts";
+import type { PromiseTableSummary, TakenPort } from "../../core/placement/promise-table.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { Refusal } from "../../model/placement.ts";
 import type { CohortRef, PromiseTerms } from "../../model/promise.ts";

@@ -10,10 +10,14 @@ import type {
   SupervisorInput,
   ProbeEffect,
   StepEffect,
-} from "../../core/supervisor/messages.ts";
+} from "../../core/supervisor/protocol.ts";
 import { SupervisorMachine } from "../../core/supervisor/machine.ts";
 import type { SupervisorOptions } from "../../core/supervisor/options.ts";
-import { type PromiseRow, type PromiseTableSummary, type TakenPort } from "../../core/placement/book.ts";
+import {
+  type PromiseRow,
+  type PromiseTableSummary,
+  type TakenPort,
+} from "../../core/placement/promise-table.ts";
 import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { NodeMarks } from "../../model/node-marks.ts";

@@ -1,6 +1,6 @@
 /** Builds the runtime's container spec from a promise's terms and an image. Pure. */
-import { containerLabels, endpointIdOf } from "../../core/supervisor/container-ids.ts";
-import type { ContainerRun } from "../../core/supervisor/messages.ts";
+import { containerLabels, endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
+import type { ContainerRun } from "../../core/supervisor/protocol.ts";
 import type { Image } from "../../model/images/image.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import type { ContainerTemplate, RuntimeSettings } from "../../model/spec.ts";

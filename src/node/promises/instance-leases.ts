@@ -3,8 +3,8 @@
  * deadline to the guard before notifying the supervisor. Deadlines use the guard's clock, which keeps running
  * during suspend.
  */
-import { endpointIdOf } from "../../core/supervisor/container-ids.ts";
-import type { SupervisorEffect } from "../../core/supervisor/messages.ts";
+import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
+import type { SupervisorEffect } from "../../core/supervisor/protocol.ts";
 import type { Instant } from "../../core/machine.ts";
 import type { GroupId, PromiseId } from "../../model/ids.ts";
 import { leaseMs } from "../../model/lease.ts";

@@ -5,7 +5,7 @@
 import { errorMessage } from "../../model/error-message.ts";
 import type { Image } from "../../model/images/image.ts";
 import { withMachineFiles } from "./own-image.ts";
-import type { ContainerRun, StepEffect, StepFailure } from "../../core/supervisor/messages.ts";
+import type { ContainerRun, StepEffect, StepFailure } from "../../core/supervisor/protocol.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import type { ReplicaNetwork } from "../../model/network/endpoints.ts";
 import { defined } from "../../model/assert.ts";

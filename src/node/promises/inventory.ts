@@ -2,7 +2,7 @@
  * Lists the node's containers and endpoints for the supervisor, and removes the ones that belong to no
  * promise.
  */
-import type { SupervisorInput, SweepTarget } from "../../core/supervisor/messages.ts";
+import type { SupervisorInput, SweepTarget } from "../../core/supervisor/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime, ContainerStatus } from "../../ports/container-runtime.ts";
 import type { Fabric } from "../../ports/fabric.ts";

@@ -1,5 +1,5 @@
 /** Writes supervisor events to the node's log. */
-import type { SupervisorEvent } from "../../core/supervisor/messages.ts";
+import type { SupervisorEvent } from "../../core/supervisor/protocol.ts";
 import type { Logger } from "../../ports/logger.ts";
 
 export function logSupervisor(logger: Logger, event: SupervisorEvent): void {

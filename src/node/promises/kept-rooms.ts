@@ -3,7 +3,7 @@
  * Reservations are kept only in memory, because the leader retries for a replica that is still unscheduled.
  */
 import type { Instant } from "../../core/machine.ts";
-import type { PromiseRow, KeptCapacity } from "../../core/placement/book.ts";
+import type { PromiseRow, KeptCapacity } from "../../core/placement/promise-table.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../model/ids.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import { deploymentName } from "../../model/spec.ts";

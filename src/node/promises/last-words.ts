@@ -3,7 +3,7 @@
  * removed. Logs may contain secrets, so the lines stay on this node, encrypted like secret files. They never
  * enter a cohort's log, snapshot or backup.
  */
-import type { PromiseEntryView, HeldContainer } from "../../core/supervisor/messages.ts";
+import type { PromiseEntryView, HeldContainer } from "../../core/supervisor/protocol.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
 import type { DeploymentId, PromiseId } from "../../model/ids.ts";

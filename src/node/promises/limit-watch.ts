@@ -3,7 +3,7 @@
  * kill of a worker process does not stop the container and triggers no event. Each change costs a write to
  * the promise table and an entry in the cohort's log, so a container is skipped for a while after a report.
  */
-import type { PromiseEntryView, SupervisorInput } from "../../core/supervisor/messages.ts";
+import type { PromiseEntryView, SupervisorInput } from "../../core/supervisor/protocol.ts";
 import type { Instant } from "../../core/machine.ts";
 import { areSameCounts, formatLimitHits } from "../../model/limit-hits.ts";
 import type { Clock } from "../../ports/clock.ts";

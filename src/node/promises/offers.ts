@@ -1,7 +1,7 @@
 /** Responds to requests for offers. Offers are computed from the promise table, and reserve nothing. */
 import type { PreparationAnswer } from "../../core/cohort/messages.ts";
-import { endpointIdOf } from "../../core/supervisor/container-ids.ts";
-import { isFixed, type PromiseTableSummary, type TakenPort } from "../../core/placement/book.ts";
+import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
+import { isFixed, type PromiseTableSummary, type TakenPort } from "../../core/placement/promise-table.ts";
 import { quote } from "../../core/placement/quote.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../model/ids.ts";
 import { ownImage } from "../../model/images/own-image.ts";

@@ -2,7 +2,7 @@
  * Attaches the tail of a job attempt's output to its final report to the cohort. The tail is encrypted,
  * because it may contain secrets.
  */
-import type { PromiseEntryView } from "../../core/supervisor/messages.ts";
+import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { outputBytesKept } from "../../model/jobs/job.ts";
 import type { InstanceReport } from "../../model/promise.ts";
 import type { CrashOutputPorts } from "./last-words.ts";

@@ -2,7 +2,7 @@
  * Selects a container's image on this node. The digest that its version pinned is used, even if the tag has
  * moved since.
  */
-import type { PromiseTableRecord } from "../../core/supervisor/messages.ts";
+import type { PromiseTableRecord } from "../../core/supervisor/protocol.ts";
 import { commandName } from "../../model/advice-words.ts";
 import type { Image } from "../../model/images/image.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../model/images/pin.ts";

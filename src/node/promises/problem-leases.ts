@@ -2,7 +2,7 @@
  * Tracks the leases of the problems that this node's replicas report. A renewal only resets a local timer.
  * The promise table, and through it the deployment's log, is written only when a list changes or expires.
  */
-import type { PromiseEntryView, SupervisorInput } from "../../core/supervisor/messages.ts";
+import type { PromiseEntryView, SupervisorInput } from "../../core/supervisor/protocol.ts";
 import type { Instant } from "../../core/machine.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import {

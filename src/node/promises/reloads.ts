@@ -3,8 +3,8 @@
  * table records a version only after the last signal. If the agent dies in between, it signals again after
  * the restart, so no signal is missed.
  */
-import { ownerOf } from "../../core/supervisor/container-ids.ts";
-import type { PromiseEntryView } from "../../core/supervisor/messages.ts";
+import { ownerOf } from "../../core/supervisor/containers/container-ids.ts";
+import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import type { Instant } from "../../core/machine.ts";
 import { copyOf, newerCopiesFor, reloadedCopies, withCopies, type ConfigCopy } from "../../model/config.ts";
 import { signalNumberOf } from "../../model/container/signal.ts";

@@ -2,7 +2,7 @@
  * Stores the output of job attempts on this node. The output outlives the container, for as long as the job
  * retains the run. It may contain secrets, so it is encrypted like secret files.
  */
-import type { PromiseEntryView } from "../../core/supervisor/messages.ts";
+import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import type { PromiseTerms } from "../../model/promise.ts";

@@ -1,5 +1,5 @@
 /** Finds the unnamed data (`model/unnamed-data.ts`) of a replica on this node. */
-import type { PromiseEntryView } from "../../core/supervisor/messages.ts";
+import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { unnamedPathsMax, type UnnamedDataHolder } from "../../model/unnamed-data.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 

@@ -12,8 +12,8 @@ import type {
 } from "../../api/deployments.ts";
 import type { WriteResponse, WriteOptions } from "../../api/writes.ts";
 import type { RunsView, RunChange } from "../../model/jobs/job.ts";
-import type { UserChange } from "../../core/cohort/commands.ts";
-import { spreadOver } from "../../core/cohort/places/everywhere.ts";
+import type { UserChange } from "../../core/cohort/log/commands.ts";
+import { spreadOver } from "../../core/cohort/scheduling/everywhere.ts";
 import type { NodeId } from "../../model/ids.ts";
 import {
   declarationProblem,

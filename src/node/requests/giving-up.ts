@@ -1,7 +1,7 @@
 /** Abandoning lost or removed data: tells the cohort that no slot should wait for that data any longer. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteOptions } from "../../api/writes.ts";
-import type { UserChange } from "../../core/cohort/commands.ts";
+import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { advise, commandName } from "../../model/advice-words.ts";
 import type { Charter } from "../../model/charter.ts";
 import { byField } from "../../model/event.ts";

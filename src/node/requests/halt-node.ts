@@ -2,7 +2,7 @@
  * Preparation for a machine shutdown. The node stays a member and keeps its promises, and its containers are
  * stopped gracefully.
  */
-import type { PromiseEntryView } from "../../core/supervisor/messages.ts";
+import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { supervisorDefaults } from "../../core/supervisor/options.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { haltCause } from "../../model/promise.ts";

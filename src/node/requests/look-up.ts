@@ -3,7 +3,7 @@
  * "there is no deployment" as deleted, so a node reports it only when it is certain.
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { nearestIds } from "../../core/directory/guardians.ts";
+import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import { directoryDefaults } from "../../core/directory/protocol.ts";
 import { advise, brieflyForEach } from "../../model/advice-words.ts";
 import { compareCharters, type Charter } from "../../model/charter.ts";

@@ -3,15 +3,15 @@
  * patterns to this release's messages, so a failure here must be fixed in the producer, not in the patterns.
  */
 import { expect, test } from "bun:test";
-import { Harness } from "../../core/supervisor/testing/bench.ts";
+import { Harness } from "../../core/supervisor/testing/harness.ts";
 import {
   containerOf,
   probeOf,
   replicaOf,
   simulatedTerms,
 } from "../../core/supervisor/testing/simulated-terms.ts";
-import type { StepName } from "../../core/supervisor/messages.ts";
-import type { PromiseRow, PromiseTableSummary } from "../../core/placement/book.ts";
+import type { StepName } from "../../core/supervisor/protocol.ts";
+import type { PromiseRow, PromiseTableSummary } from "../../core/placement/promise-table.ts";
 import { explain } from "../../core/placement/explain.ts";
 import { quote } from "../../core/placement/quote.ts";
 import { takenPortsProblem } from "../../model/network/port-claims.ts";

@@ -1,6 +1,6 @@
 /**
  * Rules for stale state: members of deposed, deleted or half-created cohorts, and promises to such cohorts. A
- * node that was away is not notified of these, so it scans for them (leftover-looks.ts) and uses this file to
+ * node that was away is not notified of these, so it scans for them (leftover-scanner.ts) and uses this file to
  * decide what to do.
  *
  * The rules L1, L2, L4, F9 and A9 are in docs/internals/protocols/bootstrap.md.

@@ -6,12 +6,12 @@
 import { unreachable } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant, Machine } from "../../machine.ts";
-import { RecoveryContext } from "./desk.ts";
-import { QuorumRecovery } from "./found-anew.ts";
-import { LeftoverScanner } from "./leftover-looks.ts";
-import { OutdatedStateHandler } from "./old-disks.ts";
+import { RecoveryContext } from "./context.ts";
+import { QuorumRecovery } from "./quorum-recovery.ts";
+import { LeftoverScanner } from "./leftover-scanner.ts";
+import { OutdatedStateHandler } from "./outdated-state.ts";
 import type { RecoveryEffect, RecoveryInput } from "./protocol.ts";
-import { LineageMerger } from "./reunion.ts";
+import { LineageMerger } from "./lineage-merge.ts";
 
 export interface RecoveryOptions {
   readonly self: NodeId;

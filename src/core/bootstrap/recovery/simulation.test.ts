@@ -5,7 +5,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { createRng, type Rng } from "../../rng.ts";
-import { RecoverySimulation } from "../testing/played-recovery.ts";
+import { RecoverySimulation } from "../testing/recovery-simulation.ts";
 
 const seeds = Number(process.env["RECOVERY_SEEDS"] ?? 120);
 

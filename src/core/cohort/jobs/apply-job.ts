@@ -7,9 +7,9 @@ import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import type { InstanceReport } from "../../../model/promise.ts";
 import { deploymentName } from "../../../model/spec.ts";
-import type { Draft } from "../draft.ts";
-import { note } from "../draft.ts";
-import { isWaiting } from "../order.ts";
+import type { Draft } from "../log/draft.ts";
+import { note } from "../log/draft.ts";
+import { isWaiting } from "../dependencies.ts";
 import { isServing } from "../state.ts";
 import type { DueChange } from "./commands.ts";
 import {

@@ -3,17 +3,17 @@ import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { jobDefaults, type JobSpec } from "../../../model/jobs/job.ts";
 import type { InstanceReport } from "../../../model/promise.ts";
-import { applyCommand } from "../apply.ts";
+import { applyCommand } from "../log/apply.ts";
 import { charterWithDeclaration } from "../charter.ts";
-import type { StewardChange, UserChange } from "../commands.ts";
+import type { StewardChange, UserChange } from "../log/commands.ts";
 import { endpointsOf } from "../endpoints.ts";
-import { termsOf } from "../errands.ts";
-import { initialCohortState } from "../founding.ts";
+import { termsOf } from "../leader/pending-calls.ts";
+import { initialCohortState } from "../bootstrap.ts";
 import { declaredState } from "../lineages/declared-state.ts";
-import { recoveredState } from "../lineages/founded-anew.ts";
+import { recoveredState } from "../lineages/recovered-state.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import { isServing, type CohortState } from "../state.ts";
-import { specOf } from "../testing/bench.ts";
+import { specOf } from "../testing/harness.ts";
 
 class Log {
   state: CohortState;

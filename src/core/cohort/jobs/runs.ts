@@ -3,7 +3,7 @@ import { defined } from "../../../model/assert.ts";
 import { byField } from "../../../model/event.ts";
 import { runsKept, type JobSpec, type Run, type RunCause, type RunResult } from "../../../model/jobs/job.ts";
 import { noRuns, type JobState, type KeptRun } from "../../../model/jobs/job-state.ts";
-import { note, type Draft } from "../draft.ts";
+import { note, type Draft } from "../log/draft.ts";
 
 /** Maximum length of a reason, in characters. The directory record carries all kept runs. */
 const reasonMax = 300;

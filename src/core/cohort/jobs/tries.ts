@@ -12,7 +12,7 @@ import {
   type PromiseTerms,
 } from "../../../model/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/spec.ts";
-import type { Draft } from "../draft.ts";
+import type { Draft } from "../log/draft.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { amendRun, closeRun, jobOf, runWithResult } from "./runs.ts";
 

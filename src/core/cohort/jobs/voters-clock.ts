@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import type { StewardStep } from "../steward-step.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
 
 /** Timeout for responses from live voters, and also the time for which a reading stays valid. */
 const responseTimeoutMs = 1_000;

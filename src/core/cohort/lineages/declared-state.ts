@@ -3,8 +3,8 @@ import { defined } from "../../../model/assert.ts";
 import type { Charter, Fallback } from "../../../model/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
-import type { UserChange } from "../commands.ts";
-import { initialCohortState } from "../founding.ts";
+import type { UserChange } from "../log/commands.ts";
+import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
 
 /** Returns the state that the directory record preserves, or undefined if the record has no declaration. */

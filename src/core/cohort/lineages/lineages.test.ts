@@ -3,16 +3,16 @@ import { pinsField, type Pin } from "../../../model/images/pin.ts";
 import { jobDefaults } from "../../../model/jobs/job.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
 import { singleContainer } from "../../../model/template.ts";
-import { applyCommand } from "../apply.ts";
-import { asLogged } from "../as-logged.ts";
-import type { RequestStamp, UserChange } from "../commands.ts";
+import { applyCommand } from "../log/apply.ts";
+import { asLogged } from "../log/entry-flags.ts";
+import type { RequestStamp, UserChange } from "../log/commands.ts";
 import { fleetOf, type KnownFleet } from "../fleet.ts";
-import { initialCohortState } from "../founding.ts";
+import { initialCohortState } from "../bootstrap.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import type { CohortState } from "../state.ts";
-import { specOf } from "../testing/bench.ts";
+import { specOf } from "../testing/harness.ts";
 import { branchOf, commonVersion } from "../../../model/ancestry.ts";
-import { recoveredState } from "./founded-anew.ts";
+import { recoveredState } from "./recovered-state.ts";
 
 const deployment = "d".repeat(32);
 

@@ -8,7 +8,7 @@ import { newerCopiesFor } from "../../../model/config.ts";
 import { pinFor } from "../../../model/images/pin.ts";
 import { changesBeside } from "../../../model/spec-changes.ts";
 import { hashAlone, isSameVersion, numberInHash } from "../../../model/spec-version.ts";
-import type { UserChange } from "../commands.ts";
+import type { UserChange } from "../log/commands.ts";
 import type { CohortState } from "../state.ts";
 
 type Met = Extract<UserChange, { readonly kind: "met" }>;

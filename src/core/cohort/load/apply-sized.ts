@@ -1,9 +1,9 @@
 /** Applies an autoscaling step to the replicated state. */
 import { counted } from "../../../format/counting.ts";
 import { isAutoscaled, withinRange } from "../../../model/scale.ts";
-import type { StewardChange } from "../commands.ts";
-import { note, type Draft } from "../draft.ts";
-import { changeSpec } from "../spec-change.ts";
+import type { StewardChange } from "../log/commands.ts";
+import { note, type Draft } from "../log/draft.ts";
+import { changeSpec } from "../log/spec-change.ts";
 
 export function applySized(
   draft: Draft,

@@ -9,7 +9,7 @@ import { leaseMs } from "../../../model/lease.ts";
 import { lockBeatMs, locksMax, waitersMax, type Locks } from "../../../model/lock.ts";
 import { createRng } from "../../rng.ts";
 import { applyLocks, type LocksChange } from "./apply-locks.ts";
-import { LockManager } from "./lock-desk.ts";
+import { LockManager } from "./lock-manager.ts";
 
 const stepMs = 100;
 

@@ -1,7 +1,7 @@
 import { defined } from "../../../model/assert.ts";
 import { encodeState } from "../state-codec.ts";
 import { isOccupying } from "../state.ts";
-import type { SimulatedNode } from "./played-node.ts";
+import type { SimulatedNode } from "./simulated-node.ts";
 
 /** Checks the invariants H1 and H2 at every log index on every member. */
 export class Agreement {

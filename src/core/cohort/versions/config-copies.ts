@@ -16,7 +16,7 @@ import {
 } from "../../../model/config.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../../../model/spec.ts";
 import { hashAlone } from "../../../model/spec-version.ts";
-import { note, type Draft } from "../draft.ts";
+import { note, type Draft } from "../log/draft.ts";
 import { hasUnknownEnd, isServing, type PromiseRecord } from "../state.ts";
 
 const causeMax = 1_000;

@@ -2,12 +2,12 @@ import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { jobDefaults } from "../../../model/jobs/job.ts";
 import { undeclaredVersion, type AwaitedVersion, type ListedVersion } from "../../../model/version-order.ts";
-import { applyCommand } from "../apply.ts";
-import type { UserChange } from "../commands.ts";
+import { applyCommand } from "../log/apply.ts";
+import type { UserChange } from "../log/commands.ts";
 import { endpointsOf } from "../endpoints.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
-import { Harness, running, specOf } from "../testing/bench.ts";
-import { goneMs } from "./hold-desk.ts";
+import { Harness, running, specOf } from "../testing/harness.ts";
+import { goneMs } from "./held-update-controller.ts";
 
 const after = { "shop/migrate": "ended" } as const;
 const second: AwaitedVersion = { templateHash: "m2", epoch: 1, index: 7 };

@@ -8,9 +8,9 @@ import { formatReached, formatWaiting, type Prerequisites } from "../../../model
 import type { DeploymentSpec } from "../../../model/spec.ts";
 import { formatImages } from "../../../model/template.ts";
 import { isSameAwaited, type AwaitedVersions } from "../../../model/version-order.ts";
-import type { StewardChange } from "../commands.ts";
-import { note, type Draft } from "../draft.ts";
-import { firstRollout } from "../spec-change.ts";
+import type { StewardChange } from "../log/commands.ts";
+import { note, type Draft } from "../log/draft.ts";
+import { firstRollout } from "../log/spec-change.ts";
 import type { CohortState } from "../state.ts";
 import { formatVersion } from "./apply-rollout.ts";
 import { addPins } from "./pins.ts";

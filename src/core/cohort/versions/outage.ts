@@ -6,7 +6,7 @@ import { haveSameDigests } from "../../../model/images/pin.ts";
 import { stopsFirstWarning, updateStopsFirst } from "../../../model/stop-first.ts";
 import { hashAlone } from "../../../model/spec-version.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import type { StewardStep } from "../steward-step.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
 import { haveSameContents } from "./config-copies.ts";
 import { slowestStartMs } from "./past-runs.ts";
 import { lastThatRan } from "./versions.ts";

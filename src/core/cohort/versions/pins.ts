@@ -16,7 +16,7 @@ import {
 } from "../../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../../model/spec.ts";
 import { awardedHash, restartedHash, strayHash } from "../../../model/spec-version.ts";
-import { note, type Draft } from "../draft.ts";
+import { note, type Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
 
 /** Adds pins to a version. An existing pin never changes, except that its origin may become known. */

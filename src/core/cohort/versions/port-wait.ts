@@ -5,7 +5,7 @@
 import type { PromiseTerms } from "../../../model/promise.ts";
 import { readyWithinMsDefault } from "../../../model/update.ts";
 import { isRunning, type PromiseRecord } from "../state.ts";
-import type { StewardStep } from "../steward-step.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
 
 /**
  * Together with the trial that follows, this lets an update whose port never opens finish within the CLI's

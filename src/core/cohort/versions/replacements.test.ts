@@ -4,7 +4,7 @@ import type { UpdatePolicy } from "../../../model/update.ts";
 import type { Place } from "../../../model/place.ts";
 import { canOverlap, singleContainer } from "../../../model/template.ts";
 import { defaultCohortOptions as options } from "../options.ts";
-import { Harness, running, specOf } from "../testing/bench.ts";
+import { Harness, running, specOf } from "../testing/harness.ts";
 
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 

@@ -5,9 +5,9 @@
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { canOverlap } from "../../../model/template.ts";
-import type { StewardChange } from "../commands.ts";
-import { note, slotsWithout, type Draft } from "../draft.ts";
-import type { Pace } from "../reconcile.ts";
+import type { StewardChange } from "../log/commands.ts";
+import { note, slotsWithout, type Draft } from "../log/draft.ts";
+import type { Pace } from "../leader/reconcile.ts";
 import { closedAfter, isOwnSlot, isWantedSlot, type Slots } from "../slots.ts";
 import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 

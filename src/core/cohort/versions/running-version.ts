@@ -6,7 +6,7 @@
 import { haveSameDigests, type Pin } from "../../../model/images/pin.ts";
 import { hashAlone } from "../../../model/spec-version.ts";
 import type { ReplicaTemplate } from "../../../model/spec.ts";
-import type { UserChange } from "../commands.ts";
+import type { UserChange } from "../log/commands.ts";
 import { isServing, type CohortState } from "../state.ts";
 import { haveSameContents, withKeptCopies } from "./config-copies.ts";
 

@@ -6,9 +6,9 @@ import type { InstancePhase, InstanceReport } from "../../../model/promise.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
 import { singleContainer } from "../../../model/template.ts";
 import { readyWithinMsDefault, type UpdatePolicy } from "../../../model/update.ts";
-import type { UserChange } from "../commands.ts";
+import type { UserChange } from "../log/commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
-import { Harness, specOf } from "../testing/bench.ts";
+import { Harness, specOf } from "../testing/harness.ts";
 
 const secret = (version: number): ConfigCopy => ({
   name: "pw",

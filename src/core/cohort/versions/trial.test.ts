@@ -2,9 +2,9 @@ import { expect, test } from "bun:test";
 import type { InstancePhase } from "../../../model/promise.ts";
 import type { Probes } from "../../../model/container/probe.ts";
 import { singleContainer } from "../../../model/template.ts";
-import { initialCohortState } from "../founding.ts";
+import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
-import { observationsOf, type Observations } from "./sightings.ts";
+import { observationsOf, type Observations } from "./observations.ts";
 import { Trial, type Verdict } from "./trial.ts";
 
 const trialMs = 3_000;

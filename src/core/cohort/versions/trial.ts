@@ -9,7 +9,7 @@
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
-import { isMixed, type Observations } from "./sightings.ts";
+import { isMixed, type Observations } from "./observations.ts";
 import { isReturn } from "./versions.ts";
 
 export interface Verdict {

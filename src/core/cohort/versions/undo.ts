@@ -2,7 +2,7 @@
 import { withCopies } from "../../../model/config.ts";
 import { haveSameDigests } from "../../../model/images/pin.ts";
 import { hashAlone, restartedHash } from "../../../model/spec-version.ts";
-import type { Draft } from "../draft.ts";
+import type { Draft } from "../log/draft.ts";
 import { haveSameContents, templateToReturnTo } from "./config-copies.ts";
 import { runningHash } from "./running-version.ts";
 import type { FormerVersion } from "./versions.ts";

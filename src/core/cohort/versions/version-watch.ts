@@ -13,9 +13,9 @@ import { readyWithinMsDefault } from "../../../model/update.ts";
 import type { Instant } from "../../machine.ts";
 import { isOwnSlot } from "../slots.ts";
 import { isAvailable, isServing, type PromiseRecord } from "../state.ts";
-import { earlier, type StewardStep } from "../steward-step.ts";
+import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { outageLimitMs } from "./outage.ts";
-import type { Observations } from "./sightings.ts";
+import type { Observations } from "./observations.ts";
 import { mayFail } from "./versions.ts";
 
 /** A replica that exits again after this many restarts has failed. A single exit may be chance. */

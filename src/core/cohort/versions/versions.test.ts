@@ -3,10 +3,10 @@ import { defined } from "../../../model/assert.ts";
 import type { ContainerReport } from "../../../model/promise.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
 import { singleContainer } from "../../../model/template.ts";
-import type { UserChange } from "../commands.ts";
+import type { UserChange } from "../log/commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
-import { running, specOf, type Harness } from "../testing/bench.ts";
+import { running, specOf, type Harness } from "../testing/harness.ts";
 import { boundedVersions, versionLengthMax, versionsMax, type FormerVersion } from "./versions.ts";
 
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];

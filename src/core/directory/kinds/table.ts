@@ -2,12 +2,12 @@
 import type * as v from "valibot";
 import { access } from "./access.ts";
 import { charter } from "./charter.ts";
-import { dataPlaces } from "./data-places.ts";
+import { dataPlaces } from "./data-locations.ts";
 import { deploymentIndex } from "./deployment-index.ts";
 import type { Kind } from "./kind.ts";
 import { namespaces } from "./namespaces.ts";
 import { quotas } from "./quotas.ts";
-import { volumeHome } from "./volume-home.ts";
+import { volumeHome } from "./volume-location.ts";
 
 const table = {
   charter,

@@ -12,7 +12,7 @@ import {
   containerLabels,
   promiseLabel,
   replicaLabel,
-} from "../container-ids.ts";
+} from "../containers/container-ids.ts";
 import type {
   ObservedContainer,
   ObservedEndpoint,
@@ -20,7 +20,7 @@ import type {
   StepEffect,
   StepFailure,
   SweepTarget,
-} from "../messages.ts";
+} from "../protocol.ts";
 import { canEnd, probeOf } from "./simulated-terms.ts";
 
 /** A step's result as reported to the agent. */

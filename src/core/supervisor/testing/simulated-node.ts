@@ -5,7 +5,7 @@
 import { assert, defined } from "../../../model/assert.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/promise.ts";
 import { createRng, type Rng } from "../../rng.ts";
-import { containerLabel, promiseLabel } from "../container-ids.ts";
+import { containerLabel, promiseLabel } from "../containers/container-ids.ts";
 import { SupervisorMachine } from "../machine.ts";
 import type {
   PromiseTableRecord,
@@ -14,7 +14,7 @@ import type {
   ObservedContainer,
   ProbeEffect,
   StepEffect,
-} from "../messages.ts";
+} from "../protocol.ts";
 import { supervisorDefaults } from "../options.ts";
 import { noFaults, SimulatedMachine } from "./simulated-machine.ts";
 import { canEnd, randomTemplate, simulatedTerms } from "./simulated-terms.ts";

@@ -4,12 +4,12 @@
  * and the translation is lossless. Muster reads this form and never writes it.
  */
 import * as v from "valibot";
-import type { DataPlaceEntry } from "../../../core/directory/kinds/data-places.ts";
+import type { DataPlaceEntry } from "../../../core/directory/kinds/data-locations.ts";
 import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
 import type { NamespaceEntry } from "../../../core/directory/kinds/namespaces.ts";
 import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
 import { kinds, type RecordKind } from "../../../core/directory/kinds/table.ts";
-import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-home.ts";
+import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-location.ts";
 import { recordHash, type DirectoryRecord } from "../../../core/directory/record.ts";
 import type { Charter } from "../../../model/charter.ts";
 import { groupIdOf } from "../../../model/ids.ts";

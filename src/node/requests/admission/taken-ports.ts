@@ -6,7 +6,7 @@ import { claimedPlaces, type PortHolder } from "../../../model/network/port-clai
 import { isBehind, portHoldersSince } from "../../../model/protocol.ts";
 import { deploymentName, type PortSpec } from "../../../model/spec.ts";
 import { portsOf } from "../../../model/template.ts";
-import type { PromiseTableSummary } from "../../../core/placement/book.ts";
+import type { PromiseTableSummary } from "../../../core/placement/promise-table.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import { methods } from "../../../wire/calls.ts";
 import { deploymentIdOf } from "../../../wire/digest.ts";

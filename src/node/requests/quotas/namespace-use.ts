@@ -4,7 +4,7 @@
  * used only for a cohort without a leader.
  */
 import type { Members } from "../../../core/cohort/messages.ts";
-import { spreadOver } from "../../../core/cohort/places/everywhere.ts";
+import { spreadOver } from "../../../core/cohort/scheduling/everywhere.ts";
 import type { Charter } from "../../../model/charter.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import {

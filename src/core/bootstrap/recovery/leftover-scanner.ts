@@ -1,0 +1,243 @@
+/**
+ * Periodic garbage collection of the members and promises that this node keeps for cohorts that have moved on
+ * without it. A scan sends one request at a time and applies the verdicts of leftovers.ts. It checks members
+ * first, then promises.
+ */
+import { defined, unreachable } from "../../../model/assert.ts";
+import type { Charter } from "../../../model/charter.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import type { CohortRef } from "../../../model/promise.ts";
+import type { SendRequest, RecoveryContext } from "./context.ts";
+import type { QuorumRecovery } from "./quorum-recovery.ts";
+import {
+  isRemovedFromCohort,
+  isFailedBootstrap,
+  judgeMember,
+  mayBeForgotten,
+  mayHaveEnded,
+  StalePromiseTracker,
+  type LookedUp,
+} from "./leftovers.ts";
+import type { Member, Survey } from "./protocol.ts";
+import type { LineageMerger } from "./lineage-merge.ts";
+import { isForgottenBy, isLedBy, countUnknownGroup } from "./voter-responses.ts";
+
+/** Maximum number of remote directory lookups per scan. Records that this node stores itself do not count. */
+const lookUpsMax = 16;
+export const scanIntervalMs = 10_000;
+
+export class LeftoverScanner {
+  readonly #context: RecoveryContext;
+  readonly #quorumRecovery: QuorumRecovery;
+  readonly #merger: LineageMerger;
+  readonly #self: NodeId;
+  readonly #promisees = new StalePromiseTracker();
+  #turn = 0;
+  /** The purpose of the pending survey. */
+  #awaited: "members" | "promises" | undefined;
+  /** The remaining steps of this scan. Each step sends a request and ends by calling `#next`. */
+  #steps: (() => void)[] = [];
+
+  constructor(
+    parts: {
+      readonly context: RecoveryContext;
+      readonly quorumRecovery: QuorumRecovery;
+      readonly merger: LineageMerger;
+    },
+    self: NodeId,
+  ) {
+    this.#context = parts.context;
+    this.#quorumRecovery = parts.quorumRecovery;
+    this.#merger = parts.merger;
+    this.#self = self;
+  }
+
+  /** Ends the current scan and schedules the next one. */
+  scheduleNextScan(): void {
+    this.#steps = [];
+    this.#context.after(scanIntervalMs, () => {
+      this.#turn += 1;
+      this.#survey("members");
+    });
+  }
+
+  surveyed(survey: Survey): void {
+    const awaited = this.#awaited;
+    if (awaited === undefined) return;
+    this.#awaited = undefined;
+    this.#steps = awaited === "members" ? this.#stepsForMembers(survey) : this.#stepsForPromises(survey);
+    this.#next();
+  }
+
+  #survey(purpose: "members" | "promises"): void {
+    this.#awaited = purpose;
+    this.#context.emit({ kind: "survey" });
+  }
+
+  #next(): void {
+    this.#steps.shift()?.();
+  }
+
+  /** Returns a request function for `group`. A failed request ends the scan. */
+  #requesterFor(group: GroupId): SendRequest {
+    return this.#context.requesterFor(group, (error) => {
+      this.#context.emitEvent({ kind: "failed", at: "leftovers", group, error });
+      this.scheduleNextScan();
+    });
+  }
+
+  #stepsForMembers({ members, promised }: Survey): (() => void)[] {
+    // Any member without a leader may be stale. For other cohorts, only the leader checks, a batch at a time.
+    const headless = members.filter(({ isHeadless: isLeaderless }) => isLeaderless);
+    const led = this.#batchOf(members.filter(({ isSteward }) => isSteward));
+    const reported = promised[this.#turn % Math.max(1, promised.length)]?.promisee.group;
+    return [
+      ...[...headless, ...led].map(
+        (kept) => () => this.#lookUp(kept, (member, living) => this.#judge(member, living)),
+      ),
+      ...this.#batchOf(headless).map(
+        (kept) => () => this.#lookUp(kept, (member, living) => this.#suspect(member, living)),
+      ),
+      // L3
+      ...(reported === undefined
+        ? []
+        : [() => this.#requesterFor(reported)({ kind: "report-again" }, () => this.#next())]),
+      () => this.#survey("promises"),
+    ];
+  }
+
+  /** Looks up a member's directory record. Skips the member if it was removed in the meantime. */
+  #lookUp(
+    { charter, serial }: Survey["members"][number],
+    next: (member: Member, living: Charter | undefined) => void,
+  ): void {
+    const { group, deployment } = charter;
+    this.#requesterFor(group)(
+      { kind: "look-up", deployment, mayBeOwnCopy: true },
+      ({ member }, { charter: living }) => (member?.serial === serial ? next(member, living) : this.#next()),
+    );
+  }
+
+  #judge(member: Member, living: Charter | undefined): void {
+    const { charter } = member;
+    const verdict = judgeMember(member, living, this.#self);
+    switch (verdict) {
+      case "keep":
+        return this.#next();
+      case "drop":
+        return this.#drop(charter.group);
+      case "publish":
+        return this.#requesterFor(charter.group)({ kind: "publish", charter }, () => this.#next());
+      case "stand-down":
+        this.#merger.merge(charter.group, defined(living, "the lineage that won"));
+        return this.#next();
+      case "ask-voters":
+        return this.#pollVoters(member);
+      case "ask-steward": {
+        const holding = defined(living, "the directory record that lists the voters");
+        return this.#pollSteward(member, holding, holding.voters);
+      }
+      default:
+        return unreachable(verdict);
+    }
+  }
+
+  /** A9 */
+  #suspect(member: Member, living: Charter | undefined): void {
+    if (mayBeForgotten(member, living)) this.#quorumRecovery.recoverIfForgotten(living);
+    this.#next();
+  }
+
+  /** F9 */
+  #pollVoters({ charter, serial }: Member): void {
+    const { group } = charter;
+    const voters = charter.voters.filter((node) => node !== this.#self);
+    this.#requesterFor(group)(
+      { kind: "poll", cohort: { group, voters }, isPatient: true },
+      ({ member }, { words }) =>
+        member?.serial === serial && isFailedBootstrap(member, countUnknownGroup(words))
+          ? this.#drop(group)
+          : this.#next(),
+    );
+  }
+
+  /** L1, L4: polls the voters in turn until the leader responds. */
+  #pollSteward(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
+    const { group } = holding;
+    if (voter === undefined) return this.#next();
+    this.#requesterFor(group)(
+      { kind: "poll", cohort: { group, voters: [voter] }, isPatient: true },
+      (here, { words }) => {
+        const { member } = here;
+        if (member?.serial !== asker.serial) return this.#next();
+        if (!isLedBy(words)) return this.#pollSteward(asker, holding, others);
+        if (!isRemovedFromCohort(member, words.includes("leads"))) return this.#next();
+        if (!member.isSteward) return this.#drop(group);
+        this.#merger.rejoin(here, holding, (isTaken) => (isTaken ? this.#drop(group) : this.#next()));
+      },
+    );
+  }
+
+  #drop(group: GroupId): void {
+    this.#requesterFor(group)({ kind: "drop" }, () => this.#next());
+  }
+
+  /** L2: returns the steps that check promises to cohorts without a member on this node. */
+  #stepsForPromises({ members, promised }: Survey): (() => void)[] {
+    const joined = new Set(members.map(({ charter }) => charter.group));
+    const alone = promised.filter(({ promisee }) => !joined.has(promisee.group));
+    const looked: LookedUp[] = [];
+    const steps: (() => void)[] = [];
+    for (const { promisee, guarded: living } of alone) {
+      if (mayHaveEnded(promisee, living)) steps.push(() => this.#poll(promisee, living, looked));
+      else if (living !== undefined) looked.push({ promisee, living });
+    }
+    for (const { promisee } of this.#batchOf(alone.filter(({ guarded }) => guarded === undefined)))
+      steps.push(() => this.#lookUpPromisee(promisee, looked));
+    return [
+      ...steps,
+      () => this.#releasePromises(new Set(alone.map(({ promisee }) => promisee.group)), looked),
+    ];
+  }
+
+  #lookUpPromisee({ group, deployment }: CohortRef, looked: LookedUp[]): void {
+    this.#requesterFor(group)(
+      { kind: "look-up", deployment, mayBeOwnCopy: true },
+      ({ promisees }, { charter: living }) => {
+        const promisee = promisees.at(-1);
+        if (promisee === undefined) return this.#next();
+        if (mayHaveEnded(promisee, living)) return this.#poll(promisee, living, looked);
+        looked.push({ promisee, living });
+        this.#next();
+      },
+    );
+  }
+
+  #poll(promisee: CohortRef, living: Charter | undefined, looked: LookedUp[]): void {
+    this.#requesterFor(promisee.group)({ kind: "poll", cohort: promisee }, (_here, { words }) => {
+      looked.push({ promisee, living, isForgotten: isForgottenBy(words) });
+      this.#next();
+    });
+  }
+
+  #releasePromises(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): void {
+    for (const [group, { living, isDeposed }] of this.#promisees.judge(all, looked)) {
+      if (living.deleted) this.#context.emit({ kind: "release", group, reason: "the deployment is deleted" });
+      else if (isDeposed) this.#merger.merge(group, living);
+      else
+        this.#context.emit({
+          kind: "release",
+          group,
+          reason: "another cohort of this deployment is the living one",
+        });
+    }
+    this.scheduleNextScan();
+  }
+
+  /** Returns this scan's batch of a long list. Successive scans rotate through the batches. */
+  #batchOf<T>(items: readonly T[]): readonly T[] {
+    const parts = Math.max(1, Math.ceil(items.length / lookUpsMax));
+    const from = (this.#turn % parts) * lookUpsMax;
+    return items.slice(from, from + lookUpsMax);
+  }
+}

@@ -1,0 +1,243 @@
+/**
+ * Merges a losing lineage into the winning one. The node hands over its spec and its running replicas, then
+ * deletes its member. The directory records decide which lineage wins, except under R4 and R7, where the
+ * leader makes its own cohort win with a new epoch.
+ *
+ * - R1: A spec is not dropped until the winning lineage's leader has it in its log.
+ * - R2: A replica keeps running until that leader decides whether to adopt it.
+ * - R4: A leader that has led without interruption does not yield to a cohort that was recovered from its
+ *   own.
+ * - R7: A cohort does not yield to a cohort whose state most of its voters have lost.
+ */
+import { branchOf, commonVersion, groupsBefore, isRelated } from "../../../model/ancestry.ts";
+import {
+  compareCharters,
+  isDeposedBy,
+  isDescendant,
+  rankOfCharter,
+  type Charter,
+} from "../../../model/charter.ts";
+import type { GroupId } from "../../../model/ids.ts";
+import type { SendRequest, RecoveryContext } from "./context.ts";
+import type { QuorumRecovery } from "./quorum-recovery.ts";
+import type { LocalCohortState, LineageChange, LineageState, Member } from "./protocol.ts";
+import { isForgottenBy, isLedBy } from "./voter-responses.ts";
+
+export const retryMinMs = 500;
+/** Maximum retry delay. The winning cohort may have no leader until a machine is repaired. */
+export const retryMaxMs = 10_000;
+
+/** One attempt to merge a group into the winning lineage. */
+interface Round {
+  readonly group: GroupId;
+  readonly holding: Charter;
+  readonly ask: SendRequest;
+  /** Ends the attempt when nothing remains to be done for the group on this node. */
+  readonly over: () => void;
+  readonly again: () => void;
+}
+
+export class LineageMerger {
+  readonly #context: RecoveryContext;
+  readonly #quorumRecovery: QuorumRecovery;
+  /** Groups that still have to yield, each with the winner's directory record. */
+  readonly #yielding = new Map<GroupId, Charter>();
+
+  constructor(context: RecoveryContext, quorumRecovery: QuorumRecovery) {
+    this.#context = context;
+    this.#quorumRecovery = quorumRecovery;
+  }
+
+  /** Starts a merge for a group that has state on this node but is not the one in the directory. */
+  merge(group: GroupId, holding: Charter): void {
+    const known = this.#yielding.get(group);
+    if (known === undefined || compareCharters(holding, known) > 0) this.#yielding.set(group, holding);
+    if (known === undefined) this.#yield(group, retryMinMs);
+  }
+
+  /**
+   * L4, R1: hands this leader's state to the leader of the cohort's other half. `next` receives whether it
+   * was accepted.
+   */
+  rejoin(here: LocalCohortState, holding: Charter, next: (isTaken: boolean) => void): void {
+    const { group } = holding;
+    const end = (isTaken: boolean): void => {
+      if (!isTaken) this.#context.emit({ kind: "stand", group, news: "holds" });
+      next(isTaken);
+    };
+    this.#context.emit({ kind: "stand", group, news: "yields" });
+    const ask = this.#context.requesterFor(group, () => end(false));
+    this.#handOver({ ask, holding }, here, (_now, isTaken) => end(isTaken));
+  }
+
+  #requesterFor(group: GroupId, failed: () => void): SendRequest {
+    return this.#context.requesterFor(group, (error) => {
+      this.#context.emitEvent({ kind: "failed", at: "yielding", group, error });
+      failed();
+    });
+  }
+
+  #yield(group: GroupId, pauseMs: number): void {
+    const holding = this.#yielding.get(group);
+    if (holding === undefined) return;
+    const over = (): void => void this.#yielding.delete(group);
+    const again = (): void =>
+      this.#context.after(pauseMs, () => this.#yield(group, Math.min(2 * pauseMs, retryMaxMs)));
+    const askAny = this.#requesterFor(group, again);
+    askAny({ kind: "look" }, (first) => {
+      // Start over if the member was replaced, because earlier results do not apply to the new member.
+      const ask: SendRequest = (question, next) =>
+        askAny(question, (here, answer) =>
+          here.member?.serial === first.member?.serial ? next(here, answer) : again(),
+        );
+      this.#begin({ group, holding, ask, over, again }, first);
+    });
+  }
+
+  #begin(round: Round, here: LocalCohortState): void {
+    const { group, holding, ask, over, again } = round;
+    const { member, promisees } = here;
+    if (hasWon(here, holding)) {
+      this.#context.emit({ kind: "stand", group, news: "holds" });
+      return over();
+    }
+    if (member?.isCurrentSteward === true) {
+      // R4
+      if (isDescendant(holding, group)) return this.#hold(round, member);
+      this.#context.emit({ kind: "stand", group, news: "yields" });
+    }
+    const voters = member?.voters ?? promisees[0]?.voters ?? [];
+    // If the cohort still has a leader, that leader decides.
+    ask({ kind: "poll", cohort: { group, voters } }, (now, { words }) =>
+      isLedBy(words) ? again() : this.#yieldToWinner(round, now),
+    );
+  }
+
+  #yieldToWinner(round: Round, here: LocalCohortState): void {
+    const { group, holding, again } = round;
+    // L1: while this node waited for a response, its cohort may have elected a leader and won.
+    if (hasWon(here, holding)) return again();
+    if (!holding.deleted && isRelatedHere(group, here, holding))
+      return this.#handOver(round, here, (now, isTaken) => {
+        if (hasWon(now, holding)) again();
+        else if (isTaken) this.#leave(round, now);
+        else this.#checkWinnerExists(round, now);
+      });
+    // R2, R5
+    this.#context.emit({ kind: "release", group, reason: "the deployment was deleted" });
+    const state = here.member?.applied;
+    if (state !== undefined && hasDiscardedSpec(state, holding))
+      this.#context.emitEvent({ kind: "declared-in-vain", spec: state.spec });
+    this.#leave(round, here);
+  }
+
+  /** R1, R2 */
+  #handOver(
+    { ask, holding }: Pick<Round, "ask" | "holding">,
+    here: LocalCohortState,
+    next: (now: LocalCohortState, isTaken: boolean) => void,
+  ): void {
+    const brought = versionIn(here);
+    if (brought === undefined && !here.isRunning) return next(here, true);
+    ask({ kind: "hand-over", to: holding }, (now, { reply }) => {
+      if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(holding);
+      // In the meantime, the cohort may have had a leader and accepted a new spec.
+      const version = versionIn(now);
+      next(now, reply === "taken" && (version === undefined || version === (brought ?? 0)));
+    });
+  }
+
+  #leave({ group, holding, over, again }: Round, { member }: LocalCohortState): void {
+    if (member === undefined) return over();
+    this.#context.emitEvent({ kind: "yielded", group, holding: holding.group });
+    this.#requesterFor(group, again)({ kind: "drop" }, over);
+  }
+
+  /**
+   * R7: after a failed handover by this node's leader, checks whether the winner's voters still know their
+   * cohort.
+   */
+  #checkWinnerExists(round: Round, here: LocalCohortState): void {
+    const { holding, ask, again } = round;
+    if (here.member?.isYielding !== true) return again();
+    ask({ kind: "poll", cohort: holding }, (_now, { words }) =>
+      isForgottenBy(words) ? this.#holdUnlessOvertaken(round) : again(),
+    );
+  }
+
+  /**
+   * Makes this cohort win, unless the other cohort is gone because it yielded to a third lineage. In that
+   * case, merges into the third.
+   */
+  #holdUnlessOvertaken(round: Round): void {
+    const { group, holding, ask, again } = round;
+    ask({ kind: "look-up", deployment: holding.deployment }, ({ member }, { charter: living }) => {
+      const isOvertaken =
+        living !== undefined && living.group !== group && isDeposedBy(living, rankOfCharter(holding));
+      if (isOvertaken) this.merge(group, living);
+      if (isOvertaken || member === undefined) return again();
+      this.#context.emit({ kind: "stand", group, news: "holds" });
+      this.#hold(round, member);
+    });
+  }
+
+  /**
+   * Proposes a new epoch so that this cohort wins. Proposes the deletion instead if the other lineage was
+   * deleted and the spec has not changed here.
+   */
+  #hold({ group, holding, ask, over, again }: Round, { applied, charter }: Member): void {
+    if (holding.deleted && applied?.status !== "active") return over();
+    const common = holding.ancestry?.line.find((one) => one.group === group)?.specVersion ?? 0;
+    const isDeletedThere = holding.deleted && (applied?.specVersion ?? 0) <= common;
+    this.#context.emitEvent({
+      kind: isDeletedThere ? "deleted-elsewhere" : "holds",
+      charter,
+      other: holding.group,
+    });
+    // The other cohort may rank higher despite a lower epoch.
+    const epoch = Math.max(holding.epoch, applied?.charter.epoch ?? 0);
+    const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAfter(epoch);
+    const requestId = `hold/${group.slice(-12)}/${holding.group.slice(-12)}/${holding.epoch}`;
+    ask({ kind: "propose", requestId, change }, (_now, { isTaken }) => (isTaken ? over() : again()));
+  }
+}
+
+/** Returns true if a cohort with this state outranks `other`. */
+export function outranks(state: LineageState, other: Charter): boolean {
+  return compareCharters(state.charter, other) > 0;
+}
+
+export function holdAfter(epoch: number): LineageChange {
+  return { kind: "hold", epoch: epoch + 1 };
+}
+
+/** Returns true if the local cohort's epoch has risen in the meantime, so that it outranks `holding`. */
+function hasWon({ member, promisees }: LocalCohortState, holding: Charter): boolean {
+  if (member?.applied !== undefined) return outranks(member.applied, holding);
+  return !holding.deleted && promisees.some((promisee) => !isDeposedBy(holding, promisee));
+}
+
+function isRelatedHere(
+  group: GroupId,
+  { member, promisees: [own] }: LocalCohortState,
+  holding: Charter,
+): boolean {
+  const relations = member?.applied?.relations;
+  const ancestry = relations ?? (own?.first === undefined ? undefined : { first: own.first, line: [] });
+  const before = [...groupsBefore(relations), ...(own?.groupsBefore ?? [])];
+  return isRelated({ group, ...(ancestry === undefined ? {} : { ancestry }) }, before, holding);
+}
+
+/**
+ * Returns the spec version. Includes uncommitted entries, because they may still be acknowledged to a user.
+ */
+function versionIn({ member }: LocalCohortState): number | undefined {
+  const state = member?.newest ?? member?.applied;
+  return state === undefined ? undefined : branchOf(state).specVersion;
+}
+
+/** Returns true if the spec changed here after the lineages diverged. The deletion discards that change. */
+function hasDiscardedSpec(state: LineageState, { group, ancestry }: Charter): boolean {
+  const theirs = { group, specVersion: Infinity, line: ancestry?.line ?? [] };
+  return state.status === "active" && state.specVersion > commonVersion(branchOf(state), theirs);
+}

@@ -1,0 +1,109 @@
+/**
+ * Handles a cohort that resumes from outdated state on its voters' disks. Either the deployment was recovered
+ * while the voters were down, or their disks were rolled back.
+ *
+ * - R3: A leader that is elected with state from an earlier agent run checks the directory before it leads.
+ * - R6: If the directory has a newer spec of the same lineage, most voters' disks were rolled back. That spec
+ *   is applied again.
+ * - R8: A node with newer state than most voters asks the leader to start a new epoch, which outranks all
+ *   earlier state.
+ */
+import { lacksDeclared } from "../../../model/ancestry.ts";
+import { isDescendant, type Charter } from "../../../model/charter.ts";
+import { deploymentOf } from "../../../model/ids.ts";
+import type { RecoveryContext } from "./context.ts";
+import type { QuorumRecovery } from "./quorum-recovery.ts";
+import type { LocalCohortState, Member, RecoveryInput } from "./protocol.ts";
+import { holdAfter, outranks, retryMaxMs, retryMinMs, type LineageMerger } from "./lineage-merge.ts";
+
+type InputOf<Kind extends RecoveryInput["kind"]> = Extract<RecoveryInput, { readonly kind: Kind }>;
+
+/** Time that an elected leader waits for contact with the fleet before it leads with its local state. */
+const fleetContactTimeoutMs = 2_000;
+
+export class OutdatedStateHandler {
+  readonly #context: RecoveryContext;
+  readonly #quorumRecovery: QuorumRecovery;
+  readonly #merger: LineageMerger;
+
+  constructor(parts: {
+    readonly context: RecoveryContext;
+    readonly quorumRecovery: QuorumRecovery;
+    readonly merger: LineageMerger;
+  }) {
+    this.#context = parts.context;
+    this.#quorumRecovery = parts.quorumRecovery;
+    this.#merger = parts.merger;
+  }
+
+  /** R3 */
+  elected({ request, group, serial }: InputOf<"elected">): void {
+    const answer = (mayLead: boolean): void => this.#context.emit({ kind: "may-lead", request, mayLead });
+    const ask = this.#context.requesterFor(group, (error) => {
+      this.#context.emitEvent({ kind: "failed", at: "confirming", group, error });
+      answer(true);
+    });
+    ask({ kind: "meet-fleet", withinMs: fleetContactTimeoutMs }, () =>
+      ask({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { charter }) =>
+        answer(member?.serial === serial && this.#mayLead(member, charter)),
+      ),
+    );
+  }
+
+  #mayLead(member: Member, living: Charter | undefined): boolean {
+    const { charter, newest } = member;
+    if (living === undefined) return true;
+    if (living.group === charter.group && newest !== undefined && lacksDeclared(newest, living)) {
+      this.#context.emitEvent({ kind: "reminded", charter: living });
+      if (member.isSteward) this.#reapplySpec(member, living);
+    }
+    if (!isDescendant(living, charter.group)) return true;
+    // The previous leader appended a winning epoch before it was lost. This leader will commit that entry.
+    if (newest !== undefined && outranks(newest, living)) return true;
+    this.#merger.merge(charter.group, living);
+    return false;
+  }
+
+  /** R6: applies the directory record's spec, and retries for as long as the member leads. */
+  #reapplySpec(member: Member, charter: Charter): void {
+    const { group, version } = charter;
+    const resume = (here: LocalCohortState): void => {
+      if (here.member?.serial === member.serial && here.member.isSteward) this.#reapplySpec(member, charter);
+    };
+    const again = (): void => this.#context.after(retryMinMs, () => ask({ kind: "look" }, resume));
+    const ask = this.#context.requesterFor(group, again);
+    ask(
+      { kind: "remind", charter, requestId: `remind/${group.slice(-12)}/${version}` },
+      (_here, { reply }) => {
+        if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(charter);
+        if (reply !== "taken") again();
+      },
+    );
+  }
+
+  /** R8 */
+  overruled(overruled: InputOf<"overruled">, pauseMs = retryMinMs): void {
+    const { cohort, epoch } = overruled;
+    const again = (): void => {
+      if (2 * pauseMs < retryMaxMs)
+        this.#context.after(pauseMs, () => this.overruled(overruled, 2 * pauseMs));
+    };
+    const ask = this.#context.requesterFor(cohort.group, again);
+    ask({ kind: "ask-steward", of: cohort, ...newEpochAfter(epoch) }, (_here, { reply }) => {
+      if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(cohort);
+      if (reply !== "taken") again();
+    });
+  }
+
+  /**
+   * R8 for a node without a member. A deposed leader cannot commit the request. A lost request is repeated by
+   * the next scan for stale state.
+   */
+  outranked({ steward, cohort: { group, epoch } }: InputOf<"outranked">): void {
+    this.#context.emit({ kind: "tell-steward", steward, group, ...newEpochAfter(epoch) });
+  }
+}
+
+function newEpochAfter(epoch: number) {
+  return { requestId: `overruled/${epoch}`, change: holdAfter(epoch) };
+}

@@ -1,0 +1,260 @@
+/**
+ * Recovers a deployment after its cohort has lost its quorum. The new cohort starts from the newest log on
+ * any live node, or else from the spec in the directory record. `MajorityWatch` decides when recovery is due.
+ * This file has the remaining rules:
+ *
+ * - A5: A node whose link is down or whose gateway is unresponsive does not recover anything, because it may
+ *   be the isolated one.
+ * - A6: Every live node must respond, including nodes that came up during the attempt. A node that has lost
+ *   state that it acknowledged has no say.
+ * - A8: An exclusive deployment is recovered only at a user's request, because a node that seems dead may
+ *   still run it.
+ * - A9: If the cohort has no leader, voters that have lost its state count as dead.
+ * - A10: If the cohort has no leader during a voter change, losing the majority of either the old or the new
+ *   voters counts as quorum loss.
+ */
+import { compareCharters, type Charter } from "../../../model/charter.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import type { Instant } from "../../machine.ts";
+import type { SendRequest, RecoveryContext } from "./context.ts";
+import { lostVoters } from "./lost-voters.ts";
+import { majorityDefaults, MajorityWatch, type MajorityInput, type WatchedCohort } from "./majority-watch.ts";
+import type {
+  Configuration,
+  FleetInput,
+  SurvivingState,
+  RecoveryInput,
+  RecoveryRefusal,
+} from "./protocol.ts";
+import { isLedBy } from "./voter-responses.ts";
+
+type Target = Pick<Charter, "deployment" | "group">;
+
+interface Attempt extends Target {
+  readonly ask: SendRequest;
+  /** A9: true if the cohort has no leader although most voters may be alive. */
+  readonly isForgotten: boolean;
+  readonly end: () => void;
+}
+
+/** The state collected for a recovery. Undefined if a node has not responded, or if no node has any state. */
+type Gathered =
+  | {
+      readonly left: SurvivingState;
+      readonly isExclusive: boolean;
+      /** A10: all voters that could lead. Set if `left.voters` comes from this node's Raft configuration. */
+      readonly candidates?: readonly NodeId[];
+    }
+  | undefined;
+
+export class QuorumRecovery {
+  readonly #context: RecoveryContext;
+  readonly #self: NodeId;
+  /** Undefined if automatic recovery is disabled. */
+  readonly #watch: MajorityWatch | undefined;
+  /**
+   * Cohorts for which the reason for waiting has been logged. Avoids repeating it on each retry, every few
+   * seconds.
+   */
+  readonly #logged = new Set<GroupId>();
+  /** Cohorts with an A9 attempt in progress. */
+  readonly #trying = new Set<GroupId>();
+  #isLinked = true;
+
+  constructor(
+    context: RecoveryContext,
+    { self, recoverAfterMs: waitMs }: { readonly self: NodeId; readonly recoverAfterMs: number | undefined },
+    now: Instant,
+  ) {
+    this.#context = context;
+    this.#self = self;
+    this.#watch =
+      waitMs === undefined ? undefined : new MajorityWatch(self, { ...majorityDefaults, waitMs }, now);
+  }
+
+  deadline(): Instant | undefined {
+    return this.#watch?.deadline();
+  }
+
+  tick(): void {
+    this.#stepWatch({ kind: "timeout" });
+  }
+
+  fleetChanged(fleet: FleetInput): void {
+    if (this.#watch === undefined) return;
+    const cohorts = watchedCohorts(fleet);
+    for (const logged of this.#logged)
+      if (!cohorts.some(({ group }) => group === logged)) this.#logged.delete(logged);
+    this.#stepWatch({ kind: "fleet", alive: fleet.alive, dead: fleet.dead, cohorts });
+  }
+
+  /**
+   * Handles a cohort without a leader. Recovers it if so many voters have lost its state that no leader can
+   * be elected.
+   */
+  recoverIfForgotten({ deployment, group }: Target): void {
+    if (this.#watch === undefined || this.#trying.has(group)) return;
+    this.#trying.add(group);
+    this.#try({ deployment, group }, true, () => this.#trying.delete(group));
+  }
+
+  /**
+   * Recovers a deployment at a user's request. The user may know that the lost nodes are not running
+   * anything.
+   */
+  recoverManually({
+    request,
+    charter,
+    mayRunTwice,
+  }: Extract<RecoveryInput, { readonly kind: "recover" }>): void {
+    const refuse = (refusal: RecoveryRefusal): void =>
+      this.#context.emit({ kind: "refuse", request, charter, refusal });
+    const ask = this.#context.requesterFor(charter.group, (error) => refuse({ kind: "failed", error }));
+    const decide = (gathered: Gathered): void => {
+      if (gathered === undefined) refuse({ kind: "unanswered" });
+      // A8
+      else if (gathered.isExclusive && !mayRunTwice) refuse({ kind: "exclusive" });
+      else ask({ kind: "found-anew", left: gathered.left, request }, () => undefined);
+    };
+    ask({ kind: "poll", cohort: charter }, (_here, { words }) =>
+      isLedBy(words) ? refuse({ kind: "led" }) : this.#gather(ask, charter, decide),
+    );
+  }
+
+  #stepWatch(input: MajorityInput): void {
+    for (const due of this.#watch?.step(input, this.#context.now) ?? [])
+      this.#try(due, false, () => this.#stepWatch({ kind: "tried", group: due.group }));
+    // Probe early, so that each attempt knows whether this node is the isolated one.
+    if (input.kind !== "timeout" && this.deadline() !== undefined)
+      this.#context.emit({ kind: "probe-gateways" });
+  }
+
+  #try({ deployment, group }: Target, isForgotten: boolean, end: () => void): void {
+    const ask = this.#context.requesterFor(group, (error) => {
+      this.#context.emitEvent({ kind: "failed", at: "founding", group, error });
+      end();
+    });
+    // A5
+    ask({ kind: "check-link" }, (_here, { isLinked }) => {
+      if (this.#isLinked && !isLinked) this.#context.emitEvent({ kind: "unlinked" });
+      this.#isLinked = isLinked;
+      if (isLinked) this.#lookUp({ deployment, group, ask, isForgotten, end });
+      else end();
+    });
+  }
+
+  #lookUp(attempt: Attempt): void {
+    const { ask, deployment, group, end } = attempt;
+    ask({ kind: "look-up", deployment }, ({ member }, { charter = member?.charter }) => {
+      // Another node has already recovered the deployment, or it was deleted.
+      if (charter === undefined || charter.deleted || charter.group !== group) return end();
+      this.#gather(ask, charter, (gathered) => this.#decide(attempt, gathered));
+    });
+  }
+
+  #decide(attempt: Attempt, gathered: Gathered): void {
+    const { ask, group, isForgotten, end } = attempt;
+    if (gathered === undefined) return end();
+    const { left, candidates } = gathered;
+    // The voters may have come back in the meantime.
+    if (!hasLostMajority(left)) return end();
+    // A9, A2: if no voter has lost its state, wait for the dead voters as usual.
+    if (isForgotten && !left.remains.some(({ node }) => left.lost.includes(node))) return end();
+    if (!isForgotten && candidates === undefined) return this.#recover(attempt, gathered);
+    // A9, A10: another member may have applied the end of the change, and lead.
+    ask({ kind: "poll", cohort: { group, voters: candidates ?? left.voters } }, (_here, { words }) =>
+      isLedBy(words) ? end() : this.#recover(attempt, gathered),
+    );
+  }
+
+  #recover({ ask, end }: Attempt, { left, isExclusive }: NonNullable<Gathered>): void {
+    const { charter } = left;
+    // A8
+    if (isExclusive) {
+      this.#logOnce("exclusive-waits", charter);
+      return end();
+    }
+    ask({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
+      if (refusal !== undefined) this.#context.emitEvent({ kind: "not-founded", charter, reason: refusal });
+      end();
+    });
+  }
+
+  /**
+   * Collects the newest surviving log, by term and index of its last entry, and determines which voters are
+   * lost.
+   */
+  #gather(ask: SendRequest, charter: Charter, next: (gathered: Gathered) => void): void {
+    const { deployment, group, declaration } = charter;
+    ask({ kind: "gather", deployment, voters: charter.voters }, (_here, { remains, silent, suspect }) => {
+      // A6
+      if (silent.length > 0) return next(undefined);
+      const logs = new Map(remains.map(({ node, log }) => [node, log?.group === group ? log : undefined]));
+      const [newest] = [...logs]
+        .flatMap(([node, log]) => (log === undefined ? [] : [{ ...log, node }]))
+        .toSorted((a, b) => b.term - a.term || b.index - a.index);
+      const leftOf = (voters: readonly NodeId[]): SurvivingState => {
+        const lost = lostVoters(voters, logs, (node) => suspect.includes(node));
+        return { charter, newest, remains, voters, lost };
+      };
+      if (newest !== undefined)
+        return ask({ kind: "read", charter, newest }, ({ member }, { known, isExclusive }) => {
+          // A member that left the cohort, or lagged, does not know the later voters.
+          const isOutdated = compareCharters(known, charter) < 0;
+          const left = leftOf(isOutdated ? charter.voters : known.voters);
+          // A10: the cohort's state names new voters only after Raft has changed them.
+          const own = logs.get(this.#self);
+          const hasNewest = !isOutdated && own?.term === newest.term && own.index === newest.index;
+          const sets = member !== undefined && hasNewest ? voterSetsOf(member) : [];
+          const blocking = hasLostMajority(left) ? undefined : sets.map(leftOf).find(hasLostMajority);
+          if (blocking === undefined) return next({ left, isExclusive });
+          next({ left: blocking, isExclusive, candidates: [...new Set([...left.voters, ...sets.flat()])] });
+        });
+      if (declaration !== undefined)
+        return next({
+          left: leftOf(charter.voters),
+          isExclusive: declaration.spec.guarantee === "exclusive",
+        });
+      this.#logOnce("nothing-left", charter);
+      next(undefined);
+    });
+  }
+
+  #logOnce(kind: "exclusive-waits" | "nothing-left", charter: Charter): void {
+    if (!this.#logged.has(charter.group)) this.#context.emitEvent({ kind, charter });
+    this.#logged.add(charter.group);
+  }
+}
+
+function hasLostMajority({ voters, lost }: SurvivingState): boolean {
+  return lost.length >= voters.length / 2;
+}
+
+/** Returns the sets of voters of which Raft needs a majority each. A member without a snapshot has none. */
+function voterSetsOf({ voters, votersOutgoing }: Configuration): readonly (readonly NodeId[])[] {
+  return [voters, votersOutgoing].filter((set) => set.length > 0);
+}
+
+/**
+ * Returns the cohorts that have state on this node and at least one dead voter. Each lists the nodes that can
+ * recover it, in the order of A4.
+ */
+function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly WatchedCohort[] {
+  const [living, lost] = [new Set(alive), new Set(dead)];
+  const cohorts = new Map<GroupId, WatchedCohort>();
+  for (const member of members) {
+    const { deployment, group, learners } = member;
+    const voterSets = voterSetsOf(member);
+    const voters = [...new Set(voterSets.flat())];
+    if (!voters.some((node) => lost.has(node))) continue;
+    const recoveryOrder = [...voters.toSorted(), ...learners.toSorted()].filter((node) => living.has(node));
+    cohorts.set(group, { deployment, group, voterSets, recoveryOrder, isMember: true });
+  }
+  for (const { charter, guardians: directoryNodes } of guarded) {
+    const { deployment, group, voters, deleted } = charter;
+    if (deleted || cohorts.has(group) || !voters.some((node) => lost.has(node))) continue;
+    const recoveryOrder = directoryNodes.filter((node) => !voters.includes(node));
+    cohorts.set(group, { deployment, group, voterSets: [voters], recoveryOrder, isMember: false });
+  }
+  return [...cohorts.values()];
+}

@@ -1,0 +1,160 @@
+/** Builds the initial state of a cohort, which becomes the bootstrap snapshot of its Raft group. */
+import type { Run } from "../../model/jobs/job.ts";
+import { assert } from "../../model/assert.ts";
+import { byField } from "../../model/event.ts";
+import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
+import { formatPrerequisites } from "../../model/order.ts";
+import { ok } from "../../model/outcome.ts";
+import type { Pin } from "../../model/images/pin.ts";
+import type { PromiseTerms } from "../../model/promise.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { applyCommand, stewardEvent } from "./log/apply.ts";
+import { closeDraft, openDraft } from "./log/draft.ts";
+import { settleJob } from "./jobs/apply-job.ts";
+import { jobRestored } from "./jobs/recovery.ts";
+import { termsOf } from "./leader/pending-calls.ts";
+import type { Homes } from "./scheduling/data-nodes.ts";
+import { versionsAmong, waitingFor } from "./dependencies.ts";
+import type { CohortState } from "./state.ts";
+import { formatImages } from "../../model/template.ts";
+import type { AwaitedVersions } from "../../model/version-order.ts";
+import type { StoreState } from "./store/state.ts";
+
+export interface BootstrapParams {
+  readonly group: GroupId;
+  readonly deployment: DeploymentId;
+  readonly epoch: number;
+  readonly founder: NodeId;
+  readonly spec: DeploymentSpec;
+  readonly templateHash: string;
+  readonly pins?: readonly Pin[];
+  readonly voters: readonly NodeId[];
+  /** Leader of the first term. Its state is complete, so it may act before it has written an entry. */
+  readonly lead?: NodeId;
+  /**
+   * Nodes that offered to run the first replicas, in slot order. The leader starts with these awards and
+   * schedules the rest.
+   */
+  readonly places?: readonly NodeId[];
+  /** Nodes that have data from an earlier deployment of this name, by slot. */
+  readonly homes?: Homes;
+  /** The deployment had already started before it was lost, so it does not wait for its dependencies. */
+  readonly hasBegun?: true;
+  /** A job's last run, when restoring from a backup. */
+  readonly lastRun?: Run;
+  /** A store's contents, when restoring from a backup. */
+  readonly store?: StoreState;
+  /** Versions of the dependencies that the deployment waits for. Set only if all nodes support this field. */
+  readonly afterVersions?: AwaitedVersions;
+  /** ID of the create request. A retry gets its response from the state. */
+  readonly requestId: string;
+  /** The caller's name, for the history. Set only if all nodes support this field. */
+  readonly by?: string;
+  /** Wall clock, milliseconds since 1970. */
+  readonly atMs: number;
+}
+
+/** Index of the bootstrap snapshot: the log's first entry follows it. */
+export const bootstrapIndex = 1;
+/** Raft term of the bootstrap snapshot. */
+export const bootstrapTerm = 1;
+
+/** Returns the state as if the create request and the first awards had been applied at `bootstrapIndex`. */
+export function initialCohortState(params: BootstrapParams): CohortState {
+  const state = declaredState(params);
+  const { places = [], templateHash, atMs, founder: actor } = params;
+  if (state.spec.job !== undefined) {
+    // A job gets no initial awards, because it may have no run yet. The leader schedules its tries.
+    const draft = openDraft(state, bootstrapIndex, { atMs, actor });
+    settleJob(draft);
+    return closeDraft(draft);
+  }
+  if (places.length === 0) return state;
+  const awards = places.map((node, replica) => ({ replica, node }));
+  const reason = "offered when the deployment was founded";
+  const command = { kind: "award", templateHash, awards, reason, atMs, actor, proposal: 0 } as const;
+  return applyCommand({ ...state, index: bootstrapIndex - 1 }, command, bootstrapIndex).state;
+}
+
+/** Returns each node's initial awards. */
+export function firstAwards(state: CohortState): ReadonlyMap<NodeId, readonly PromiseTerms[]> {
+  const awards = new Map<NodeId, PromiseTerms[]>();
+  for (const promise of state.promises.values()) {
+    const terms = awards.get(promise.node) ?? [];
+    terms.push(termsOf(state, promise));
+    awards.set(promise.node, terms);
+  }
+  return awards;
+}
+
+function declaredState(params: BootstrapParams): CohortState {
+  const { spec, templateHash, voters, lead, pins = [] } = params;
+  const awaits = params.hasBegun === true ? {} : (spec.after ?? {});
+  assert(voters.length > 0, "a new cohort has at least one voter");
+  const order = spec.after === undefined ? "" : `, after ${formatPrerequisites(spec.after)}`;
+  const stamp = {
+    deployment: deploymentName(spec),
+    index: bootstrapIndex,
+    epoch: params.epoch,
+    atMs: params.atMs,
+  } as const;
+  return {
+    group: params.group,
+    deployment: params.deployment,
+    epoch: params.epoch,
+    founder: params.founder,
+    declaredMs: params.atMs,
+    index: bootstrapIndex,
+    status: "active",
+    spec,
+    templateHash,
+    specVersion: 1,
+    charterVersion: 1,
+    voters: [...voters],
+    steward: lead,
+    stewardTerm: lead === undefined ? 0 : bootstrapTerm,
+    nextOrdinal: 1,
+    emptyOtherwise: 0,
+    promises: new Map(),
+    templates: new Map([[templateHash, spec.template]]),
+    pins: new Map(pins.length === 0 ? [] : [[templateHash, pins]]),
+    requests: new Map([
+      [
+        params.requestId,
+        ok({
+          deployment: params.deployment,
+          templateHash,
+          desired: spec.replicas,
+          changed: true,
+          epoch: params.epoch,
+          index: bootstrapIndex,
+          notes: [],
+        }),
+      ],
+    ]),
+    unplaced: waitingFor(awaits),
+    awaits,
+    awaitedVersions: versionsAmong(params.afterVersions, awaits),
+    heldUpdate: undefined,
+    homes: params.homes ?? new Map(),
+    closed: new Set(),
+    replacements: new Map(),
+    rollout: undefined,
+    relations: undefined,
+    job: params.lastRun && jobRestored(params.lastRun, templateHash, params.atMs),
+    ...(params.store === undefined ? {} : { store: params.store }),
+    history: [
+      {
+        ...stamp,
+        kind: "declared",
+        actor: "user",
+        ...byField(params.by),
+        cause: `founded with ${spec.replicas} of ${formatImages(spec.template)}${order}`,
+      },
+      ...(lead === undefined
+        ? []
+        : [{ ...stamp, ...stewardEvent(lead, bootstrapTerm), actor: params.founder }]),
+    ],
+    historyCount: lead === undefined ? 1 : 2,
+  };
+}

@@ -1,0 +1,161 @@
+/**
+ * Start order: the dependencies that a new deployment waits for before its first replica (H21). The state
+ * holds the unmet conditions. A condition is removed once it has been met and is never checked again.
+ */
+import type { DeploymentName } from "../../model/ids.ts";
+import {
+  areSamePrerequisites,
+  hindranceOf,
+  isReached,
+  formatReached,
+  formatWaiting,
+  type Prerequisites,
+  type Standing,
+} from "../../model/order.ts";
+import type { DeploymentSpec } from "../../model/spec.ts";
+import type { Instant } from "../machine.ts";
+import { note, type Draft } from "./log/draft.ts";
+import type { CohortState } from "./state.ts";
+import { earlier, type StewardStep } from "./leader/steward-step.ts";
+import {
+  isSameAwaited,
+  standingSince,
+  type AwaitedVersions,
+  type ReportedVersion,
+} from "../../model/version-order.ts";
+import type { CohortInput } from "./messages.ts";
+
+/**
+ * Returns whether the deployment still waits for a condition in `after`, and so has never scheduled a
+ * replica.
+ */
+export function isWaiting({ awaits }: Pick<CohortState, "awaits">): boolean {
+  return Object.keys(awaits).length > 0;
+}
+
+/** Returns the reasons why nothing is scheduled. The key changes with the dependencies' problems. */
+export function waitingFor(
+  awaits: Prerequisites,
+  standings: ReadonlyMap<DeploymentName, Standing> = new Map(),
+): CohortState["unplaced"] {
+  const entries = Object.entries(awaits);
+  if (entries.length === 0) return { key: "", reasons: [] };
+  const statuses = entries.map(([name]) => standings.get(name));
+  const known = statuses.map((standing) => (hindranceOf(standing) === undefined ? "" : standing));
+  return {
+    key: `after:${known.join()}`,
+    reasons: entries.map(([name, milestone], at) => formatWaiting(name, milestone, statuses[at])),
+  };
+}
+
+/** Returns whether a dependency has ended without meeting its condition, so that a user must intervene. */
+export function hasFailedDependency(state: Pick<CohortState, "awaits" | "unplaced">): boolean {
+  return isWaiting(state) && /\b(?:ended|failed|taken-back)\b/.test(state.unplaced.key);
+}
+
+/**
+ * Updates the dependencies of a waiting deployment from a new spec, skipping conditions that were already
+ * met. A deployment that has started is not affected.
+ */
+export function applyDependencies(draft: Draft, { after = {} }: DeploymentSpec): void {
+  const { spec, awaits } = draft;
+  if (!isWaiting(draft) || areSamePrerequisites(after, spec.after)) return;
+  const isSeen = (name: DeploymentName, milestone: string): boolean =>
+    spec.after?.[name] === milestone && awaits[name] === undefined;
+  waitFor(draft, Object.fromEntries(Object.entries(after).filter((one) => !isSeen(...one))));
+}
+
+/** Returns the versions of the dependencies that `after` names. */
+export function versionsAmong(versions: AwaitedVersions = {}, after: Prerequisites = {}): AwaitedVersions {
+  return Object.fromEntries(Object.entries(versions).filter(([name]) => Object.hasOwn(after, name)));
+}
+
+/**
+ * Makes a deployment that has not started wait for these versions, even if earlier versions met the
+ * conditions.
+ */
+export function beginAfter(draft: Draft, versions: AwaitedVersions): void {
+  if (Object.keys({ ...versions, ...draft.awaitedVersions }).length === 0) return;
+  const after = Object.entries(draft.spec.after ?? {});
+  draft.awaitedVersions = versions;
+  waitFor(
+    draft,
+    Object.fromEntries(after.filter(([name]) => (draft.awaits[name] ?? versions[name]) !== undefined)),
+  );
+}
+
+export function applyReached(draft: Draft, seen: Prerequisites, versions: AwaitedVersions = {}): void {
+  const awaited = Object.entries(draft.awaits);
+  const reached = awaited.filter(
+    ([name, milestone]) =>
+      seen[name] === milestone && isSameAwaited(versions[name], draft.awaitedVersions[name]),
+  );
+  if (reached.length === 0) return;
+  waitFor(draft, Object.fromEntries(awaited.filter((one) => !reached.includes(one))));
+  const causes = [...reached.map((one) => formatReached(...one)), ...draft.unplaced.reasons];
+  note(draft, { kind: isWaiting(draft) ? "unplaceable" : "placeable", cause: causes.join("; ") });
+}
+
+function waitFor(draft: Draft, awaits: Prerequisites): void {
+  draft.awaits = awaits;
+  draft.awaitedVersions = versionsAmong(draft.awaitedVersions, awaits);
+  draft.unplaced = waitingFor(awaits);
+}
+
+/**
+ * Delay before a dependency is reported as missing, because a deployment that was just created may not be
+ * found yet.
+ */
+export const missingMs = 1_000;
+
+/** The leader's tracker for the dependencies' status during its term. */
+export class DependencyTracker {
+  readonly #standings = new Map<DeploymentName, Standing>();
+  readonly #missingSince = new Map<DeploymentName, Instant>();
+  /** The dependencies' versions according to their endpoint lists. Held updates use this too. */
+  readonly versions = new Map<DeploymentName, ReportedVersion | "missing">();
+
+  heard(
+    { deployment, standing, heard }: Extract<CohortInput, { readonly kind: "other" }>,
+    now: Instant,
+  ): void {
+    if (standing === "missing") this.versions.set(deployment, standing);
+    else if (heard !== undefined) this.versions.set(deployment, heard);
+    this.#standings.set(deployment, standing);
+    if (standing !== "missing") this.#missingSince.delete(deployment);
+    else if (!this.#missingSince.has(deployment)) this.#missingSince.set(deployment, now);
+  }
+
+  /**
+   * Proposes the conditions that have been met, or the reasons for waiting. Returns the time of the next
+   * check.
+   */
+  advance(step: StewardStep): Instant | undefined {
+    const { awaits, awaitedVersions, unplaced } = step.state;
+    const statuses = new Map(this.#standings);
+    for (const [name, awaited] of Object.entries(awaitedVersions)) {
+      const heard = this.versions.get(name);
+      statuses.set(name, heard === undefined ? "idle" : standingSince(awaited, heard));
+    }
+    const reached = Object.entries(awaits).filter(([name, milestone]) => {
+      const standing = statuses.get(name);
+      return standing !== undefined && isReached(milestone, standing);
+    });
+    if (reached.length > 0) {
+      const versions = Object.keys(awaitedVersions).length === 0 ? {} : { versions: awaitedVersions };
+      if (!step.isInFlight("reached"))
+        step.propose({ kind: "reached", seen: Object.fromEntries(reached), ...versions });
+      return undefined;
+    }
+    let againAt: Instant | undefined;
+    for (const [name, since] of this.#missingSince) {
+      if (awaits[name] === undefined || step.now >= since + missingMs) continue;
+      statuses.delete(name);
+      againAt = earlier(againAt, since + missingMs);
+    }
+    const { key, reasons } = waitingFor(awaits, statuses);
+    if (key !== unplaced.key && !step.isInFlight("unplaceable"))
+      step.propose({ kind: "unplaceable", key, reasons });
+    return againAt;
+  }
+}

@@ -1,0 +1,147 @@
+/**
+ * The leader's job controller. It proposes runs when they are due and schedules the tries of the active run.
+ */
+import type { Calendar, JobSpec } from "../../../model/jobs/job.ts";
+import type { JobState, Task, ActiveRun } from "../../../model/jobs/job-state.ts";
+import type { Instant } from "../../machine.ts";
+import { lossOf } from "../fleet.ts";
+import type { Leases } from "../leader/leases.ts";
+import type { Scheduler } from "../scheduling/scheduler.ts";
+import { isOccupying } from "../state.ts";
+import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import type { DueChange } from "./commands.ts";
+import { isOpen, isUnstarted, scheduleKey } from "./runs.ts";
+import { VotersClock } from "./voters-clock.ts";
+
+/** Longest wait before the time is read again, because wall clocks can be adjusted. */
+const clockPollMs = 60_000;
+/**
+ * If the clocks go back by more than this, they were wrong before and the schedule continues from the
+ * present. After a smaller step back, no due time repeats.
+ */
+const correctionMs = 7 * 24 * 3_600_000;
+
+export class JobController {
+  readonly clock = new VotersClock();
+  readonly #calendar: Calendar;
+  /** End of each try's backoff. A new leader restarts the backoff. */
+  #pauses = new Map<string, Instant>();
+  #deadline: Instant | undefined;
+
+  constructor(calendar: Calendar) {
+    this.#calendar = calendar;
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  advance(
+    step: StewardStep,
+    job: JobState,
+    { scheduler, leases }: { readonly scheduler: Scheduler; readonly leases: Leases },
+  ): void {
+    const { state } = step;
+    this.#deadline = undefined;
+    breakLost(step, leases);
+    const { work } = job;
+    const templateHash = work?.templateHash ?? state.templateHash;
+    const template = state.templates.get(templateHash) ?? state.spec.template;
+    const ofRun = { ...step, state: { ...state, templateHash, spec: { ...state.spec, template } } };
+    scheduler.advance(ofRun, work === undefined ? [] : this.#slotsToFill(step, work));
+    this.#keepSchedule(step, job);
+    for (const part of [scheduler, leases, this.clock])
+      this.#deadline = earlier(this.#deadline, part.deadline());
+  }
+
+  #slotsToFill({ state, now }: StewardStep, { number, tasks }: ActiveRun): readonly number[] {
+    const keyOf = ({ completion, failed }: Task): string => `${number}/${completion}/${failed}`;
+    const idle = tasks.filter(({ promise }) => promise === undefined);
+    this.#pauses = new Map(
+      idle.map((task) => [keyOf(task), this.#pauses.get(keyOf(task)) ?? now + (task.pauseMs ?? 0)]),
+    );
+    for (const until of this.#pauses.values())
+      if (until > now) this.#deadline = earlier(this.#deadline, until);
+    const held = [...state.promises.values()].filter(isOccupying);
+    // The previous run may still be running in any slot.
+    if (held.some(({ stage, phase }) => stage === "releasing" && phase !== "completed")) return [];
+    return idle
+      .filter((task) => (this.#pauses.get(keyOf(task)) ?? now) <= now)
+      .map(({ slot }) => slot)
+      .filter((slot) => !held.some(({ replica }) => replica === slot));
+  }
+
+  #keepSchedule(step: StewardStep, job: JobState): void {
+    const { now, state } = step;
+    const settings = state.status === "active" && state.spec.replicas > 0 ? state.spec.job : undefined;
+    if (settings?.schedule === undefined || step.isInFlight("due") || step.isInFlight("too-late"))
+      return this.clock.cancel();
+    const nextCheckAt = (): Instant => {
+      const { reading } = this.clock;
+      if (reading === undefined || job.plan === undefined || isInDoubt(job)) return now;
+      const times = [job.plan.nextMs ?? Infinity, ...startDeadlines(job, settings).map(({ atMs }) => atMs)];
+      return Math.min(reading.at + clockPollMs, Math.min(...times) - reading.offsetMs);
+    };
+    if (now >= nextCheckAt() || this.clock.deadline() !== undefined) {
+      const nowMs = this.clock.read(step);
+      if (nowMs === undefined) return;
+      const change = this.#due(job, settings, nowMs);
+      if (change !== undefined) return step.propose(change);
+    }
+    this.#deadline = earlier(this.#deadline, Math.max(nextCheckAt(), now + 1));
+  }
+
+  #due(job: JobState, settings: JobSpec, nowMs: number): DueChange | undefined {
+    const [{ schedule: times, timeZone }, schedule] = [settings, scheduleKey(settings)];
+    if (times === undefined || schedule === undefined) return undefined;
+    const late = startDeadlines(job, settings).find(({ atMs }) => nowMs >= atMs);
+    if (late !== undefined) return { kind: "too-late", run: late.run };
+    const { plan, lastDueMs = nowMs } = job;
+    const isCorrected = lastDueMs - nowMs > correctionMs;
+    const wasMs = plan?.nextMs;
+    const isDue = wasMs !== undefined && nowMs >= wasMs;
+    if (plan !== undefined && !isDue && !isInDoubt(job) && !(isCorrected && wasMs !== undefined))
+      return undefined;
+    const fromMs = isCorrected ? nowMs : Math.max(nowMs, lastDueMs);
+    const { lastMs, nextMs } = this.#calendar({ schedule: times, timeZone }, fromMs);
+    return {
+      ...{ kind: "due", schedule, nowMs: fromMs },
+      ...(wasMs === undefined ? {} : { wasMs }),
+      ...(isDue ? { runMs: Math.max(wasMs, lastMs ?? wasMs) } : {}),
+      ...(nextMs === undefined ? {} : { nextMs }),
+    };
+  }
+}
+
+/**
+ * Returns whether the previous cohort may have run the next due time. False for a schedule that is never due.
+ */
+function isInDoubt(job: JobState): boolean {
+  return job.isInDoubt === true && job.plan?.nextMs !== undefined;
+}
+
+/** Returns the start deadline of each scheduled run that has not started. */
+function startDeadlines(
+  job: JobState,
+  { startWithinMs }: JobSpec,
+): readonly { readonly run: number; readonly atMs: number }[] {
+  if (startWithinMs === undefined) return [];
+  return job.runs
+    .filter((run) => isOpen(run) && run.cause === "schedule" && isUnstarted(job, run))
+    .map(({ number, dueMs }) => ({ run: number, atMs: dueMs + startWithinMs + 1 }));
+}
+
+/**
+ * Breaks the promises of lost nodes. The try of an exclusive job counts as lost only after its lease expires.
+ */
+function breakLost(step: StewardStep, leases: Leases): void {
+  const forgotten = leases.advance(step);
+  if (step.isInFlight("break")) return;
+  const lost = [...step.state.promises.values()].filter(
+    (one) => isOccupying(one) && step.isLost(one.node) && !step.isLeased(one.id),
+  );
+  for (const [node, promises] of Map.groupBy(lost, (one) => one.node))
+    step.propose({ kind: "break", promises: promises.map(({ id }) => id), ...lossOf(step.fleet, node) });
+  if (forgotten.length > 0)
+    step.propose({ kind: "break", promises: forgotten, reason: "its node no longer has it" });
+}

@@ -1,0 +1,116 @@
+/**
+ * Carries a job across cohorts: after quorum loss, after a restore from backup, and when the two sides of a
+ * partition merge.
+ */
+import type { Branch } from "../../../model/ancestry.ts";
+import type { Run } from "../../../model/jobs/job.ts";
+import { noRuns, type JobState, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
+import { hashAlone } from "../../../model/spec-version.ts";
+import type { Draft } from "../log/draft.ts";
+import type { CohortState } from "../state.ts";
+import { bounded, isPlaceholder, isOpen, revise } from "./runs.ts";
+
+/**
+ * If the other side's latest due time is further ahead of this side's clock than this, its clock was wrong.
+ */
+const aheadMaxMs = 60_000;
+
+function lost(run: KeptRun, reason: string, atMs: number): KeptRun {
+  return isOpen(run)
+    ? { ...run, result: "lost", reason: `may have run halfway: ${reason}`, endedMs: atMs }
+    : run;
+}
+
+/**
+ * Returns the job's state after recovery from quorum loss. The surviving state may lack the last entries, so
+ * a job that must not run twice starts nothing that those entries may have started.
+ */
+export function jobRecovered({ job, spec, promises }: CohortState, atMs: number): JobState | undefined {
+  if (job === undefined) return undefined;
+  const sharedBelow = job.runs.find(isOpen)?.number ?? job.nextNumber;
+  if (spec.guarantee === undefined && spec.job?.tries !== 1) return { ...job, sharedBelow };
+  const { work, ...rest } = job;
+  const isFollowed =
+    work !== undefined &&
+    work.nextCompletion === work.settings.completions &&
+    work.tasks.every(({ promise }) => promise !== undefined && promises.has(promise));
+  const goesOn = (run: Run): boolean => isFollowed && run.result === "working";
+  const runs = job.runs.map((run) => (goesOn(run) ? run : lost(run, "its cohort was founded anew", atMs)));
+  return { ...rest, ...(isFollowed ? { work } : {}), runs, sharedBelow, isInDoubt: true };
+}
+
+/**
+ * Returns the job's state after a restore. `last` is the latest run in the backup. Due times since the backup
+ * may have run, so the schedule continues from the present.
+ */
+export function jobRestored(last: Run, templateHash: string, atMs: number): JobState {
+  const isServed = last.templateHash !== undefined && hashAlone(last.templateHash) === templateHash;
+  const run = lost(isServed ? { ...last, templateHash } : last, "the fleet was restored from a backup", atMs);
+  return {
+    ...noRuns,
+    nextNumber: last.number + 1,
+    runs: [run],
+    ...(isServed ? { servedHash: templateHash } : {}),
+  };
+}
+
+/** Merges the runs of a yielding lineage into the list. Work that it has done is not repeated here. */
+export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined): void {
+  const { job } = draft;
+  if (job === undefined || other === undefined) return;
+  const isOlder = draft.relations?.line.some(({ group }) => group === from.group) === true;
+  const isYounger = from.line.some(({ group }) => group === draft.base.group);
+  const [own, its] = [job.sharedBelow ?? 0, other.sharedBelow ?? 0];
+  const sharedBelow = isOlder ? own : isYounger ? its : Math.min(own, its);
+  const isSame = (a: Run, b: Run): boolean => a.number === b.number && a.dueMs === b.dueMs;
+  // A third side of the partition may have used the same number for the same time.
+  const isSameOfOther = (one: Run, run: Run): boolean =>
+    isSame(one, run) &&
+    (one.begunMs === run.begunMs ||
+      (one.begunMs === undefined && !isPlaceholder(one)) ||
+      (run.begunMs === undefined && isOpen(run)));
+  // An awarded try may have started, even if its leader never received a report.
+  const isForeign = ({ promise }: Task): boolean =>
+    promise !== undefined &&
+    !draft.promises.has(promise) &&
+    !draft.base.history.some((line) => line.promise === promise);
+  const hasOwnTry = (one: Run, run: Run): boolean =>
+    run.tries > one.tries ||
+    run.nodes.some((node) => !one.nodes.includes(node)) ||
+    (other.work?.number === run.number && other.work.tasks.some(isForeign));
+  const isKnown = (run: Run): boolean =>
+    job.runs.some((one) => {
+      if (one.isOfOtherSide === true) return isSameOfOther(one, run) && isOpen(run);
+      if (!isSame(one, run) || hasOwnTry(one, run)) return false;
+      return one.begunMs === run.begunMs && (isOpen(run) || one.endedMs === run.endedMs);
+    });
+  const news = other.runs
+    .filter((run) => run.number >= sharedBelow && !isKnown(run))
+    .map((run): KeptRun => ({
+      ...lost(run, "its side of a cut has yielded", draft.atMs),
+      isOfOtherSide: true,
+    }));
+  const stale = (one: Run): boolean =>
+    one.isOfOtherSide === true && news.some((run) => isSameOfOther(one, run));
+  const others = [...job.runs.filter((one) => one.isOfOtherSide === true && !stale(one)), ...news];
+  const runs = [
+    ...others.toSorted((a, b) => a.dueMs - b.dueMs),
+    ...job.runs.filter((one) => one.isOfOtherSide !== true),
+  ];
+  const { plan, lastDueMs = 0 } = other;
+  const isAhead =
+    plan !== undefined &&
+    lastDueMs <= draft.atMs + aheadMaxMs &&
+    plan.schedule === job.plan?.schedule &&
+    (plan.nextMs ?? 0) > (job.plan.nextMs ?? Infinity);
+  const isServed = other.runs.some(
+    (run) => run.templateHash === draft.templateHash && !isOpen(run) && !isPlaceholder(run),
+  );
+  revise(draft, {
+    ...job,
+    runs: bounded(runs),
+    nextNumber: Math.max(job.nextNumber, other.nextNumber),
+    ...(isAhead ? { plan, lastDueMs } : {}),
+    ...(isServed ? { servedHash: draft.templateHash } : {}),
+  });
+}

@@ -1,0 +1,100 @@
+/**
+ * Transfers leadership away from a nearly full or much smaller machine. Leading is cheap, but a full machine
+ * has nothing to spare. To prevent flapping, the successor must have three times the free share that triggers
+ * a transfer, and every transfer is delayed.
+ */
+import type { NodeId } from "../../../model/ids.ts";
+import type { Resources } from "../../../model/spec.ts";
+import type { Instant } from "../../machine.ts";
+import type { Candidate } from "../messages.ts";
+import { staggerOf } from "../scheduling/balance.ts";
+import type { StewardStep } from "./steward-step.ts";
+
+/** A machine is nearly full if less than this share of its CPU or memory is free. */
+const nearlyFullShare = 0.1;
+const successorFreeShare = 0.3;
+/** A machine counts as weak if another one is this many times larger. */
+const weakFactor = 4;
+
+export interface Succession {
+  readonly voter: NodeId;
+  readonly reason: string;
+}
+
+export class Leadership {
+  #since: Instant | undefined;
+  #deadline: Instant | undefined;
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  /** Whether a transfer is pending, so that changes in free capacity matter. */
+  get isWatching(): boolean {
+    return this.#since !== undefined;
+  }
+
+  /**
+   * Returns the voter that should take over as leader, once a better voter has been available for a while.
+   */
+  check(step: StewardStep, self: NodeId, voters: readonly NodeId[]): Succession | undefined {
+    const { state, now, options } = step;
+    this.#deadline = undefined;
+    const successor = state.status === "active" ? betterSteward(step, self, voters) : undefined;
+    if (successor === undefined) {
+      this.#since = undefined;
+      return undefined;
+    }
+    this.#since ??= now;
+    // Stagger the transfers of this node's deployments, as replica moves are staggered.
+    const dueAt = this.#since + options.balanceMs * (1 + staggerOf(state.deployment));
+    if (now < dueAt) {
+      this.#deadline = dueAt;
+      return undefined;
+    }
+    this.#since = undefined;
+    return successor;
+  }
+}
+
+function betterSteward(
+  { fleet, state: { deployment } }: StewardStep,
+  self: NodeId,
+  voters: readonly NodeId[],
+): Succession | undefined {
+  const own = fleet.alive.get(self);
+  if (own === undefined) return undefined;
+  const roomy = voters
+    .flatMap((id) => fleet.alive.get(id) ?? [])
+    .filter((one) => one.id !== self && one.isClosed !== true && one.isLeaving !== true)
+    .filter((one) => freeShare(one) >= successorFreeShare)
+    .toSorted((a, b) => (a.id < b.id ? -1 : 1));
+  const isFull = isNearlyFull(own);
+  const able = isFull ? roomy : roomy.filter((one) => isWeak(own.capacity, one.capacity));
+  // Spread the deployments that one machine leads over several successors.
+  const next = able[Math.floor((staggerOf(deployment) * able.length) / 4) % able.length];
+  if (next === undefined) return undefined;
+  const why = isFull ? "is nearly full" : "is much smaller";
+  return { voter: next.id, reason: `${own.name} ${why}, and ${next.name} has room` };
+}
+
+export function isNearlyFull(node: Candidate): boolean {
+  return freeShare(node) < nearlyFullShare;
+}
+
+/** Returns the smaller of the free shares of CPU and memory. */
+function freeShare({ free, capacity }: Candidate): number {
+  const share = (of: keyof Resources): number =>
+    capacity === undefined || capacity[of] === 0 ? 1 : free[of] / capacity[of];
+  return Math.min(share("cpuMillis"), share("memoryBytes"));
+}
+
+/**
+ * Returns whether `own` is much smaller in one resource and larger in none, so two machines are never both
+ * weak relative to each other.
+ */
+function isWeak(own: Resources | undefined, other: Resources | undefined): boolean {
+  if (own === undefined || other === undefined) return false;
+  const [cpu, memory] = [other.cpuMillis / own.cpuMillis, other.memoryBytes / own.memoryBytes];
+  return Math.min(cpu, memory) >= 1 && Math.max(cpu, memory) >= weakFactor;
+}

@@ -1,0 +1,99 @@
+/**
+ * The leases under which the replicas of an exclusive deployment run. Nodes renew them periodically. The
+ * leader grants a lease only after a quorum has confirmed its leadership. It reassigns a slot only after
+ * every lease that it or an earlier leader may have granted for that slot has expired.
+ *
+ * Each side measures time on its own clock, and the node starts counting before it sends its request, so
+ * clocks are never compared.
+ */
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import { leaseWaitMs } from "../../../model/lease.ts";
+import type { Instant } from "../../machine.ts";
+import { hasRun } from "../scheduling/data-nodes.ts";
+import { bootstrapTerm } from "../bootstrap.ts";
+import { isOccupying, type CohortState } from "../state.ts";
+import { earlier, type StewardStep } from "./steward-step.ts";
+
+export class Leases {
+  /**
+   * The latest time at which each lease may have been granted. For the leases of earlier leaders, this is
+   * when this leader knew that they had lost their quorum.
+   */
+  readonly #grantedAt = new Map<PromiseId, Instant>();
+  /** Promises that their nodes no longer report. */
+  readonly #missing = new Set<PromiseId>();
+  #hasBegun = false;
+  /**
+   * No lease is granted before this time, because replicas of a previous cohort may still run on their last
+   * lease.
+   */
+  #opensAt: Instant | undefined;
+  #deadline: Instant | undefined;
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  /** Called once this leader may act. From then on no other node grants leases. */
+  begin({ state, now }: Pick<StewardStep, "state" | "now">, term: number): void {
+    if (this.#hasBegun) return;
+    this.#hasBegun = true;
+    if (state.spec.guarantee === undefined) return;
+    const isNew = [...state.promises.values()].every(({ phase }) => !hasRun(phase));
+    if (state.epoch > 1 && isNew) this.#opensAt = now + leaseWaitMs;
+    // No lease can have been granted before the first leader's term.
+    for (const { id, stage } of state.promises.values())
+      if (term > bootstrapTerm || stage !== "awarded") this.#grantedAt.set(id, now);
+  }
+
+  /** Grants leases and returns the promises that got one. A lost node gets none. */
+  grant(
+    { state, now, isLost }: StewardStep,
+    { node, promises }: { readonly node: NodeId; readonly promises: readonly PromiseId[] },
+    isGivenUp: (promise: PromiseId) => boolean,
+  ): readonly PromiseId[] {
+    // A deployment that is being deleted gets no renewals, so a new deployment with its name waits for at
+    // most one lease period.
+    const isOpen = state.status === "active" && now >= (this.#opensAt ?? now);
+    if (!this.#hasBegun || !isOpen || isLost(node)) return [];
+    const granted = promises.filter((id) => {
+      const promise = state.promises.get(id);
+      return promise?.node === node && isOccupying(promise) && !isGivenUp(id) && !this.#missing.has(id);
+    });
+    for (const id of granted) this.#grantedAt.set(id, now);
+    return granted;
+  }
+
+  isLeased({ spec }: Pick<CohortState, "spec">, promise: PromiseId, now: Instant): boolean {
+    if (spec.guarantee === undefined) return false;
+    const grantedAt = this.#grantedAt.get(promise);
+    return !this.#hasBegun || (grantedAt !== undefined && now < grantedAt + leaseWaitMs);
+  }
+
+  /**
+   * Records that the node has forgotten the promise. The node may not have discovered its running containers
+   * yet.
+   */
+  missing(promise: PromiseId): void {
+    this.#missing.add(promise);
+  }
+
+  /** Returns the missing promises whose lease has expired, and sets the deadline for the next check. */
+  advance({ state, now, isLost, isLeased }: StewardStep): readonly PromiseId[] {
+    this.#deadline = undefined;
+    for (const id of this.#grantedAt.keys()) if (!state.promises.has(id)) this.#grantedAt.delete(id);
+    const over: PromiseId[] = [];
+    for (const id of this.#missing) {
+      const promise = state.promises.get(id);
+      if (promise === undefined || !isOccupying(promise)) this.#missing.delete(id);
+      else if (!isLeased(id)) over.push(id);
+    }
+    for (const [id, grantedAt] of this.#grantedAt) {
+      const node = state.promises.get(id)?.node;
+      const isWaitedFor = this.#missing.has(id) || (node !== undefined && isLost(node));
+      if (isWaitedFor && now < grantedAt + leaseWaitMs)
+        this.#deadline = earlier(this.#deadline, grantedAt + leaseWaitMs);
+    }
+    return over;
+  }
+}

@@ -1,0 +1,29 @@
+/**
+ * A one-off is normally deleted by its caller. If the caller has died, the leader deletes it after an hour
+ * without a running replica.
+ */
+import type { Instant } from "../../machine.ts";
+import type { StewardStep } from "./steward-step.ts";
+
+export const oneOffKeptMs = 3_600_000;
+const againMs = 5_000;
+
+/** Deletes an idle one-off. The hour is measured on this leader's clock, so it restarts with a new leader. */
+export class OneOffExpiry {
+  #dueAt: Instant | undefined;
+
+  deadline(): Instant | undefined {
+    return this.#dueAt;
+  }
+
+  advance({ state, now, isLost, propose }: StewardStep): void {
+    const isIdle =
+      state.spec.template.oneOff !== undefined &&
+      state.status === "active" &&
+      !state.promises.values().some(({ phase, node }) => phase === "running" && !isLost(node));
+    this.#dueAt = isIdle ? (this.#dueAt ?? now + oneOffKeptMs) : undefined;
+    if (this.#dueAt === undefined || now < this.#dueAt) return;
+    this.#dueAt = now + againMs;
+    propose({ kind: "delete", requestId: `one-off/${state.index}` });
+  }
+}

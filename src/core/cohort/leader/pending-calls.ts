@@ -1,0 +1,255 @@
+/**
+ * The calls that a leader retries until the node responds: awards, releases and inquiries (requests for all
+ * of a node's reports). The pending calls are derived from the replicated state on each pass. Only the send
+ * times are kept here, so a new leader simply resends everything.
+ */
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import { pinsField } from "../../../model/images/pin.ts";
+import type { PromiseTerms } from "../../../model/promise.ts";
+import type { Instant } from "../../machine.ts";
+import { nodeName } from "../fleet.ts";
+import { termsOfTry } from "../jobs/tries.ts";
+import type { CohortState, PromiseRecord } from "../state.ts";
+import { earlier, type StewardStep } from "./steward-step.ts";
+import { keptImages, lacksPins, pinsOfAward } from "../versions/pins.ts";
+import { portWaitOf } from "../versions/port-wait.ts";
+import { reloadedCopies } from "../../../model/config.ts";
+import type { CohortCommand } from "../log/commands.ts";
+
+interface Sent {
+  readonly firstAt: Instant;
+  readonly dueAt: Instant;
+}
+
+interface Inquiry {
+  readonly id: number;
+  readonly dueAt: Instant;
+  /** The node's promises when the inquiry was first sent. Any that are missing from the response are gone. */
+  readonly expected: ReadonlySet<PromiseId>;
+}
+
+export class PendingCalls {
+  readonly #awards = new Map<PromiseId, Sent>();
+  readonly #releases = new Map<PromiseId, Sent>();
+  readonly #inquiries = new Map<NodeId, Inquiry>();
+  readonly #toInquire = new Set<NodeId>();
+  #nextInquiry = 1;
+  #deadline: Instant | undefined;
+
+  /** Schedules a request for all of the node's reports. The request also tells the node who the leader is. */
+  inquire(node: NodeId): void {
+    this.#toInquire.add(node);
+    this.#inquiries.delete(node);
+  }
+
+  isInquiring(node: NodeId): boolean {
+    return this.#toInquire.has(node) || this.#inquiries.has(node);
+  }
+
+  get hasOpenInquiries(): boolean {
+    return this.#toInquire.size > 0 || this.#inquiries.size > 0;
+  }
+
+  /**
+   * Records that the node has accepted the release. From then on the release is resent only to check
+   * progress.
+   */
+  releaseAccepted(promise: PromiseId, dueAt: Instant): void {
+    const sent = this.#releases.get(promise);
+    if (sent !== undefined) this.#releases.set(promise, { ...sent, dueAt });
+  }
+
+  /**
+   * Restarts the award's timeout while the node preempts other replicas, which can take as long as they need
+   * to stop.
+   */
+  preemptionStarted(promise: PromiseId, now: Instant): void {
+    const sent = this.#awards.get(promise);
+    if (sent !== undefined) this.#awards.set(promise, { ...sent, firstAt: now });
+  }
+
+  /**
+   * Closes the inquiry and returns the promises that a complete response must list. Returns undefined if this
+   * is not the open inquiry.
+   */
+  inquiryAnswered(node: NodeId, inquiry: number): ReadonlySet<PromiseId> | undefined {
+    const open = this.#inquiries.get(node);
+    if (open?.id !== inquiry) return undefined;
+    this.#inquiries.delete(node);
+    return open.expected;
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  /**
+   * Sends the calls that are due.
+   * - `isSettling`: whether the promise's outcome is being decided or is not committed yet.
+   * - `makesRoom`: whether the award may preempt replicas of lower priority.
+   */
+  advance(
+    step: StewardStep,
+    {
+      isSettling,
+      makesRoom,
+    }: {
+      readonly isSettling: (promise: PromiseId) => boolean;
+      readonly makesRoom: (promise: PromiseRecord) => boolean;
+    },
+  ): void {
+    this.#deadline = undefined;
+    this.#forgetGone(step.state);
+    this.#sendInquiries(step);
+    const awards = new Map<NodeId, PromiseRecord[]>();
+    const releases = new Map<NodeId, PromiseRecord[]>();
+    for (const promise of step.state.promises.values()) {
+      if (promise.stage === "promised" || !step.fleet.alive.has(promise.node)) continue;
+      if (isSettling(promise.id)) continue;
+      const queue = promise.stage === "awarded" ? awards : releases;
+      const ofNode = queue.get(promise.node);
+      if (ofNode === undefined) queue.set(promise.node, [promise]);
+      else ofNode.push(promise);
+    }
+    this.#sendAwards(step, awards, makesRoom);
+    this.#sendReleases(step, releases);
+  }
+
+  #sendAwards(
+    step: StewardStep,
+    byNode: ReadonlyMap<NodeId, readonly PromiseRecord[]>,
+    makesRoom: (promise: PromiseRecord) => boolean,
+  ): void {
+    for (const [to, waiting] of byNode) {
+      const overdue = waiting.filter((promise) => {
+        const sent = this.#awards.get(promise.id);
+        const isOverdue = sent !== undefined && step.now >= sent.firstAt + step.options.awardTimeoutMs;
+        return isOverdue && !step.isLeased(promise.id);
+      });
+      if (overdue.length > 0 && !step.isInFlight("break"))
+        step.propose({
+          kind: "break",
+          promises: overdue.map((promise) => promise.id),
+          reason: `${nodeName(step.fleet, to)} does not answer to the award`,
+        });
+      const due = this.#due(step, this.#awards, waiting);
+      for (const [isPressing, together] of Map.groupBy(due, makesRoom)) {
+        const promises = together.map((one) => ({ ...termsOf(step.state, one), ...portWaitOf(step, one) }));
+        const how = isPressing ? ({ makesRoom: true } as const) : {};
+        step.emit({ kind: "award", to, promises, cohort: step.cohort, ...how });
+      }
+    }
+  }
+
+  #sendReleases(step: StewardStep, byNode: ReadonlyMap<NodeId, readonly PromiseRecord[]>): void {
+    for (const [to, waiting] of byNode) {
+      const due = this.#due(step, this.#releases, waiting);
+      for (const stage of ["releasing", "broken"] as const) {
+        const promises = due.filter((promise) => promise.stage === stage).map((promise) => promise.id);
+        if (promises.length === 0) continue;
+        const reason = stage === "broken" ? "another replica has its place" : "no longer wanted";
+        step.emit({ kind: "release", to, promises, reason, cohort: step.cohort });
+      }
+    }
+  }
+
+  #sendInquiries(step: StewardStep): void {
+    const { now, options, state } = step;
+    for (const node of this.#toInquire) {
+      const expected = new Set<PromiseId>();
+      for (const promise of state.promises.values())
+        if (promise.node === node && promise.stage !== "awarded") expected.add(promise.id);
+      this.#inquiries.set(node, { id: this.#nextInquiry, dueAt: now, expected });
+      this.#nextInquiry += 1;
+    }
+    this.#toInquire.clear();
+    for (const [to, inquiry] of this.#inquiries) {
+      if (step.isLost(to)) this.#inquiries.delete(to);
+      if (!step.fleet.alive.has(to)) continue;
+      let { dueAt } = inquiry;
+      if (dueAt <= now) {
+        dueAt = now + options.inquiryResendMs;
+        this.#inquiries.set(to, { ...inquiry, dueAt });
+        const { cohort } = step;
+        const isAnew = lacksNetworks(step, to) || lacksPins(state, to) ? ({ isAnew: true } as const) : {};
+        const copies = reloadedCopies(state.spec.template);
+        const reloads = copies.length === 0 ? {} : { copies };
+        step.emit({ kind: "inquire", to, inquiry: inquiry.id, cohort, ...isAnew, ...reloads });
+      }
+      this.#deadline = earlier(this.#deadline, dueAt);
+    }
+  }
+
+  /** Returns the promises to send now, and marks them as sent. */
+  #due(
+    step: StewardStep,
+    sentById: Map<PromiseId, Sent>,
+    waiting: readonly PromiseRecord[],
+  ): readonly PromiseRecord[] {
+    const { now, options } = step;
+    return waiting.filter(({ id }) => {
+      const sent = sentById.get(id);
+      const isDue = sent === undefined || sent.dueAt <= now;
+      const dueAt = isDue ? now + options.resendMs : sent.dueAt;
+      if (isDue) sentById.set(id, { firstAt: sent?.firstAt ?? now, dueAt });
+      this.#deadline = earlier(this.#deadline, dueAt);
+      return isDue;
+    });
+  }
+
+  #forgetGone(state: CohortState): void {
+    for (const id of this.#awards.keys())
+      if (state.promises.get(id)?.stage !== "awarded") this.#awards.delete(id);
+    for (const id of this.#releases.keys()) if (!state.promises.has(id)) this.#releases.delete(id);
+  }
+}
+
+const kindsThatChangeCopies: ReadonlySet<string> = new Set([
+  "configs",
+  "declare",
+  "awaited",
+  "met",
+  "answer",
+]);
+
+/**
+ * Returns the nodes to send an inquiry to after this entry, because an inquiry carries the config copies that
+ * are reloaded in place. An award that was in flight has older copies.
+ */
+export function nodesToReload({ spec, promises }: CohortState, command: CohortCommand): readonly NodeId[] {
+  if (!kindsThatChangeCopies.has(command.kind) || reloadedCopies(spec.template).length === 0) return [];
+  return [...promises.values()]
+    .filter(({ id }) => command.kind !== "answer" || command.promised.includes(id))
+    .map(({ node }) => node);
+}
+
+/**
+ * Returns whether the node's reports lack replica networks, as they do if the first release wrote its data
+ * directory.
+ */
+function lacksNetworks({ state }: StewardStep, node: NodeId): boolean {
+  return [...state.promises.values()].some(
+    (promise) => promise.node === node && promise.stage === "promised" && promise.network === undefined,
+  );
+}
+
+/** Builds the full terms that a node admits from the promise's replicated record. */
+export function termsOf(state: CohortState, promise: PromiseRecord): PromiseTerms {
+  const template = state.templates.get(promise.templateHash) ?? state.spec.template;
+  const kept = keptImages(state, promise.templateHash);
+  return {
+    id: promise.id,
+    group: state.group,
+    deployment: state.deployment,
+    namespace: state.spec.namespace,
+    name: state.spec.name,
+    epoch: state.epoch,
+    replica: promise.replica,
+    templateHash: promise.templateHash,
+    template,
+    ...termsOfTry(state, promise, template),
+    ...pinsField(pinsOfAward(state, promise.templateHash, template)),
+    ...(kept.length === 0 ? {} : { keptImages: kept }),
+    ...(state.spec.guarantee === undefined ? {} : { guarantee: state.spec.guarantee }),
+  };
+}

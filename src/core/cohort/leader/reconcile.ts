@@ -1,0 +1,112 @@
+/**
+ * The reconciler: a pure function that computes the required changes from the replicated state and the set of
+ * lost nodes. It returns the same changes until they are applied, so the leader skips those already in
+ * flight.
+ */
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import { isSpent } from "../run-once.ts";
+import { isWantedSlot, wantedSlots } from "../slots.ts";
+import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+
+export interface Release {
+  readonly promises: readonly PromiseId[];
+  readonly reason: string;
+}
+
+export interface Wanted {
+  /** Promises of lost nodes, by node. */
+  readonly breaks: ReadonlyMap<NodeId, readonly PromiseId[]>;
+  readonly releases: readonly Release[];
+  /** The next outdated replica to replace. */
+  readonly outdated: PromiseRecord | undefined;
+  /** Unoccupied slots in ascending order, including those of lost nodes. */
+  readonly missing: readonly number[];
+}
+
+/** The current limits on a rolling update. */
+export interface Pace {
+  /** The desired template has proved itself, so running replicas may be replaced. */
+  readonly isTried: boolean;
+  /** Maximum number of slots that may be updated at a time. */
+  readonly parallel: number;
+  /** Returns whether a new replica has run for its full watch period. */
+  readonly isWatched: (promise: PromiseRecord) => boolean;
+  /** Returns whether a replica on a lost node may still be running under its lease. If omitted, none is. */
+  readonly isLeased?: (promise: PromiseId) => boolean;
+}
+
+export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean, pace: Pace): Wanted {
+  const breaks = new Map<NodeId, PromiseId[]>();
+  const bySlot = new Map<number, PromiseRecord>();
+  const surplus: PromiseId[] = [];
+  const wanted = new Set(state.status === "active" ? wantedSlots(state) : []);
+  for (const promise of state.promises.values()) {
+    if (!isOccupying(promise)) continue;
+    const isWanted = wanted.has(promise.replica) && promise.templateHash === state.templateHash;
+    const isHeld = pace.isLeased?.(promise.id) === true || (isWanted && isSpent(state, promise));
+    if (isLost(promise.node) && !isHeld) {
+      const ids = breaks.get(promise.node);
+      if (ids === undefined) breaks.set(promise.node, [promise.id]);
+      else ids.push(promise.id);
+      continue;
+    }
+    bySlot.set(promise.replica, promise);
+    if (!wanted.has(promise.replica) && isServing(promise)) surplus.push(promise.id);
+  }
+  const missing = [...wanted].filter((slot) => !bySlot.has(slot));
+  const releases: Release[] = [];
+  if (surplus.length > 0)
+    releases.push({
+      promises: surplus,
+      reason:
+        state.status === "active"
+          ? wanted.size === 1
+            ? "1 replica is wanted"
+            : `${wanted.size} replicas are wanted`
+          : "the deployment is deleted",
+    });
+  const outdated = nextOutdated(state, bySlot, { ...pace, missing });
+  return { breaks, releases, outdated, missing };
+}
+
+/**
+ * Returns the next outdated promise to replace. The update waits while `parallel` slots are unavailable for a
+ * reason other than being outdated. Outdated replicas that are not serving go first, even before the new
+ * template has proved itself.
+ */
+function nextOutdated(
+  state: CohortState,
+  bySlot: ReadonlyMap<number, PromiseRecord>,
+  { isTried, parallel, isWatched, missing }: Pace & Pick<Wanted, "missing">,
+): PromiseRecord | undefined {
+  if (state.status !== "active") return undefined;
+  let idle: PromiseRecord | undefined;
+  let available: PromiseRecord | undefined;
+  // Until the leader has logged empty slots as unschedulable, they may be filled at any moment.
+  const tolerated = state.unplaced.key === "" ? 0 : state.emptyOtherwise;
+  // Always wait for a replacement that must serve before the old replica stops, even if it is unschedulable.
+  const successors = new Set(
+    [...state.replacements]
+      .filter(([slot]) => bySlot.get(slot)?.templateHash !== state.templateHash)
+      .map(([, successor]) => successor),
+  );
+  const awaited = missing.filter((slot) => successors.has(slot)).length;
+  let underWay = awaited + Math.max(0, missing.length - awaited - tolerated);
+  for (const [slot, promise] of bySlot) {
+    // Skip slots that are already being replaced.
+    if (!isWantedSlot(state, slot) || state.replacements.has(slot)) continue;
+    const isOutdated = isServing(promise) && promise.templateHash !== state.templateHash;
+    if (!isOutdated) underWay += isAvailable(promise) && isWatched(promise) ? 0 : 1;
+    else if (isAvailable(promise)) available = higher(available, promise);
+    else idle = higher(idle, promise);
+  }
+  return underWay >= parallel ? undefined : (idle ?? (isTried ? available : undefined));
+}
+
+/**
+ * Returns the promise with the higher slot. Updates start at the top, so that if the new version fails,
+ * scaling down removes it and keeps the running replicas.
+ */
+function higher(a: PromiseRecord | undefined, b: PromiseRecord): PromiseRecord {
+  return a === undefined || b.replica > a.replica ? b : a;
+}

@@ -1,0 +1,186 @@
+/**
+ * Batches the nodes' replica reports into log entries. One batch is in flight at a time, and only the newest
+ * report on each promise waits for the next. A report is acknowledged once it is committed, or immediately if
+ * it has nothing to log.
+ */
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import { areSameCounts } from "../../../model/limit-hits.ts";
+import type { InstanceReport } from "../../../model/promise.ts";
+import { areSameProblems } from "../../../model/reported-problems.ts";
+import { isSpent } from "../run-once.ts";
+import type { CohortState, PromiseRecord } from "../state.ts";
+import type { StewardStep } from "./steward-step.ts";
+
+type Batches = readonly {
+  readonly node: NodeId;
+  readonly reports: readonly InstanceReport[];
+}[];
+
+export class ReportBatcher {
+  readonly #waiting = new Map<NodeId, Map<PromiseId, InstanceReport>>();
+  readonly #inFlight = new Set<PromiseId>();
+  /**
+   * The highest sequence number received for each promise. It filters out delayed reports that are still
+   * newer than the logged one.
+   */
+  readonly #highestSeq = new Map<PromiseId, number>();
+
+  receive(step: StewardStep, node: NodeId, reports: readonly InstanceReport[]): void {
+    const acked: { promise: PromiseId; seq: number }[] = [];
+    const unknown: PromiseId[] = [];
+    this.#forgetGone(step.state);
+    for (const report of reports) {
+      const promise = ownOf(step.state, node, report.promise);
+      if (promise === undefined && report.phase !== "stopped") unknown.push(report.promise);
+      else if (
+        promise !== undefined &&
+        this.#isNewest(report) &&
+        (this.#isUnderWay(node, promise.id) || mustBeLogged(promise, report)) &&
+        !isStopOfRunOnce(step, promise, report)
+      )
+        this.#merge(node, report);
+      else acked.push({ promise: report.promise, seq: report.seq });
+    }
+    if (acked.length > 0 || unknown.length > 0)
+      step.emit({
+        kind: "ack-report",
+        to: node,
+        acked,
+        unknown,
+        cohort: step.cohort,
+      });
+  }
+
+  /** Whether every received report is committed or need not be logged. */
+  get isIdle(): boolean {
+    return this.#waiting.size === 0 && this.#inFlight.size === 0;
+  }
+
+  /** Marks run-once replicas as completed, with an unknown outcome, because their node no longer has them. */
+  endedUnseen(node: NodeId, promises: readonly PromiseRecord[]): void {
+    for (const { id, seq, restarts, sinceMs, containers } of promises)
+      this.#merge(node, {
+        promise: id,
+        seq: Math.max(this.#highestSeq.get(id) ?? 0, seq) + 1,
+        phase: "completed",
+        ready: false,
+        restarts,
+        message: "ended when its machine left the fleet, and nobody saw how",
+        sinceMs,
+        containers: containers.map(({ name, isInit, restarts: runs }) => ({
+          ...{ name, isInit, restarts: runs },
+          phase: "completed",
+          ready: false,
+        })),
+      });
+  }
+
+  advance(step: StewardStep): void {
+    if (this.#waiting.size === 0 || step.isInFlight("report")) return;
+    const isNew = ({ promise, seq }: InstanceReport): boolean =>
+      seq > (step.state.promises.get(promise)?.seq ?? seq);
+    const batches = [...this.#waiting]
+      .map(([node, reports]) => ({ node, reports: [...reports.values()].filter(isNew) }))
+      .filter(({ reports }) => reports.length > 0);
+    this.#waiting.clear();
+    if (batches.length === 0) return;
+    for (const { reports } of batches) for (const { promise } of reports) this.#inFlight.add(promise);
+    step.propose({ kind: "report", batches });
+  }
+
+  committed(step: StewardStep, batches: Batches): void {
+    this.#inFlight.clear();
+    for (const { node, reports } of batches)
+      step.emit({
+        kind: "ack-report",
+        to: node,
+        acked: reports.map(({ promise, seq }) => ({ promise, seq })),
+        unknown: [],
+        cohort: step.cohort,
+      });
+  }
+
+  dropped(batches: Batches): void {
+    this.#inFlight.clear();
+    for (const { node, reports } of batches) for (const report of reports) this.#merge(node, report);
+  }
+
+  /**
+   * Returns whether a report on this promise is queued or in flight. A later report must then be logged too,
+   * or the earlier one would remain as the final status.
+   */
+  #isUnderWay(node: NodeId, promise: PromiseId): boolean {
+    return this.#inFlight.has(promise) || (this.#waiting.get(node)?.has(promise) ?? false);
+  }
+
+  #isNewest({ promise, seq }: InstanceReport): boolean {
+    const highestSeq = this.#highestSeq.get(promise) ?? 0;
+    this.#highestSeq.set(promise, Math.max(highestSeq, seq));
+    return seq >= highestSeq;
+  }
+
+  #forgetGone(state: CohortState): void {
+    if (this.#highestSeq.size < 2 * state.promises.size + 100) return;
+    for (const id of this.#highestSeq.keys()) if (!state.promises.has(id)) this.#highestSeq.delete(id);
+  }
+
+  #merge(node: NodeId, report: InstanceReport): void {
+    const ofNode = this.#waiting.get(node) ?? new Map();
+    this.#waiting.set(node, ofNode);
+    const earlier = ofNode.get(report.promise);
+    if (earlier === undefined || earlier.seq < report.seq) ofNode.set(report.promise, report);
+  }
+}
+
+/**
+ * Returns whether this report shows a leaving node stopping a run-once replica. Such a report is not logged,
+ * so that the slot is not rescheduled.
+ */
+function isStopOfRunOnce(
+  { state, fleet }: StewardStep,
+  promise: PromiseRecord,
+  { phase }: InstanceReport,
+): boolean {
+  const isGoing = fleet.alive.get(promise.node)?.isLeaving ?? !fleet.alive.has(promise.node);
+  return isGoing && (phase === "stopping" || phase === "stopped") && isSpent(state, promise);
+}
+
+function ownOf(state: CohortState, node: NodeId, id: PromiseId): PromiseRecord | undefined {
+  const promise = state.promises.get(id);
+  return promise?.node === node ? promise : undefined;
+}
+
+/**
+ * Returns whether the report must be logged. Progress within a phase is skipped, because the log holds
+ * history and not telemetry. The log does record which containers of a running replica are unready, and the
+ * first reason.
+ */
+function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
+  if (report.seq <= promise.seq) return false;
+  if (report.phase === "stopped" || promise.stage === "awarded") return true;
+  if (promise.stage !== "promised") return false;
+  if (!areSameProblems(report.problems, promise.problems)) return true;
+  const isSame =
+    report.phase === promise.phase &&
+    report.ready === promise.ready &&
+    (report.phase !== "running" || readinessKey(report) === readinessKey(promise));
+  const isExplained = !report.ready && report.message !== undefined && promise.message === undefined;
+  const isMoved = networkKey(report) !== networkKey(promise);
+  const isPinned = pinCount(report) > pinCount(promise);
+  const isLimited = report.containers.some(
+    ({ limitHits }, at) => !areSameCounts(limitHits, promise.containers[at]?.limitHits),
+  );
+  return !isSame || isExplained || isLimited || isMoved || isPinned || report.restarts !== promise.restarts;
+}
+
+function networkKey({ network }: Pick<InstanceReport, "network">): string {
+  return network === undefined ? "" : [network.ipv4, ...(network.families ?? [])].join(" ");
+}
+
+function pinCount({ containers }: Pick<InstanceReport, "containers">): number {
+  return containers.filter(({ pin }) => pin !== undefined).length;
+}
+
+function readinessKey({ containers }: Pick<InstanceReport, "containers">): string {
+  return containers.map(({ ready, message }) => `${ready} ${message !== undefined}`).join();
+}

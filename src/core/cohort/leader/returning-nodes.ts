@@ -1,0 +1,34 @@
+/**
+ * Detects nodes that may have forgotten their promises because their disk may be an older copy: nodes that
+ * were down, or whose agent has restarted.
+ */
+import type { NodeId } from "../../../model/ids.ts";
+import type { KnownFleet } from "../fleet.ts";
+import type { CohortState } from "../state.ts";
+
+export class ReturningNodes {
+  /** The last known boot ID of each node. A node gossips it only for a while after it starts. */
+  readonly #bootIds = new Map<NodeId, number>();
+
+  /** Nodes that reported another lineage before the membership protocol marked them as alive again. */
+  readonly #awaited = new Set<NodeId>();
+
+  met(node: NodeId, fleet: KnownFleet): void {
+    if (!fleet.alive.has(node)) this.#awaited.add(node);
+  }
+
+  check({ promises }: CohortState, before: KnownFleet | undefined, fleet: KnownFleet): readonly NodeId[] {
+    const replicaNodes = new Set([...promises.values()].map(({ node }) => node));
+    for (const node of this.#awaited)
+      if (fleet.alive.has(node) && this.#awaited.delete(node)) replicaNodes.add(node);
+    return [...replicaNodes].filter((node) => {
+      const then = before?.alive.get(node);
+      const now = fleet.alive.get(node);
+      const known = this.#bootIds.get(node) ?? then?.life;
+      const life = now?.life ?? known;
+      if (life !== undefined) this.#bootIds.set(node, life);
+      const wasAway = before !== undefined && then === undefined;
+      return now !== undefined && (wasAway || (known !== undefined && life !== known));
+    });
+  }
+}

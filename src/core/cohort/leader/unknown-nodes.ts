@@ -1,0 +1,36 @@
+/**
+ * Tracks voters and replica nodes that are unknown to the membership protocol. They will never be declared
+ * dead, so they count as lost after a grace period.
+ */
+import type { NodeId } from "../../../model/ids.ts";
+import type { Instant } from "../../machine.ts";
+import { isUnknown } from "../fleet.ts";
+import { isOccupying } from "../state.ts";
+import { earlier, type StewardStep } from "./steward-step.ts";
+
+export class UnknownNodes {
+  readonly #lostAt = new Map<NodeId, Instant>();
+  #deadline: Instant | undefined;
+
+  isLost(node: NodeId, now: Instant): boolean {
+    return now >= (this.#lostAt.get(node) ?? Infinity);
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  check({ state, fleet, options, now }: StewardStep, self: NodeId, voters: readonly NodeId[]): void {
+    const relevant = new Set(voters);
+    for (const promise of state.promises.values()) if (isOccupying(promise)) relevant.add(promise.node);
+    for (const node of this.#lostAt.keys())
+      if (!relevant.has(node) || !isUnknown(fleet, node)) this.#lostAt.delete(node);
+    this.#deadline = undefined;
+    for (const node of relevant) {
+      if (node === self || !isUnknown(fleet, node)) continue;
+      const lostAt = this.#lostAt.get(node) ?? now + options.unknownGraceMs;
+      this.#lostAt.set(node, lostAt);
+      if (lostAt > now) this.#deadline = earlier(this.#deadline, lostAt);
+    }
+  }
+}

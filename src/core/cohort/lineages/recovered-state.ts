@@ -1,0 +1,53 @@
+/**
+ * Builds the initial state of a cohort that is recovered after quorum loss. It continues the newest surviving
+ * state of the previous cohort. Promises stay on their nodes, and the new leader breaks those of lost nodes
+ * as usual.
+ */
+import type { Ancestry } from "../../../model/charter.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import { deploymentName } from "../../../model/spec.ts";
+import { bootstrapIndex, bootstrapTerm } from "../bootstrap.ts";
+import { jobRecovered } from "../jobs/recovery.ts";
+import type { CohortState } from "../state.ts";
+import { lineAfter } from "../../../model/ancestry.ts";
+
+export interface RecoveryParams {
+  readonly group: GroupId;
+  readonly epoch: number;
+  readonly founder: NodeId;
+  readonly voters: readonly NodeId[];
+  readonly lead: NodeId;
+  /** Wall clock, milliseconds since 1970. */
+  readonly atMs: number;
+  /** Text for the history: which voters were lost, and where the state came from. */
+  readonly cause: string;
+}
+
+/** Returns the ancestry of the cohort that succeeds `left`. */
+export function ancestryAfter(left: CohortState): Required<Ancestry> {
+  const { relations, group, epoch, founder, specVersion } = left;
+  return {
+    first: relations?.first ?? { group, epoch, founder },
+    line: lineAfter({ group, specVersion, line: relations?.line ?? [] }),
+  };
+}
+
+export function recoveredState(left: CohortState, params: RecoveryParams): CohortState {
+  const { group, epoch, founder, voters, lead, atMs, cause } = params;
+  const founded = {
+    ...{ deployment: deploymentName(left.spec), index: bootstrapIndex, epoch, atMs },
+    ...({ kind: "founded", actor: founder, cause } as const),
+  };
+  return {
+    ...left,
+    ...{ group, epoch, founder, voters: [...voters], steward: lead, stewardTerm: bootstrapTerm },
+    index: bootstrapIndex,
+    charterVersion: 1,
+    nextOrdinal: 1,
+    job: jobRecovered(left, atMs),
+    relations: { ...ancestryAfter(left), met: left.relations?.met ?? [] },
+    // Indexes refer to one Raft log, and the new cohort starts a new log.
+    history: [...left.history.map((event) => ({ ...event, index: bootstrapIndex })), founded],
+    historyCount: left.historyCount + 1,
+  };
+}

@@ -1,0 +1,271 @@
+/**
+ * Applies the log entries about promises (awards, responses, reports, breaks and releases) to the replicated
+ * state.
+ */
+import type { HistoryKind } from "../../../model/event.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { limitHitsOverMs, formatLimitHits, type LimitHits } from "../../../model/limit-hits.ts";
+import type { InstancePhase, InstanceReport } from "../../../model/promise.ts";
+import { unreachable } from "../../../model/assert.ts";
+import { keepsData } from "../../../model/template.ts";
+import type { StewardChange } from "./commands.ts";
+import { note, slotsWithout, type Draft } from "./draft.ts";
+import { isFilling } from "../scheduling/filling.ts";
+import { hasRun, homesAfter } from "../scheduling/data-nodes.ts";
+import { mayReinstate } from "../scheduling/reinstatement.ts";
+import { isWaiting } from "../dependencies.ts";
+import { isWantedSlot } from "../slots.ts";
+import { isOccupying, isServing, type PromiseRecord } from "../state.ts";
+import { settlePins } from "../versions/pins.ts";
+
+type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
+
+export function applyAward(draft: Draft, change: Change<"award">): void {
+  if (draft.status !== "active" || isWaiting(draft)) return;
+  const { job } = draft;
+  const isWanted =
+    job === undefined
+      ? isFilling(draft, change.templateHash)
+      : job.work?.templateHash === change.templateHash;
+  if (!isWanted) return;
+  const occupied = new Set<number>();
+  for (const promise of draft.promises.values()) if (isOccupying(promise)) occupied.add(promise.replica);
+  for (const { replica, node } of change.awards) {
+    if (!isWantedSlot(draft, replica) || occupied.has(replica)) continue;
+    occupied.add(replica);
+    const promise: PromiseRecord = {
+      id: `${draft.base.group}/${draft.nextOrdinal}`,
+      replica,
+      node,
+      templateHash: change.templateHash,
+      stage: "awarded",
+      phase: "admitted",
+      ready: false,
+      seq: 0,
+      restarts: 0,
+      sinceMs: draft.atMs,
+      containers: [],
+    };
+    draft.nextOrdinal += 1;
+    draft.promises.set(promise.id, promise);
+    note(draft, { kind: "awarded", cause: change.reason }, promise);
+  }
+  // A releasing slot counts as empty, because its placement may just have been given to another slot.
+  draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
+}
+
+export function applyAnswer(draft: Draft, change: Change<"answer">): void {
+  for (const id of change.promised) {
+    const promise = draft.promises.get(id);
+    if (promise?.stage === "awarded") markPromised(draft, promise);
+  }
+  for (const { promise: id, refusal } of change.refused) {
+    const promise = draft.promises.get(id);
+    // The node has already admitted this promise, so the refusal is stale or belongs to a resent award.
+    if (promise === undefined || promise.stage === "promised") continue;
+    draft.promises.delete(id);
+    const { replica } = promise;
+    draft.homes = homesAfter(draft.homes, { replica, refusal, template: draft.spec.template });
+    if (promise.stage === "awarded") {
+      if (isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
+      note(draft, { kind: "refused", cause: refusal.detail }, promise);
+    } else note(draft, { kind: "released", cause: "the node never promised it" }, promise);
+  }
+}
+
+export function applyReports(draft: Draft, change: Change<"report">): void {
+  for (const { node, reports } of change.batches)
+    for (const report of reports) applyReport(draft, node, report);
+}
+
+function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
+  const found = draft.promises.get(report.promise);
+  if (found === undefined || found.node !== node || report.seq <= found.seq) return;
+  const promise = found.stage === "awarded" ? markPromised(draft, found) : found;
+  if (report.phase === "stopped") {
+    draft.promises.delete(promise.id);
+    const cause = report.message ?? "nothing of it is left on the node";
+    const kind = promise.stage === "promised" ? "broken" : "released";
+    if (kind === "broken" && isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
+    note(draft, { kind, cause }, promise);
+    return;
+  }
+  if (promise.stage !== "promised") {
+    draft.promises.set(promise.id, { ...promise, seq: report.seq });
+    return;
+  }
+  const {
+    exitCode: _exitCode,
+    message: _message,
+    imageDigest: _digest,
+    chosenPorts: _ports,
+    network: _network,
+    problems: _problems,
+    ...rest
+  } = promise;
+  draft.promises.set(promise.id, {
+    ...rest,
+    phase: report.phase,
+    ready: report.ready,
+    seq: report.seq,
+    restarts: report.restarts,
+    sinceMs: report.sinceMs,
+    containers: report.containers,
+    ...(report.exitCode === undefined ? {} : { exitCode: report.exitCode }),
+    ...(report.message === undefined ? {} : { message: report.message }),
+    ...(report.imageDigest === undefined ? {} : { imageDigest: report.imageDigest }),
+    ...(report.chosenPorts === undefined ? {} : { chosenPorts: report.chosenPorts }),
+    ...(report.network === undefined ? {} : { network: report.network }),
+    ...(report.problems === undefined ? {} : { problems: report.problems }),
+  });
+  if (promise.isLeftBehind !== true) recordDataNode(draft, promise, report.phase);
+  const kind = historyKindOf(report.phase);
+  const hasChanged = report.phase !== promise.phase || report.restarts !== promise.restarts;
+  if (kind !== undefined && hasChanged)
+    note(draft, { kind, cause: report.message ?? causeOf(report, promise) }, promise);
+  noteReadiness(draft, promise, report);
+  noteLimits(draft, promise, report);
+  settlePins(draft, promise.id);
+}
+
+function noteLimits(draft: Draft, promise: PromiseRecord, { containers }: InstanceReport): void {
+  for (const [at, { name, limitHits }] of containers.entries()) {
+    if (limitHits === undefined || !shouldRecordLimitHit(limitHits, promise.containers[at]?.limitHits))
+      continue;
+    const cause = `${containers.length === 1 ? "" : `${name}: `}${formatLimitHits(limitHits)}`;
+    note(draft, { kind: "limited", cause }, promise);
+  }
+}
+
+/**
+ * Returns true for the first limit hit, the first after a quiet period, and each power of two. Hits that
+ * continue for days must not push all other events out of the history.
+ */
+function shouldRecordLimitHit(hits: LimitHits, before: LimitHits | undefined): boolean {
+  if (before === undefined || hits.atMs - before.atMs > limitHitsOverMs) return true;
+  return (["oomKills", "refusedForks"] as const).some(
+    (count) => Math.clz32(hits[count]) !== Math.clz32(before[count]),
+  );
+}
+
+/**
+ * Records the node as the slot's data node once the replica has run, because it may have written to its
+ * volumes.
+ */
+function recordDataNode(
+  draft: Draft,
+  { replica, node, templateHash }: PromiseRecord,
+  phase: InstancePhase,
+): void {
+  const template = draft.base.templates.get(templateHash);
+  if (!hasRun(phase) || draft.homes.get(replica) === node) return;
+  if (template !== undefined && keepsData(template)) draft.homes = new Map([...draft.homes, [replica, node]]);
+}
+
+/**
+ * Adds a history line when readiness changes. A replica without probes is ready as soon as it runs, which
+ * gets no line.
+ */
+function noteReadiness(draft: Draft, promise: PromiseRecord, report: InstanceReport): void {
+  const wasRunning = promise.phase === "running";
+  const isExplained =
+    wasRunning && !report.ready && promise.message === undefined && report.message !== undefined;
+  const isSame = report.ready === (wasRunning ? promise.ready : true);
+  if (report.phase !== "running" || (isSame && !isExplained)) return;
+  if (report.ready) note(draft, { kind: "ready", cause: "its containers are well" }, promise);
+  else note(draft, { kind: "unready", cause: report.message ?? "its probes have not answered yet" }, promise);
+}
+
+function causeOf(report: InstanceReport, before: PromiseRecord): string {
+  if (report.exitCode !== undefined && report.phase !== "running") return `ended with ${report.exitCode}`;
+  if (report.restarts === 0) return "reported";
+  const startsBefore = new Map(before.containers.map(({ name, restarts }) => [name, restarts]));
+  const renewed = report.containers.find(({ name, restarts }) => restarts > (startsBefore.get(name) ?? 0));
+  if (renewed?.lastEnd === undefined) return `restart ${report.restarts}`;
+  const which = report.containers.length === 1 ? "" : `${renewed.name} `;
+  return `restart ${report.restarts}: ${which}${renewed.lastEnd}`;
+}
+
+function historyKindOf(phase: InstancePhase): HistoryKind | undefined {
+  switch (phase) {
+    case "starting":
+    case "running":
+    case "backoff":
+    case "completed":
+      return phase;
+    case "admitted":
+    case "stopping":
+    case "stopped":
+      return undefined;
+    default:
+      return unreachable(phase);
+  }
+}
+
+export function applyBreak(draft: Draft, change: Change<"break">): void {
+  for (const id of change.promises) {
+    const promise = draft.promises.get(id);
+    if (promise === undefined || promise.stage === "broken") continue;
+    if (isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
+    // Reinsert the promise at the end of the map, because the oldest broken promises are dropped first.
+    draft.promises.delete(id);
+    draft.promises.set(id, {
+      ...promise,
+      stage: "broken",
+      sinceMs: draft.atMs,
+    });
+    note(draft, { kind: "broken", cause: change.reason, heardMs: change.heardMs }, promise);
+  }
+}
+
+export function applyReinstated(draft: Draft, { node, reports }: Change<"gone-on">): void {
+  for (const report of reports) {
+    const promise = draft.promises.get(report.promise);
+    if (promise?.node !== node || !isWantedSlot(draft, promise.replica) || !mayReinstate(draft, promise))
+      continue;
+    // While the promise was broken, only the `seq` of its reports was recorded. Reset `seq` so that this
+    // report is applied in full.
+    const kept: PromiseRecord = { ...promise, stage: "promised", seq: 0 };
+    draft.promises.set(kept.id, kept);
+    note(draft, { kind: "promised", cause: "its node is back, and it goes on in place" }, kept);
+    applyReport(draft, node, report);
+  }
+  draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
+}
+
+export function applyRelease(draft: Draft, change: Change<"release">): void {
+  for (const id of change.promises) {
+    const promise = draft.promises.get(id);
+    if (promise === undefined || !isServing(promise)) continue;
+    draft.promises.set(id, {
+      ...promise,
+      stage: "releasing",
+      sinceMs: draft.atMs,
+    });
+    note(draft, { kind: "releasing", cause: change.reason }, promise);
+  }
+}
+
+/**
+ * Removes promises that are releasing or broken. A serving promise is skipped: it must first be broken or
+ * marked as releasing.
+ */
+export function applyReleased(draft: Draft, change: Change<"released">): void {
+  for (const id of change.promises) {
+    const promise = draft.promises.get(id);
+    if (promise === undefined || isServing(promise)) continue;
+    draft.promises.delete(id);
+    note(draft, { kind: "released", cause: change.reason }, promise);
+  }
+}
+
+function markPromised(draft: Draft, promise: PromiseRecord): PromiseRecord {
+  const kept: PromiseRecord = {
+    ...promise,
+    stage: "promised",
+    sinceMs: draft.atMs,
+  };
+  draft.promises.set(promise.id, kept);
+  note(draft, { kind: "promised", cause: "admitted by the node" }, kept);
+  return kept;
+}

@@ -1,0 +1,401 @@
+/**
+ * Applies user requests to the replicated state. The refusals built here are stored in that state, so their
+ * text must stay the same in every release.
+ */
+import { advise, briefly } from "../../../model/advice-words.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { ok, refused } from "../../../model/outcome.ts";
+import type { Pin } from "../../../model/images/pin.ts";
+import { isEverywhere } from "../../../model/place.ts";
+import type { Problem } from "../../../model/problem.ts";
+import { deploymentName, replicasMax, type DeploymentSpec } from "../../../model/spec.ts";
+import { changesBeside } from "../../../model/spec-changes.ts";
+import { hashAlone, isSameVersion, restartedHash } from "../../../model/spec-version.ts";
+import { endFailure, formerVersion, pause, resume } from "../versions/apply-rollout.ts";
+import type { RequestStamp, UserChange } from "./commands.ts";
+import { restrictedChangeProblem, restrictFallback } from "./restricted-change.ts";
+import { note, type Draft } from "./draft.ts";
+import { applyRunChange } from "../jobs/apply-job.ts";
+import { applyHeld, applyMet } from "../lineages/apply-lineages.ts";
+import { beginDeletion, changeSpec, type SpecChange } from "./spec-change.ts";
+import { isOccupying, isServing, type RequestOutcome, type WriteReceipt } from "../state.ts";
+import { formatImages } from "../../../model/template.ts";
+import { addPins, pinnedVersion } from "../versions/pins.ts";
+import { beginAfter, isWaiting, versionsAmong } from "../dependencies.ts";
+import {
+  dropUpdate,
+  holdUpdate,
+  cancelUpdate,
+  waitingUpdate,
+  type HeldUpdate,
+} from "../versions/held-update.ts";
+import { isAutoscaled, formatAutoscaled, keepingNumber } from "../../../model/scale.ts";
+import { applyMove } from "../scheduling/data-moves.ts";
+import { storeKeyOf } from "../../../model/store.ts";
+import { changeStore } from "../store/change.ts";
+import { emptyStore, type StoreChange } from "../store/state.ts";
+import { hasDeclined, withCopies, type ConfigCopy } from "../../../model/config.ts";
+import { isHashTaken, takeCopies, withKeptCopies } from "../versions/config-copies.ts";
+import { undoTarget } from "../versions/undo.ts";
+
+/** Applies the change idempotently: a request ID that already has a response is skipped. */
+export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
+  const { requestId, keepsAdvice } = change;
+  if (draft.requests.has(requestId)) return;
+  const answer = change.isConfined === true ? restrictedResponseTo(draft, change) : responseTo(draft, change);
+  draft.requests.set(requestId, answer);
+  if (keepsAdvice !== true) dropSuggestions(draft, requestId, answer);
+  if (!answer.ok) return;
+  if (change.kind === "declare" && change.endsFailure === true) endFailure(draft);
+  // Clear the scheduling failures, so that a client that waits for this request does not abort because of an
+  // earlier one.
+  const { obstacles: _obstacles, ...unplaced } = draft.unplaced;
+  draft.unplaced = unplaced;
+}
+
+/**
+ * Removes the suggested commands for an entry without `keepsAdvice`. Stored logs have such entries, and every
+ * release must replay them to the same state.
+ */
+function dropSuggestions({ history, requests }: Draft, requestId: string, answer: RequestOutcome): void {
+  for (const [at, { helps: _helps, ...line }] of history.entries()) history[at] = line;
+  if (answer.ok) return;
+  const { helps: _helps, ...problem } = answer.error;
+  requests.set(requestId, refused(problem));
+}
+
+function restrictedResponseTo(draft: Draft, change: UserChange): RequestOutcome {
+  const problem = restrictedChangeProblem(draft, change);
+  if (problem !== undefined) return refused(problem);
+  const answer = responseTo(draft, change);
+  restrictFallback(draft);
+  return answer;
+}
+
+function responseTo(draft: Draft, change: UserChange): RequestOutcome {
+  if (change.kind === "delete") return applyDelete(draft);
+  if (change.kind === "met") {
+    applyMet(draft, change);
+    return receipt(draft, true);
+  }
+  if (change.kind === "hold") return receipt(draft, applyHeld(draft, change));
+  const name = deploymentName(draft.spec);
+  if (draft.status !== "active")
+    return refused({
+      code: "conflict",
+      message: `${name} is being deleted`,
+      next: "try again when it is gone",
+    });
+  if (change.kind === "store") return applyStore(draft, change.change);
+  if (change.kind === "begin-run" || change.kind === "end-run") {
+    const run = applyRunChange(draft, change);
+    return run.ok ? ok({ ...receiptOf(draft, true), run: run.value }) : run;
+  }
+  if (change.kind === "scale") {
+    if (draft.spec.job !== undefined && change.replicas > 1)
+      return refused({
+        code: "invalid-request",
+        message: `${name} is a job: it is on with 1 replica, and stopped with 0`,
+        next: "say by job.parallel how many work at a time",
+      });
+    if (isAutoscaled(draft.spec) && change.replicas > 0)
+      return refused({
+        code: "invalid-request",
+        message: formatAutoscaled(name, draft.spec.scale),
+        ...advise`apply it with another scale.min or scale.max, or without scale; or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
+      });
+    if (isEverywhere(draft.spec.place) && change.replicas > 0 && draft.spec.replicas > 0)
+      return refused({
+        code: "invalid-request",
+        message: `${name} has one replica on each machine for it, however many there are`,
+        ...advise`say by place which machines these are, or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
+      });
+    return replicasProblem(change.replicas) ?? scale(draft, change);
+  }
+  if (change.kind === "forget-data") return forgetData(draft, change.node);
+  // Skip a version number, because the held update's hash may already contain the next one.
+  if (change.kind === "restart" && waitingUpdate(draft) !== undefined) draft.specVersion += 1;
+  if (change.kind === "move") return receipt(draft, applyMove(draft, change));
+  if (change.kind === "restart")
+    return applyPinned(draft, draft.spec, restartedHash(draft.templateHash, draft.specVersion + 1), {
+      ...change,
+      keepsVersion: true,
+    });
+  if (change.kind === "configs") return applyConfigs(draft, change.copies);
+  if (change.kind === "undo") return undo(draft, change);
+  if (change.kind === "pause") return receipt(draft, pause(draft));
+  if (change.kind === "resume") return receipt(draft, resume(draft));
+  if (change.createOnly)
+    return refused({
+      code: "already-exists",
+      message: `${name} exists already`,
+      next: "use apply to change it, or delete it first",
+    });
+  if (deploymentName(change.spec) !== name)
+    return refused({
+      code: "invalid-request",
+      message: `a declaration of ${deploymentName(change.spec)} came to the cohort of ${name}`,
+    });
+  const guaranteeRefusal = guaranteeProblem(draft, change.spec);
+  if (guaranteeRefusal !== undefined) return guaranteeRefusal;
+  const { basis } = change;
+  const { templateHash: held, spec } = draft;
+  if (basis !== undefined && !isSameVersion(basis, { ...spec, templateHash: held }))
+    return refused({
+      code: "changed",
+      message: `${name} was declared otherwise in the meantime`,
+      next: "look at it again, and repeat what is still wanted",
+    });
+  return replicasProblem(change.spec.replicas) ?? declare(draft, change);
+}
+
+function applyStore(draft: Draft, change: StoreChange): RequestOutcome {
+  const outcome = changeStore(draft.store ?? emptyStore, change, {
+    store: storeKeyOf(draft.spec),
+    locks: draft.locks,
+    epoch: draft.epoch,
+  });
+  if (!outcome.ok) return outcome;
+  const { state, version, changed } = outcome.value;
+  draft.store = state;
+  return ok({ ...receiptOf(draft, changed), version });
+}
+
+/**
+ * Applies new config versions. If replicas must be replaced, this works like a restart: the spec stays the
+ * same and gets a new hash.
+ */
+function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestOutcome {
+  const hadDeclined = hasDeclined(draft.spec.template);
+  const update = takeCopies(draft, copies);
+  // The store and the deployment agree again, so clear the failure. Applying the manifest of a rolled-back
+  // version has the same effect.
+  if (update === true && hadDeclined && !hasDeclined(draft.spec.template)) endFailure(draft);
+  if (typeof update === "boolean") return receipt(draft, update);
+  // Skip a version number, because the held update's hash may already contain the next one.
+  if (waitingUpdate(draft) !== undefined) draft.specVersion += 1;
+  const templateHash = restartedHash(draft.templateHash, draft.specVersion + 1);
+  return applyPinned(draft, update.spec, templateHash, { keepsVersion: true, words: update.words });
+}
+
+/**
+ * Sets the replica count, also in a held update, so that the update does not undo the scaling when it starts.
+ */
+function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale" }>): RequestOutcome {
+  const { replicas } = change;
+  const held = waitingUpdate(draft);
+  if (held !== undefined) {
+    const number = held.spec.job === undefined ? replicas : Math.min(1, replicas);
+    draft.heldUpdate = { ...held, spec: { ...held.spec, replicas: number } };
+  }
+  return applySpec(draft, { ...draft.spec, replicas }, draft.templateHash, change);
+}
+
+/** Applies a new spec, which replaces any held update. */
+function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "declare" }>): RequestOutcome {
+  const { runsAgain, isConfined } = change;
+  // Applying the running template again changes nothing, even if a restart has changed its hash.
+  const isSame = change.templateHash === hashAlone(draft.templateHash);
+  // Keep the current config copies. Newer ones arrive in a separate log entry.
+  const spec = isSame
+    ? { ...change.spec, template: withCopies(change.spec.template, draft.spec.template.configs ?? []) }
+    : withKeptCopies(draft, change.spec);
+  const before = waitingUpdate(draft);
+  // Skip a version number, because the held update's hash may already contain the next one.
+  if (before !== undefined && before.templateHash !== hashAlone(before.templateHash)) draft.specVersion += 1;
+  const again = runsAgain === true ? restartedHash(draft.templateHash, draft.specVersion + 1) : undefined;
+  const isTaken = isHashTaken(draft, spec.template, change.templateHash);
+  const fresh = isTaken ? restartedHash(change.templateHash, draft.specVersion + 1) : change.templateHash;
+  const templateHash = isSame ? (again ?? draft.templateHash) : fresh;
+  const version = pinnedVersion(draft, { template: spec.template, templateHash }, change.pins);
+  const isUpdate = version.templateHash !== draft.templateHash;
+  dropUpdate(draft, isUpdate ? undefined : "the version that runs is declared again");
+  const versions = versionsAmong(change.afterVersions, spec.after);
+  if (isUpdate && !isWaiting(draft) && Object.keys(versions).length > 0) {
+    draft.awaitedVersions = versions;
+    holdUpdate(draft, { spec, ...version, ...(isConfined === undefined ? {} : { isConfined }) });
+    const desired = keepingNumber(draft.spec, keptSpread(draft.spec, spec)).replicas;
+    return ok({ ...receiptOf(draft, true), templateHash: version.templateHash, desired });
+  }
+  const wasWaiting = isWaiting(draft);
+  const answer = applyPinned(draft, spec, templateHash, change);
+  if (wasWaiting) beginAfter(draft, versions);
+  return before === undefined ? answer : receipt(draft, true);
+}
+
+/** Starts a held update whose dependencies are met. */
+export function applyHeldUpdate(draft: Draft, update: HeldUpdate | undefined): void {
+  if (update === undefined) return;
+  const { spec, templateHash, pins, isConfined } = update;
+  const guaranteeRefusal = guaranteeProblem(draft, spec);
+  if (guaranteeRefusal !== undefined) return cancelUpdate(draft, update, guaranteeRefusal.error.message);
+  applySpec(draft, withKeptCopies(draft, spec), templateHash, {
+    keepsVersion: true,
+    keepsRunning: spec.replicas < draft.spec.replicas,
+  });
+  addPins(draft, templateHash, pins);
+  if (isConfined === true) restrictFallback(draft);
+}
+
+function applyPinned(
+  draft: Draft,
+  spec: DeploymentSpec,
+  templateHash: string,
+  change: SpecChange & { readonly pins?: readonly Pin[]; readonly words?: string },
+): RequestOutcome {
+  const version = pinnedVersion(draft, { template: spec.template, templateHash }, change.pins);
+  const isMoved = templateHash === draft.templateHash && version.templateHash !== templateHash;
+  const answer = applySpec(
+    draft,
+    spec,
+    version.templateHash,
+    isMoved ? { ...change, words: "another image for " } : change,
+  );
+  addPins(draft, version.templateHash, version.pins);
+  return answer;
+}
+
+function replicasProblem(replicas: number): { readonly ok: false; readonly error: Problem } | undefined {
+  if (Number.isInteger(replicas) && replicas >= 0 && replicas <= replicasMax) return undefined;
+  return refused({
+    code: "invalid-request",
+    message: `${replicas} is not a number of replicas`,
+    next: `ask for a whole number from 0 to ${replicasMax}`,
+  });
+}
+
+/**
+ * Refuses a change of guarantee while replicas may still run. A replica that started without a lease can run
+ * indefinitely, even on an unreachable node.
+ */
+function guaranteeProblem(
+  { spec, promises }: Draft,
+  declared: DeploymentSpec,
+): { readonly ok: false; readonly error: Problem } | undefined {
+  const guarantee = declared.guarantee ?? "available";
+  const before = spec.guarantee ?? "available";
+  const left = [...promises.values()].filter((one) => guarantee === "exclusive" || isOccupying(one));
+  if (guarantee === before || left.length === 0) return undefined;
+  const isStopped = !left.some(isOccupying);
+  return refused({
+    code: "conflict",
+    message: isStopped
+      ? `a machine that is lost may still run ${deploymentName(spec)}, which was begun as ${before}`
+      : `what runs of ${deploymentName(spec)} was begun as ${before}, and cannot become ${guarantee}`,
+    ...(isStopped
+      ? { next: "start that machine again, or declare it under another name" }
+      : advise`end it first (${{ kind: "stop", deployment: deploymentName(spec) }}), then declare it anew`),
+  });
+}
+
+/**
+ * Keeps the current replica count of a deployment that runs on every node. Its declared count only turns it
+ * on or off.
+ */
+function keptSpread(before: DeploymentSpec, spec: DeploymentSpec): DeploymentSpec {
+  const isKept =
+    isEverywhere(before.place) && isEverywhere(spec.place) && before.replicas * spec.replicas > 0;
+  return isKept ? { ...spec, replicas: before.replicas } : spec;
+}
+
+function applySpec(
+  draft: Draft,
+  declared: DeploymentSpec,
+  templateHash: string,
+  { words, ...change }: SpecChange & { readonly words?: string } = {},
+): RequestOutcome {
+  const spec = keepingNumber(draft.spec, keptSpread(draft.spec, declared));
+  const before = draft.spec.replicas;
+  const isSameTemplate = templateHash === draft.templateHash;
+  const isRestart = !isSameTemplate && hashAlone(templateHash) === hashAlone(draft.templateHash);
+  const isSameRun = isSameTemplate && spec.replicas === before;
+  const beside = changesBeside(draft.spec, spec)
+    .map((words) => `, ${words}`)
+    .join("");
+  if (isSameRun && beside === "") return receipt(draft, false);
+  changeSpec(draft, spec, templateHash, change);
+  const replicas = spec.replicas === before ? `${before} replicas` : `${before} -> ${spec.replicas} replicas`;
+  const how = words ?? (isRestart ? "restart of " : "");
+  note(
+    draft,
+    isSameTemplate
+      ? { kind: isSameRun ? "declared" : "scaled", cause: `${replicas}${beside}` }
+      : { kind: "declared", cause: `${how}${replicas} of ${formatImages(spec.template)}${beside}` },
+  );
+  return receipt(draft, true);
+}
+
+function undo(
+  draft: Draft,
+  { to, keepsCopies }: Extract<UserChange, { readonly kind: "undo" }>,
+): RequestOutcome {
+  const why = "it is undone";
+  // Undoing a held update returns to the running version.
+  const isCurrent =
+    to === undefined ? waitingUpdate(draft) !== undefined : to === (draft.rollout?.version ?? 1);
+  if (isCurrent) return receipt(draft, dropUpdate(draft, why));
+  const former = formerVersion(draft, to);
+  if (!former.ok) return former;
+  // Skip a version number, because the held update's hash may already contain the next one.
+  if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
+  const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
+  const answer = applySpec(draft, { ...draft.spec, template }, templateHash, {
+    resumes: true,
+    words: `back to version ${former.value.version}: `,
+  });
+  if (templateHash !== former.value.templateHash)
+    addPins(draft, templateHash, draft.pins.get(former.value.templateHash));
+  return answer;
+}
+
+/**
+ * Abandons the data on `node`. Only slots without a promise are affected, so replicas that run there
+ * continue.
+ */
+function forgetData(draft: Draft, node: NodeId): RequestOutcome {
+  const held = new Set([...draft.promises.values()].filter(isOccupying).map(({ replica }) => replica));
+  const given = [...draft.homes].filter(([replica, home]) => home === node && !held.has(replica));
+  if (given.length === 0) return receipt(draft, false);
+  const slots = new Set(given.map(([replica]) => replica));
+  draft.homes = new Map([...draft.homes].filter(([replica]) => !slots.has(replica)));
+  const replicas = slots.size === 1 ? "replica" : "replicas";
+  note(draft, {
+    kind: "declared",
+    node,
+    cause: `the data of ${replicas} ${[...slots].join(", ")} is given up`,
+  });
+  return receipt(draft, true);
+}
+
+function applyDelete(draft: Draft): RequestOutcome {
+  if (draft.status === "deleted")
+    return refused({
+      code: "not-found",
+      message: `${deploymentName(draft.spec)} is deleted`,
+    });
+  if (draft.status === "deleting") return receipt(draft, false);
+  beginDeletion(draft);
+  let serving = 0;
+  for (const promise of draft.promises.values()) if (isServing(promise)) serving += 1;
+  note(draft, {
+    kind: "deleted",
+    cause: `deletion asked for, ${serving} replicas to release`,
+  });
+  return receipt(draft, true);
+}
+
+function receipt(draft: Draft, changed: boolean): RequestOutcome {
+  return ok(receiptOf(draft, changed));
+}
+
+function receiptOf(draft: Draft, changed: boolean): WriteReceipt {
+  return {
+    deployment: draft.base.deployment,
+    templateHash: draft.templateHash,
+    desired: draft.status === "active" ? draft.spec.replicas : 0,
+    changed,
+    epoch: draft.epoch,
+    index: draft.index,
+    notes: [],
+  };
+}

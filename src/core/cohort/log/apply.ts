@@ -1,0 +1,166 @@
+/**
+ * The cohort's Raft state machine. `applyCommand` is the only function that changes the replicated state. It
+ * is deterministic and accepts every entry.
+ */
+import { applyLocks } from "../locks/apply-locks.ts";
+import { helpsField } from "../../../model/advice.ts";
+import { unreachable } from "../../../model/assert.ts";
+import type { HistoryEvent } from "../../../model/event.ts";
+import { shortId, type NodeId } from "../../../model/ids.ts";
+import {
+  applyAnswer,
+  applyAward,
+  applyBreak,
+  applyReinstated,
+  applyRelease,
+  applyReleased,
+  applyReports,
+} from "./apply-promises.ts";
+import { applyHeldUpdate, applyRequest } from "./apply-request.ts";
+import { applyFailed, applySettled } from "../versions/apply-rollout.ts";
+import type { CohortCommand, StewardChange } from "./commands.ts";
+import { applyDue, settleJob } from "../jobs/apply-job.ts";
+import { closeDraft, note, openDraft, type Draft } from "./draft.ts";
+import { applyFitted } from "../scheduling/everywhere.ts";
+import { applyReached } from "../dependencies.ts";
+import { applyKept, applyReplace, applyReplaced } from "../versions/replacements.ts";
+import type { CohortState } from "../state.ts";
+import { applyAwaited } from "../versions/held-update.ts";
+import { applySized } from "../load/apply-sized.ts";
+
+export interface Applied {
+  readonly state: CohortState;
+  /** History lines added by this entry. */
+  readonly history: readonly HistoryEvent[];
+}
+
+/**
+ * Returns the state after applying `command` at `index`. An index that was already applied changes nothing.
+ */
+export function applyCommand(state: CohortState, command: CohortCommand, index: number): Applied {
+  if (index <= state.index) return { state, history: [] };
+  const draft = openDraft(state, index, command);
+  switch (command.kind) {
+    case "declare":
+    case "scale":
+    case "restart":
+    case "forget-data":
+    case "move":
+    case "configs":
+    case "undo":
+    case "pause":
+    case "resume":
+    case "met":
+    case "hold":
+    case "begin-run":
+    case "end-run":
+    case "store":
+    case "delete":
+      applyRequest(draft, command);
+      break;
+    default:
+      applySteward(draft, command);
+  }
+  settleJob(draft, command.kind === "report" ? command.batches.flatMap(({ reports }) => reports) : []);
+  return { state: closeDraft(draft), history: draft.history };
+}
+
+/** Returns the history line for a new leader. */
+export function stewardEvent(
+  node: NodeId,
+  term: number,
+): { readonly kind: "steward"; readonly node: NodeId; readonly cause: string } {
+  return { kind: "steward", node, cause: `leads since term ${term}` };
+}
+
+function applySteward(draft: Draft, change: StewardChange): void {
+  switch (change.kind) {
+    case "steward":
+      if (change.term <= draft.stewardTerm) return;
+      draft.steward = change.node;
+      draft.stewardTerm = change.term;
+      return note(draft, stewardEvent(change.node, change.term));
+    case "award":
+      return applyAward(draft, change);
+    case "answer":
+      return applyAnswer(draft, change);
+    case "report":
+      return applyReports(draft, change);
+    case "break":
+      return applyBreak(draft, change);
+    case "gone-on":
+      return applyReinstated(draft, change);
+    case "release":
+      return applyRelease(draft, change);
+    case "replace":
+      return applyReplace(draft, change);
+    case "replaced":
+      return applyReplaced(draft, change);
+    case "kept":
+      return applyKept(draft, change);
+    case "failed":
+      return applyFailed(draft, change);
+    case "settled":
+      return applySettled(draft, change);
+    case "sized":
+      return applySized(draft, change);
+    case "fitted":
+      return applyFitted(draft, change);
+    case "released":
+      return applyReleased(draft, change);
+    case "unplaceable":
+      return applyUnplaced(draft, change);
+    case "placeable":
+      return applyUnplaced(draft, { key: "", reasons: [] });
+    case "due":
+    case "too-late":
+      return applyDue(draft, change);
+    case "locks":
+      draft.locks = applyLocks(draft.locks, change, draft);
+      return;
+    case "hand-over":
+      return note(draft, { kind: "handing-over", node: change.to, cause: change.reason });
+    case "reached":
+      return applyReached(draft, change.seen, change.versions);
+    case "awaited":
+      return applyHeldUpdate(draft, applyAwaited(draft, change));
+    case "voters-changed":
+      return applyVoters(draft, change.voters);
+    default:
+      return unreachable(change);
+  }
+}
+
+function applyUnplaced(draft: Draft, { key, reasons, obstacles, helps }: CohortState["unplaced"]): void {
+  const hasChanged = draft.unplaced.key !== key;
+  if (draft.status !== "active" || (!hasChanged && obstacles === undefined)) return;
+  draft.unplaced = {
+    key,
+    reasons: [...reasons],
+    ...(obstacles === undefined ? {} : { obstacles }),
+    ...helpsField(helps),
+  };
+  if (!hasChanged) return;
+  if (reasons.length === 0) note(draft, { kind: "placeable", cause: "all replicas have a place" });
+  else note(draft, { kind: "unplaceable", cause: reasons.join("; "), helps });
+}
+
+function applyVoters(draft: Draft, voters: readonly NodeId[]): void {
+  const added = voters.filter((node) => !draft.voters.includes(node));
+  const removed = draft.voters.filter((node) => !voters.includes(node));
+  if (added.length === 0 && removed.length === 0) return;
+  draft.voters = [...voters];
+  draft.charterVersion += 1;
+  for (const node of added)
+    note(draft, {
+      kind: "voter-added",
+      node,
+      cause: `${shortId(node)} votes, ${voters.length} voters`,
+    });
+  for (const node of removed)
+    note(draft, {
+      kind: "voter-removed",
+      node,
+      cause: `${shortId(node)} votes no more, ${voters.length} voters`,
+    });
+}

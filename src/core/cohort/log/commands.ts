@@ -1,0 +1,258 @@
+/**
+ * The entries of a cohort's Raft log. Every change to the replicated state is one of these commands. Each is
+ * validated when it is applied, so a duplicate, late or conflicting command has no effect.
+ *
+ * Commands are plain data without Maps, undefined values or class instances, so any codec can encode them.
+ */
+import type { RunChange } from "../../../model/jobs/job.ts";
+import type { LocksChange } from "../locks/apply-locks.ts";
+import type { DueChange } from "../jobs/commands.ts";
+import type { Advice } from "../../../model/advice.ts";
+import type { Confinement } from "../../../model/permissions/confinement.ts";
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import type { Obstacle } from "../../../model/obstacle.ts";
+import type { Prerequisites } from "../../../model/order.ts";
+import type { Pin } from "../../../model/images/pin.ts";
+import type { Refusal } from "../../../model/placement.ts";
+import type { InstanceReport } from "../../../model/promise.ts";
+import { oldestProtocol, protocolOfCopies, protocolOfSpec } from "../../../model/protocol.ts";
+import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { SpecVersion } from "../../../model/spec-version.ts";
+import type { Branch, HeldInstance } from "../../../model/ancestry.ts";
+import type { OtherDeclaration } from "../lineages/apply-lineages.ts";
+import type { AwaitedVersions, DeclaredOrder } from "../../../model/version-order.ts";
+import type { DataMove } from "../scheduling/data-moves.ts";
+import type { StoreChange } from "../store/state.ts";
+import type { ConfigCopy } from "../../../model/config.ts";
+
+/** Fields that every command has. */
+export interface CommandStamp {
+  /** Wall clock of the proposer, milliseconds since 1970. */
+  readonly atMs: number;
+  /** The proposing leader, or "user" for a user request. */
+  readonly actor: NodeId | "user";
+  /**
+   * Sequence number among one leader's proposals in one term. The proposer uses it to recognize its own
+   * entry.
+   */
+  readonly proposal: number;
+}
+
+/** A change that a user may request of an existing deployment. */
+export type UserChange = RequestedChange & Confinement;
+
+type RequestedChange =
+  | RunChange
+  /** Valid only in the cohort of a store. */
+  | { readonly kind: "store"; readonly change: StoreChange }
+  | (DeclaredOrder & {
+      readonly kind: "declare";
+      readonly spec: DeploymentSpec;
+      readonly templateHash: string;
+      /** Refuse with `already-exists` instead of updating. */
+      readonly createOnly: boolean;
+      /**
+       * Refuse with `changed` if the deployment's spec differs from this version when the entry is applied.
+       */
+      readonly basis?: SpecVersion;
+      /** Current digests of the image tags. The same template with a different digest is a new version. */
+      readonly pins?: readonly Pin[];
+      readonly keepsRunning?: true;
+      /** Added by the leader: keep the previous version for rollback. */
+      readonly keepsVersion?: true;
+      /** Added by the leader: stop reporting the last rollback. */
+      readonly endsFailure?: true;
+    })
+  /** The leader adds `keepsRunning`: when scaling down, remove replicas that are not running first. */
+  | { readonly kind: "scale"; readonly replicas: number; readonly keepsRunning?: true }
+  /** Replaces all replicas as in a rolling update, without changing the spec. */
+  | { readonly kind: "restart"; readonly pins?: readonly Pin[] }
+  /**
+   * Abandons the data on this node. The affected slots may start on other nodes, with the data found there.
+   */
+  | { readonly kind: "forget-data"; readonly node: NodeId }
+  | DataMove
+  /**
+   * Rolls back to version `to`, by default the last one that ran. The leader adds `keepsCopies`: see
+   * `versions/undo.ts`.
+   */
+  | { readonly kind: "undo"; readonly to?: number; readonly keepsCopies?: true }
+  /**
+   * The latest config versions. The deployment adopts those newer than its own. Logged only if the spec uses
+   * configs.
+   */
+  | { readonly kind: "configs"; readonly copies: readonly ConfigCopy[] }
+  /** Pauses the rolling update until `resume`. */
+  | { readonly kind: "pause" }
+  | { readonly kind: "resume" }
+  /**
+   * A node reports the spec or the running replicas of another lineage, which yields to this one. Neither
+   * this entry nor `hold` is requested by a user.
+   */
+  | {
+      readonly kind: "met";
+      readonly node: NodeId;
+      readonly from: Branch;
+      readonly declared?: OtherDeclaration;
+      readonly held: readonly HeldInstance[];
+      /** Added by the leader: declarations also differ by `update`, `job`, `application` and `guarantee`. */
+      readonly comparesSettings?: true;
+    }
+  /**
+   * Makes this cohort authoritative from `epoch` on. Logged when other nodes know another cohort of the
+   * deployment, or a later state of this one, that a majority of its voters does not know.
+   */
+  | { readonly kind: "hold"; readonly epoch: number }
+  | { readonly kind: "delete" };
+
+/** Returns the protocol version that all nodes must support before this change may be logged. */
+export function protocolOfChange(change: UserChange): number {
+  if (change.kind === "configs") return protocolOfCopies(change.copies);
+  return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
+}
+
+export type StewardChange =
+  | DueChange
+  /** The first entry of a new leader. The leader acts only after this entry is committed. */
+  | { readonly kind: "steward"; readonly node: NodeId; readonly term: number }
+  /**
+   * New promises, which get their IDs when the entry is applied. An award is ignored if its slot is occupied
+   * or out of range, or if the template is outdated.
+   */
+  | {
+      readonly kind: "award";
+      readonly templateHash: string;
+      readonly awards: readonly {
+        readonly replica: number;
+        readonly node: NodeId;
+      }[];
+      readonly reason: string;
+    }
+  /** The nodes' responses to awards. */
+  | {
+      readonly kind: "answer";
+      readonly promised: readonly PromiseId[];
+      readonly refused: readonly {
+        readonly promise: PromiseId;
+        readonly refusal: Refusal;
+      }[];
+    }
+  /** Replica status reports from nodes. */
+  | {
+      readonly kind: "report";
+      readonly batches: readonly {
+        readonly node: NodeId;
+        readonly reports: readonly InstanceReport[];
+      }[];
+    }
+  /** Marks these promises as broken, which frees their slots immediately. */
+  | {
+      readonly kind: "break";
+      readonly promises: readonly PromiseId[];
+      readonly reason: string;
+      /** Time of the last contact with the dead node. */
+      readonly heardMs?: number;
+    }
+  /** Reinstates broken promises whose node is back and whose slots are still free. */
+  | { readonly kind: "gone-on"; readonly node: NodeId; readonly reports: readonly InstanceReport[] }
+  /**
+   * Starts to release these promises. Their slots stay occupied until the replicas are removed from their
+   * nodes.
+   */
+  | {
+      readonly kind: "release";
+      readonly promises: readonly PromiseId[];
+      readonly reason: string;
+    }
+  /** Starts to replace these replicas. They keep serving until their replacements do. */
+  | { readonly kind: "replace"; readonly replicas: readonly number[]; readonly reason: string }
+  /** The replacements are serving, so the old replicas are released. */
+  | { readonly kind: "replaced"; readonly replicas: readonly number[]; readonly reason: string }
+  /** Cancels the replacement of these replicas. */
+  | { readonly kind: "kept"; readonly replicas: readonly number[]; readonly reason: string }
+  /**
+   * The desired version has failed to run. Like `settled`, this is logged only if the deployment keeps a
+   * version history.
+   */
+  | { readonly kind: "failed"; readonly templateHash: string; readonly cause: string }
+  /** The desired version has run in all replicas for a while. */
+  | { readonly kind: "settled"; readonly templateHash: string }
+  /** The slots of a deployment that runs on every node: one for each eligible node. */
+  | { readonly kind: "fitted"; readonly slots: readonly number[] }
+  /**
+   * An autoscaling step, or a change in whether the load exceeds `max`. Ignored unless `specVersion` and
+   * `from` are still current. Logged only for a spec with `scale`.
+   */
+  | {
+      readonly kind: "sized";
+      readonly specVersion: number;
+      readonly from: number;
+      readonly to: number;
+      readonly loadPercent: number;
+      readonly isOverloaded: boolean;
+    }
+  /** These replicas have been removed from their nodes. */
+  | {
+      readonly kind: "released";
+      readonly promises: readonly PromiseId[];
+      readonly reason: string;
+    }
+  /** Reasons why slots cannot be scheduled. `key` identifies the set of reasons, ignoring their counts. */
+  | {
+      readonly kind: "unplaceable";
+      readonly key: string;
+      readonly reasons: readonly string[];
+      /** The reasons in structured form. */
+      readonly obstacles?: readonly Obstacle[];
+      /** The commands that the reasons suggest. Logged only together with `obstacles`. */
+      readonly helps?: readonly Advice[];
+    }
+  | { readonly kind: "placeable" }
+  | LocksChange
+  /** Records an upcoming leadership transfer and its reason. */
+  | { readonly kind: "hand-over"; readonly to: NodeId; readonly reason: string }
+  /**
+   * Dependencies that have met their `after` condition and are not checked again. Those that have been
+   * removed from `after` are ignored.
+   */
+  | { readonly kind: "reached"; readonly seen: Prerequisites; readonly versions?: AwaitedVersions }
+  /**
+   * Progress of the dependency `versions` that a held update waits for. Ignored if the update waits for other
+   * versions when the entry is applied.
+   */
+  | {
+      readonly kind: "awaited";
+      readonly versions: AwaitedVersions;
+      readonly reached: readonly string[];
+      /** Reasons why the remaining dependencies are still awaited. */
+      readonly reasons: readonly string[];
+      /** Reason why the update is cancelled. */
+      readonly failure?: string;
+    }
+  /** The Raft group's new set of voters. */
+  | { readonly kind: "voters-changed"; readonly voters: readonly NodeId[] };
+
+/** Fields that every user request has. */
+export interface RequestStamp {
+  readonly requestId: string;
+  /** The caller's name, for the history. */
+  readonly by?: string;
+  /**
+   * Added by the leader: the response and the history keep their suggested commands as data as well as text.
+   */
+  readonly keepsAdvice?: true;
+  /** Added by the leader: a replica that ended without an exit code counts as failed. */
+  readonly checksEnds?: true;
+  /**
+   * Added by the leader: first raise `specVersion` to the number in the template hash. That number is higher
+   * if the hash came from another lineage. Without this flag, the next restart or secret rotation would
+   * produce the same hash and replace nothing.
+   */
+  readonly skipsUsedNumbers?: true;
+}
+
+/** A change that the leader proposes without a user request. */
+export type OwnChange =
+  StewardChange | (Extract<UserChange, { kind: "forget-data" | "delete" }> & RequestStamp);
+
+export type CohortCommand = (UserChange & RequestStamp & CommandStamp) | (StewardChange & CommandStamp);

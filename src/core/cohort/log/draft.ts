@@ -1,0 +1,251 @@
+/** A mutable copy of the cohort state, used while one command is applied. */
+import { numberInHash } from "../../../model/spec-version.ts";
+import { helpsField, type Advice } from "../../../model/advice.ts";
+import { byField, type HistoryEvent, type HistoryKind } from "../../../model/event.ts";
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import { awardedHash } from "../../../model/spec-version.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import { isWantedSlot } from "../slots.ts";
+import {
+  brokenMax,
+  hasUnknownEnd,
+  historyMax,
+  isAvailable,
+  isOccupying,
+  requestsMax,
+  type CohortState,
+  type PromiseRecord,
+  type RequestOutcome,
+} from "../state.ts";
+
+/** Maximum length of a cause, in characters. This also bounds text that nodes report. */
+const causeMax = 1_000;
+
+export interface Draft {
+  readonly base: CohortState;
+  readonly index: number;
+  readonly atMs: number;
+  readonly actor: NodeId | "user";
+  readonly by: string | undefined;
+  /** Whether the entry has the `checksEnds` flag. */
+  readonly checksEnds: boolean;
+  epoch: number;
+  status: CohortState["status"];
+  spec: DeploymentSpec;
+  templateHash: string;
+  isOverloaded: boolean;
+  specVersion: number;
+  charterVersion: number;
+  voters: readonly NodeId[];
+  steward: NodeId | undefined;
+  stewardTerm: number;
+  nextOrdinal: number;
+  emptyOtherwise: number;
+  unplaced: CohortState["unplaced"];
+  awaits: CohortState["awaits"];
+  awaitedVersions: CohortState["awaitedVersions"];
+  heldUpdate: CohortState["heldUpdate"];
+  homes: CohortState["homes"];
+  closed: CohortState["closed"];
+  replacements: CohortState["replacements"];
+  rollout: CohortState["rollout"];
+  pins: CohortState["pins"];
+  relations: CohortState["relations"];
+  job: CohortState["job"];
+  store: CohortState["store"];
+  readonly promises: Map<PromiseId, PromiseRecord>;
+  readonly requests: Map<string, RequestOutcome>;
+  readonly history: HistoryEvent[];
+  locks: CohortState["locks"];
+}
+
+export function openDraft(
+  base: CohortState,
+  index: number,
+  stamp: {
+    readonly atMs: number;
+    readonly actor: NodeId | "user";
+    readonly by?: string;
+    readonly checksEnds?: true;
+    readonly skipsUsedNumbers?: true;
+  },
+): Draft {
+  return {
+    base,
+    index,
+    atMs: stamp.atMs,
+    actor: stamp.actor,
+    by: stamp.by,
+    checksEnds: stamp.checksEnds === true,
+    epoch: base.epoch,
+    status: base.status,
+    spec: base.spec,
+    templateHash: base.templateHash,
+    isOverloaded: base.isOverloaded === true,
+    specVersion: Math.max(
+      base.specVersion,
+      stamp.skipsUsedNumbers === true ? numberInHash(base.templateHash) : 0,
+    ),
+    charterVersion: base.charterVersion,
+    voters: base.voters,
+    steward: base.steward,
+    stewardTerm: base.stewardTerm,
+    nextOrdinal: base.nextOrdinal,
+    emptyOtherwise: base.emptyOtherwise,
+    unplaced: base.unplaced,
+    awaits: base.awaits,
+    awaitedVersions: base.awaitedVersions,
+    heldUpdate: base.heldUpdate,
+    homes: base.homes,
+    closed: base.closed,
+    replacements: base.replacements,
+    rollout: base.rollout,
+    pins: base.pins,
+    relations: base.relations,
+    job: base.job,
+    store: base.store,
+    promises: new Map(base.promises),
+    requests: new Map(base.requests),
+    history: [],
+    locks: base.locks,
+  };
+}
+
+/**
+ * Adds a history line. `about` is the promise that the line concerns.
+ *
+ * History lines are replicated state: agents of different releases must compute the same bytes, so never
+ * reword an existing `cause`. Causes are reworded at display, by `formatCause` in src/format/event-cause.ts.
+ * Write new causes in plain English.
+ */
+export function note(
+  draft: Draft,
+  line: {
+    readonly kind: HistoryKind;
+    readonly cause: string;
+    readonly node?: NodeId;
+    readonly heardMs?: number | undefined;
+    readonly helps?: readonly Advice[] | undefined;
+  },
+  about?: PromiseRecord,
+): void {
+  const node = about?.node ?? line.node;
+  draft.history.push({
+    deployment: deploymentName(draft.spec),
+    index: draft.index,
+    epoch: draft.epoch,
+    atMs: draft.atMs,
+    kind: line.kind,
+    actor: draft.actor,
+    ...byField(draft.by),
+    ...(node === undefined ? {} : { node }),
+    ...(about === undefined ? {} : { replica: about.replica, promise: about.id }),
+    cause: line.cause.slice(0, causeMax),
+    ...(line.heardMs === undefined ? {} : { heardMs: line.heardMs }),
+    ...helpsField(line.helps),
+  });
+}
+
+/** Returns the finished state, with every bounded collection trimmed to its limit. */
+export function closeDraft(draft: Draft): CohortState {
+  dropOldest(draft.requests, draft.requests.size - requestsMax);
+  const broken = [...draft.promises.values()].filter((promise) => !isOccupying(promise));
+  for (const promise of broken.slice(0, Math.max(0, broken.length - brokenMax)))
+    draft.promises.delete(promise.id);
+  if (draft.status === "deleting" && !hasOccupied(draft)) draft.status = "deleted";
+  const { base, history } = draft;
+  const templates = neededTemplates(draft);
+  return {
+    group: base.group,
+    deployment: base.deployment,
+    epoch: draft.epoch,
+    founder: base.founder,
+    declaredMs: base.declaredMs,
+    index: draft.index,
+    status: draft.status,
+    spec: draft.spec,
+    templateHash: draft.templateHash,
+    ...(draft.isOverloaded && draft.spec.replicas === draft.spec.scale?.max ? { isOverloaded: true } : {}),
+    specVersion: draft.specVersion,
+    charterVersion: draft.charterVersion,
+    voters: draft.voters,
+    steward: draft.steward,
+    stewardTerm: draft.stewardTerm,
+    nextOrdinal: draft.nextOrdinal,
+    emptyOtherwise: draft.emptyOtherwise,
+    promises: draft.promises,
+    templates,
+    pins: neededPins(draft, templates),
+    requests: draft.requests,
+    unplaced: draft.unplaced,
+    awaits: draft.awaits,
+    awaitedVersions: draft.awaitedVersions,
+    heldUpdate: draft.heldUpdate,
+    ...(draft.locks === undefined ? {} : { locks: draft.locks }),
+    homes: draft.homes,
+    closed: draft.closed,
+    replacements: draft.replacements,
+    rollout: draft.rollout,
+    relations: draft.relations,
+    job: draft.job,
+    ...(draft.store === undefined || draft.status !== "active" ? {} : { store: draft.store }),
+    history: history.length === 0 ? base.history : [...base.history, ...history].slice(-historyMax),
+    historyCount: base.historyCount + history.length,
+  };
+}
+
+/** Returns the number of desired slots without a promise that satisfies `counts`. */
+export function slotsWithout(draft: Draft, counts: (promise: PromiseRecord) => boolean): number {
+  const slots = new Set<number>();
+  for (const promise of draft.promises.values())
+    if (isWantedSlot(draft, promise.replica) && counts(promise)) slots.add(promise.replica);
+  const wanted = draft.job?.work?.tasks.length ?? draft.spec.replicas + draft.replacements.size;
+  return wanted - slots.size;
+}
+
+/**
+ * Variant of `isAvailable` for applying an entry. An entry without `checksEnds` treats an unknown exit code
+ * as 0, as release 0.2.0 does.
+ */
+export function isAvailableIn({ checksEnds }: Draft, promise: PromiseRecord): boolean {
+  return isAvailable(promise) || (!checksEnds && promise.stage === "promised" && hasUnknownEnd(promise));
+}
+
+function hasOccupied(draft: Draft): boolean {
+  for (const promise of draft.promises.values()) if (isOccupying(promise)) return true;
+  return false;
+}
+
+function dropOldest(map: Map<string, unknown>, count: number): void {
+  let left = count;
+  for (const key of map.keys()) {
+    if (left <= 0) return;
+    map.delete(key);
+    left -= 1;
+  }
+}
+
+function neededTemplates(draft: Draft): CohortState["templates"] {
+  const templates = new Map([[draft.templateHash, draft.spec.template]]);
+  const ofRun = draft.job?.work?.templateHash ?? draft.templateHash;
+  if (!templates.has(ofRun)) templates.set(ofRun, draft.base.templates.get(ofRun) ?? draft.spec.template);
+  const former = new Map(draft.rollout?.former.map((one) => [one.templateHash, one.template]));
+  for (const promise of draft.promises.values()) {
+    const awarded = awardedHash(promise.templateHash);
+    const template =
+      draft.base.templates.get(promise.templateHash) ??
+      draft.base.templates.get(awarded) ??
+      former.get(awarded) ??
+      templates.get(awarded);
+    if (isOccupying(promise) && template !== undefined && !templates.has(promise.templateHash))
+      templates.set(promise.templateHash, template);
+  }
+  return templates;
+}
+
+/** Returns the pins of the desired version, of running versions and of versions kept for rollback. */
+function neededPins(draft: Draft, templates: CohortState["templates"]): CohortState["pins"] {
+  const former = new Set(draft.rollout?.former.map(({ templateHash }) => templateHash));
+  const needed = [...draft.pins].filter(([hash]) => templates.has(hash) || former.has(hash));
+  return needed.length === draft.pins.size ? draft.pins : new Map(needed);
+}

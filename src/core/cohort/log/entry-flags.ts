@@ -1,0 +1,54 @@
+/** The fields that the leader adds to a user's change before it enters the log. Stored entries lack them, and keep their old effect. */
+import {
+  checksEndsSince,
+  comparesSettingsSince,
+  keepsCopiesSince,
+  skipsUsedNumbersSince,
+} from "../../../model/protocol.ts";
+import { numberInHash } from "../../../model/spec-version.ts";
+import type { RequestStamp, UserChange } from "./commands.ts";
+import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
+import { withoutRotation } from "../lineages/rotated-copies.ts";
+import { hasUnknownEnd, type CohortState } from "../state.ts";
+import { declaredHash } from "../versions/running-version.ts";
+
+/** Kinds of change that may put the next `specVersion` into a template hash. */
+const hashingKinds: ReadonlySet<UserChange["kind"]> = new Set(["configs", "declare", "restart", "undo"]);
+
+/** Returns the change with its flags. A flag of a newer protocol version is added only when every node knows that version. */
+export function asLogged(
+  change: UserChange,
+  state: CohortState | undefined,
+  fleet: KnownFleet | undefined,
+): UserChange & Pick<RequestStamp, "checksEnds" | "skipsUsedNumbers"> {
+  const isKnown = (version: number): boolean =>
+    fleet !== undefined && outdatedNodeNames(fleet, version).length === 0;
+  const hasUnknownEnds = state?.promises.values().some(hasUnknownEnd) === true;
+  const mayReuseNumber =
+    state !== undefined &&
+    numberInHash(state.templateHash) > state.specVersion &&
+    hashingKinds.has(change.kind);
+  const flags = {
+    ...(hasUnknownEnds && isKnown(checksEndsSince) ? ({ checksEnds: true } as const) : {}),
+    ...(mayReuseNumber && isKnown(skipsUsedNumbersSince) ? ({ skipsUsedNumbers: true } as const) : {}),
+  };
+  if (change.kind === "met" && state !== undefined) {
+    const met = { ...withoutRotation(change, state), ...flags };
+    return met.declared !== undefined && isKnown(comparesSettingsSince)
+      ? { ...met, comparesSettings: true }
+      : met;
+  }
+  if (change.kind === "undo" && isKnown(keepsCopiesSince)) return { ...change, ...flags, keepsCopies: true };
+  if (change.kind !== "scale" && change.kind !== "declare") return { ...change, ...flags };
+  const replicas = change.kind === "scale" ? change.replicas : change.spec.replicas;
+  const smaller = replicas < (state?.spec.replicas ?? 0) ? ({ keepsRunning: true } as const) : {};
+  if (change.kind === "scale") return { ...change, ...flags, ...smaller };
+  return {
+    ...change,
+    ...flags,
+    ...smaller,
+    ...(state === undefined ? {} : { templateHash: declaredHash(state, change) }),
+    ...(state?.rollout?.failure === undefined ? {} : { endsFailure: true }),
+    keepsVersion: true,
+  };
+}

@@ -1,0 +1,145 @@
+/** Replaces the desired spec: chooses its slots and records the previous version. */
+import type { DeploymentSpec } from "../../../model/spec.ts";
+import { keepsData } from "../../../model/template.ts";
+import { isAvailableIn, slotsWithout, type Draft } from "./draft.ts";
+import { applyDependencies } from "../dependencies.ts";
+import { slotsThatRan } from "../versions/past-runs.ts";
+import { closedFor } from "../slots.ts";
+import { isOccupying, isServing, type PromiseRecord } from "../state.ts";
+import {
+  boundedVersions,
+  type FormerVersion,
+  type Rollout,
+  type VersionFailure,
+} from "../versions/versions.ts";
+
+/**
+ * Time that a restarted replica must run before it counts as healthy when choosing which replicas to remove.
+ */
+const steadyMs = 5 * 60_000;
+
+/** Options for a spec change. */
+export interface SpecChange {
+  readonly keepsRunning?: boolean;
+  /** Keep the current version in the version history. Set only if all members support that. */
+  readonly keepsVersion?: boolean;
+  /** Resume a paused update. */
+  readonly resumes?: boolean;
+  /** The failure that causes the current version to be replaced. */
+  readonly failure?: VersionFailure;
+}
+
+export function changeSpec(
+  draft: Draft,
+  spec: DeploymentSpec,
+  templateHash: string,
+  change: SpecChange = {},
+): void {
+  const before = draft.spec.replicas;
+  const isSameTemplate = templateHash === draft.templateHash;
+  const isSameRun = isSameTemplate && spec.replicas === before;
+  const hasMoved = draft.closed.size > 0 || draft.replacements.size > 0;
+  if (!isSameRun && (change.keepsRunning === true || hasMoved)) {
+    draft.closed = closedFor(draft, spec.replicas, preference(draft, spec, templateHash));
+    draft.replacements = new Map();
+  }
+  const isKept = change.keepsVersion === true || change.failure !== undefined || draft.rollout !== undefined;
+  if (!isSameTemplate && isKept) draft.rollout = rolloutOf(draft, templateHash, change);
+  applyDependencies(draft, spec);
+  draft.spec = spec;
+  draft.templateHash = templateHash;
+  draft.specVersion += 1;
+  const empty = slotsWithout(draft, isOccupying);
+  const more = Math.max(0, spec.replicas - before);
+  draft.emptyOtherwise = isSameTemplate ? Math.min(empty, draft.emptyOtherwise + more) : empty;
+}
+
+/**
+ * Marks the deployment as deleting, so that no more replicas start. The leader then releases the running
+ * ones.
+ */
+export function beginDeletion(draft: Draft): void {
+  draft.status = "deleting";
+  draft.charterVersion += 1;
+  draft.unplaced = { key: "", reasons: [] };
+  draft.awaits = {};
+  draft.awaitedVersions = {};
+  draft.heldUpdate = undefined;
+  draft.replacements = new Map();
+}
+
+/** Ranks the slots to keep: first those that run the desired version, then those that run any version. */
+function preference(draft: Draft, spec: DeploymentSpec, templateHash: string): (slot: number) => number {
+  // Replicas with data keep the lowest slots, because applications number their data from 0.
+  if (keepsData(spec.template)) return () => 0;
+  const steady = new Map(
+    [...draft.promises.values()]
+      .filter((one) => isAvailableIn(draft, one) && !isRestartedSince(one, draft.atMs - steadyMs))
+      .map((one) => [one.replica, one.templateHash] as const),
+  );
+  // During an update, the new replicas have not proved themselves yet.
+  const isBack = templateHash !== draft.templateHash;
+  return (slot) => {
+    const hash = steady.get(slot);
+    if (hash === undefined) return 2;
+    return isBack && hash !== templateHash ? 1 : 0;
+  };
+}
+
+/**
+ * Returns whether the replica restarted after `atMs`. A crash-looping replica is also `running` from time to
+ * time.
+ */
+function isRestartedSince({ phase, restarts, sinceMs }: PromiseRecord, atMs: number): boolean {
+  return phase === "running" && restarts > 0 && sinceMs > atMs;
+}
+
+/**
+ * Returns the rollout record of the deployment's first version. That version counts as having run if most
+ * replicas have run it and no other version serves. They need not be running now, because users often apply a
+ * new version just after something has gone wrong.
+ */
+export function firstRollout(draft: Draft): Rollout {
+  const ran = slotsThatRan(draft.base.history, draft.atMs);
+  return {
+    version: 1,
+    declaredMs: draft.base.declaredMs,
+    isUnderWay: !isFullyRolledOut(draft, ran),
+    former: [],
+  };
+}
+
+/** Returns whether only the desired template serves, and it runs or has run in most slots. */
+function isFullyRolledOut(draft: Draft, ran: ReadonlySet<number> = new Set()): boolean {
+  const serving = [...draft.promises.values()].filter(isServing);
+  const running = serving.filter((one) => isAvailableIn(draft, one)).map(({ replica }) => replica);
+  const isAlone = serving.every(({ templateHash }) => templateHash === draft.templateHash);
+  return isAlone && 2 * new Set([...ran, ...running]).size >= draft.spec.replicas;
+}
+
+function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: SpecChange): Rollout {
+  const before = draft.rollout ?? firstRollout(draft);
+  const { version, declaredMs, isUnderWay, isPaused } = before;
+  const failed = failure ?? before.failure;
+  const hasFailed = failed?.templateHash === draft.templateHash;
+  // A user who sees a version running in all replicas may apply the next one before it has settled.
+  const hasRun = !isUnderWay || before.hasRun === true || isFullyRolledOut(draft);
+  const about = {
+    ...{ version, declaredMs, templateHash: draft.templateHash, template: draft.spec.template },
+  };
+  const gone: FormerVersion = hasFailed
+    ? { ...about, outcome: "failed", cause: failed.cause }
+    : { ...about, outcome: hasRun ? "ran" : "replaced" };
+  const next = before.former.find((one) => one.templateHash === templateHash);
+  const former = before.former.filter((one) => one !== next);
+  return {
+    version: draft.specVersion + 1,
+    declaredMs: draft.atMs,
+    isUnderWay: true,
+    ...(next?.outcome === "ran" ? { hasRun: true } : {}),
+    // A pause caused by a failure does not carry over, because the next version is the fix.
+    ...(isPaused === true && !hasFailed && resumes !== true ? { isPaused } : {}),
+    ...(failure === undefined ? {} : { failure }),
+    former: boundedVersions([...former, gone]),
+  };
+}

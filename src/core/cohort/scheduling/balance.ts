@@ -1,0 +1,184 @@
+/**
+ * Rebalancing. When a machine joins or returns, leaders move replicas to it from busier nodes. Each leader
+ * waits for its own staggered delay and checks again before it moves a replica, so it sees earlier moves and
+ * makes no needless one. Every move reduces the imbalance, which prevents flapping.
+ *
+ * A replica with unnamed data stays, because a move would destroy its files. The leader checks this with the
+ * replica's node just before each move.
+ */
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import { isEverywhere, misfit, mostPerNode, preference } from "../../../model/place.ts";
+import { deploymentName } from "../../../model/spec.ts";
+import { canOverlap, requestOf } from "../../../model/template.ts";
+import type { Instant } from "../../machine.ts";
+import type { Candidate } from "../messages.ts";
+import { heldInZones } from "./misplaced.ts";
+import { wantedSlots } from "../slots.ts";
+import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
+
+export interface Move {
+  readonly promise: PromiseId;
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly reason: string;
+}
+
+/**
+ * A move is worthwhile if a node has at least `surplusMin` more promises than another, and the difference is
+ * at least `surplusShare` of its own.
+ */
+const surplusMin = 3;
+const surplusShare = 0.2;
+/** Time to wait for a response from the replica's node before retrying. */
+const retryMs = 10_000;
+
+export class Balance {
+  #unevenSince: Instant | undefined;
+  #move: Move | undefined;
+  /** Nodes that did not accept a replica that was to move there. */
+  readonly #avoided = new Set<NodeId>();
+  /** Promises with unnamed data. */
+  readonly #pinned = new Set<PromiseId>();
+  #query: { readonly promise: PromiseId; readonly againAt: Instant; readonly isFree: boolean } | undefined;
+  #deadline: Instant | undefined;
+
+  answer(promise: PromiseId, hasUnnamedData: boolean): void {
+    if (this.#query?.promise !== promise) return;
+    if (hasUnnamedData) this.#pinned.add(promise);
+    else this.#query = { ...this.#query, isFree: true };
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  /** Whether a move is pending, so that changes in the nodes' promise counts matter. */
+  get isWatching(): boolean {
+    return this.#unevenSince !== undefined;
+  }
+
+  /** Returns the current move, from when it is decided until the old replica has gone. */
+  check(step: StewardStep): Move | undefined {
+    const { state, fleet, now, options } = step;
+    this.#deadline = undefined;
+    if (this.#move !== undefined) {
+      if (isUnderWay(state, this.#move)) return this.#move;
+      const { promise, to } = this.#move;
+      if (state.promises.get(promise)?.stage === "promised") this.#avoided.add(to);
+      this.#move = undefined;
+    }
+    const open = [...fleet.alive.values()].filter(({ id }) => !this.#avoided.has(id));
+    for (const id of this.#pinned) if (!state.promises.has(id)) this.#pinned.delete(id);
+    const move = isSteady(state) ? bestMove(step, open, this.#pinned) : undefined;
+    if (move === undefined) {
+      this.#unevenSince = undefined;
+      this.#query = undefined;
+      return undefined;
+    }
+    this.#unevenSince ??= now;
+    const dueAt = this.#unevenSince + options.balanceMs * (1 + staggerOf(state.deployment));
+    if (now < dueAt) {
+      this.#deadline = dueAt;
+      return undefined;
+    }
+    if (!this.#isFree(step, move)) return undefined;
+    this.#unevenSince = undefined;
+    this.#query = undefined;
+    this.#move = move;
+    return move;
+  }
+
+  /**
+   * Returns whether the replica's node has confirmed that the replica has no unnamed data, and queries the
+   * node otherwise.
+   */
+  #isFree({ now, emit }: StewardStep, { promise, from }: Move): boolean {
+    if (this.#query?.promise === promise && this.#query.isFree) return true;
+    if (this.#query?.promise !== promise || now >= this.#query.againAt) {
+      this.#query = { promise, againAt: now + retryMs, isFree: false };
+      emit({ kind: "ask-unnamed-data", to: from, promise });
+    }
+    this.#deadline = this.#query.againAt;
+    return false;
+  }
+}
+
+/**
+ * Returns whether the move is still in progress. It ends when the old replica has gone, its replacement went
+ * to another node, or the spec has changed.
+ */
+function isUnderWay({ promises, replacements, status }: CohortState, { promise, to }: Move): boolean {
+  const old = promises.get(promise);
+  if (status !== "active" || old === undefined || !isServing(old)) return false;
+  const successor = replacements.get(old.replica);
+  const next = [...promises.values()].find((one) => one.replica === successor && isServing(one));
+  return next === undefined || next.node === to;
+}
+
+/** Returns whether all replicas run as specified and a replica may overlap with its replacement. */
+function isSteady(state: CohortState): boolean {
+  const { status, spec, promises, replacements, templateHash, unplaced } = state;
+  if (status !== "active" || replacements.size > 0 || unplaced.key !== "") return false;
+  // Only a node itself knows whether it runs a replica of another deployment.
+  const isBound = isEverywhere(spec.place) || (spec.place?.on ?? []).some((one) => one.startsWith("runs"));
+  if (isBound || spec.guarantee === "exclusive" || !canOverlap(spec.template)) return false;
+  const running = [...promises.values()].filter((one) => isRunning(one) && one.templateHash === templateHash);
+  return running.length === promises.size && running.length === wantedSlots(state).length;
+}
+
+function bestMove(
+  { state, fleet }: StewardStep,
+  open: readonly Candidate[],
+  pinned: ReadonlySet<PromiseId>,
+): Move | undefined {
+  const { spec, promises } = state;
+  const needs = requestOf(spec.template);
+  const zones = heldInZones(state, fleet);
+  const held = (id: NodeId): number => [...promises.values()].filter(({ node }) => node === id).length;
+  const most = mostPerNode(spec.place, deploymentName(spec));
+  const targets = open.filter(
+    (node) =>
+      node.isLeaving !== true &&
+      node.isClosed !== true &&
+      misfit(spec.place, node) === undefined &&
+      held(node.id) < most &&
+      node.free.cpuMillis >= needs.cpuMillis &&
+      node.free.memoryBytes >= needs.memoryBytes,
+  );
+  let best: { readonly move: Move; readonly gain: number } | undefined;
+  for (const promise of highestOfEachNode(promises.values().filter(({ id }) => !pinned.has(id)))) {
+    const from = fleet.alive.get(promise.node);
+    if (from?.promises === undefined) continue;
+    for (const to of targets) {
+      if (to.id === from.id || to.promises === undefined) continue;
+      const spread = held(from.id) - held(to.id);
+      const isWorseSpread = to.zone !== from.zone && (zones.get(from.zone) ?? 0) <= (zones.get(to.zone) ?? 0);
+      const isWorse = preference(spec.place, to) < preference(spec.place, from);
+      if (spread < 1 || isWorseSpread || isWorse) continue;
+      const surplus = from.promises - to.promises;
+      const isSurplus = surplus >= Math.max(surplusMin, from.promises * surplusShare);
+      // Spreading one deployment may make the target node busier, but only slightly.
+      if (!isSurplus && (spread < 2 || surplus < 0)) continue;
+      const gain = spread * 1_000 + surplus;
+      if (best !== undefined && best.gain >= gain) continue;
+      best = {
+        gain,
+        move: { promise: promise.id, from: from.id, to: to.id, reason: `${to.name} has less to do` },
+      };
+    }
+  }
+  return best?.move;
+}
+
+function highestOfEachNode(promises: Iterable<PromiseRecord>): Iterable<PromiseRecord> {
+  const highest = new Map<NodeId, PromiseRecord>();
+  for (const promise of promises)
+    if ((highest.get(promise.node)?.replica ?? -1) < promise.replica) highest.set(promise.node, promise);
+  return highest.values();
+}
+
+/** Returns a stable number from 0 to 4 for the deployment, which is used to stagger delays. */
+export function staggerOf(deployment: string): number {
+  return (Number.parseInt(deployment.slice(0, 6), 16) / 0xff_ff_ff) * 4;
+}

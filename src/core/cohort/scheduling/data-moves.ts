@@ -1,0 +1,42 @@
+/**
+ * A data move, as reported to the cohort. The two machines decide the move
+ * (docs/internals/protocols/moving.md), and the cohort follows.
+ */
+import type { HistoryKind } from "../../../model/event.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { note, type Draft } from "../log/draft.ts";
+import { isServing } from "../state.ts";
+
+export interface DataMove {
+  readonly kind: "move";
+  /** Only `moved` changes the state. The other stages only add a history line. */
+  readonly stage: Extract<HistoryKind, "moving" | "moved" | "stayed">;
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly slots: readonly number[];
+  /** Text for the history. */
+  readonly cause: string;
+}
+
+/**
+ * Applies a data move and returns whether anything changed. Slots whose data is not on `from` are ignored.
+ */
+export function applyMove(draft: Draft, { stage, from, to, slots, cause }: DataMove): boolean {
+  const there = [...draft.promises.values()].filter((one) => one.node === from && isServing(one));
+  const moving = slots.filter((slot) =>
+    draft.homes.has(slot) ? draft.homes.get(slot) === from : there.some(({ replica }) => replica === slot),
+  );
+  if (moving.length === 0) return false;
+  note(draft, { kind: stage, node: stage === "stayed" ? from : to, cause });
+  if (stage !== "moved") return true;
+  draft.homes = new Map([...draft.homes, ...moving.map((slot) => [slot, to] as const)]);
+  for (const promise of there.filter(({ replica }) => moving.includes(replica))) {
+    // A completed replica does not run again because of a move.
+    if (promise.phase === "completed") draft.promises.set(promise.id, { ...promise, isLeftBehind: true });
+    else {
+      draft.promises.set(promise.id, { ...promise, stage: "releasing", sinceMs: draft.atMs });
+      note(draft, { kind: "releasing", cause: "its data has moved" }, promise);
+    }
+  }
+  return true;
+}

@@ -1,0 +1,109 @@
+/**
+ * Awards a slot that has data on a node directly to that node. After a refusal, the node is polled with
+ * requests for offers, which add nothing to the log. It gets another award once its response changes.
+ */
+import type { NodeId } from "../../../model/ids.ts";
+import type { OfferResponse, Refusal } from "../../../model/placement.ts";
+import { deploymentName } from "../../../model/spec.ts";
+import type { Instant } from "../../machine.ts";
+import type { CohortOptions } from "../options.ts";
+import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { waitingReasons, type BoundSlot } from "./data-nodes.ts";
+import { joined, refusedData, type Reasons } from "./reasons.ts";
+
+interface Refused {
+  readonly refusal: Refusal;
+  /** Number of consecutive refusals before this one. */
+  readonly attempt: number;
+  /**
+   * Time of the next poll. After the poll is sent, the time at which the award is retried without a response.
+   */
+  readonly dueAt: Instant;
+  readonly callId?: number;
+  /** Something has changed since the refusal, so it may be outdated. */
+  readonly isDoubted?: true;
+}
+
+/** Requests an offer for `count` replicas from a node, and returns the request's ID. */
+type Call = (node: NodeId, count: number) => number;
+
+export class DataNodeScheduler {
+  readonly #options: CohortOptions;
+  readonly #refused = new Map<NodeId, Refused>();
+
+  constructor(options: CohortOptions) {
+    this.#options = options;
+  }
+
+  awardAccepted(node: NodeId): void {
+    this.#refused.delete(node);
+  }
+
+  awardRefused(node: NodeId, refusal: Refusal, now: Instant): void {
+    const attempt = (this.#refused.get(node)?.attempt ?? -1) + 1;
+    const { backoffMinMs, backoffMaxMs } = this.#options;
+    const dueAt = now + Math.min(backoffMinMs * 2 ** Math.min(attempt, 30), backoffMaxMs);
+    this.#refused.set(node, { refusal, attempt, dueAt });
+  }
+
+  answer(callId: number, node: NodeId, answer: OfferResponse, now: Instant): void {
+    const before = this.#refused.get(node);
+    if (before?.callId !== callId) return;
+    if (answer.kind === "refusal" && refusesAward(answer.refusal, before.refusal))
+      this.awardRefused(node, answer.refusal, now);
+    else this.#refused.set(node, { ...before, dueAt: now });
+  }
+
+  /** Marks all refusals as possibly outdated, so that their nodes are polled immediately. */
+  reconsider(now: Instant): void {
+    for (const [node, { refusal, attempt }] of this.#refused)
+      this.#refused.set(node, { refusal, attempt, dueAt: now, isDoubted: true });
+  }
+
+  /**
+   * Proposes awards, and returns the reasons why slots wait and the time of the next check. `uncleared` are
+   * nodes that must first stop a broken promise.
+   */
+  advance(
+    step: StewardStep,
+    bound: readonly BoundSlot[],
+    { uncleared, call }: { readonly uncleared: ReadonlySet<NodeId>; readonly call: Call },
+  ): { readonly reasons: Reasons; readonly againAt: Instant | undefined } {
+    const awards: BoundSlot[] = [];
+    const reasons: Reasons[] = [];
+    let againAt: Instant | undefined;
+    const there = bound.filter(({ node }) => !step.isLost(node));
+    for (const [node, slots] of Map.groupBy(there, (slot) => slot.node)) {
+      const refused = this.#poll(step, node, () => call(node, slots.length));
+      if (refused !== undefined) {
+        const replicas = slots.map(({ replica }) => replica);
+        const told = refusedData(step, { node, replicas, refusal: refused.refusal });
+        reasons.push(refused.isDoubted === true ? { ...told, obstacles: undefined } : told);
+      }
+      if (refused !== undefined && refused.dueAt > step.now) againAt = earlier(againAt, refused.dueAt);
+      else if (step.fleet.alive.has(node) && !uncleared.has(node)) awards.push(...slots);
+    }
+    const { templateHash, spec } = step.state;
+    if (awards.length > 0 && !step.isInFlight("award"))
+      step.propose({ kind: "award", templateHash, awards, reason: "its data is there" });
+    const away = bound.filter(({ node }) => step.isLost(node));
+    return { reasons: joined(waitingReasons(away, step.fleet, deploymentName(spec)), ...reasons), againAt };
+  }
+
+  #poll({ now }: StewardStep, node: NodeId, call: () => number): Refused | undefined {
+    const refused = this.#refused.get(node);
+    if (refused === undefined || refused.dueAt > now || refused.callId !== undefined) return refused;
+    const asked = { ...refused, callId: call(), dueAt: now + this.#options.callTimeoutMaxMs };
+    this.#refused.set(node, asked);
+    return asked;
+  }
+}
+
+/**
+ * Returns whether the node would refuse an award again. A node that makes no offer still accepts an award if
+ * it is only cordoned or can preempt other replicas.
+ */
+function refusesAward(latest: Refusal, before: Refusal): boolean {
+  const isSame = latest.reason === before.reason && latest.home === before.home;
+  return isSame && latest.displaces === undefined && latest.isClosed !== true;
+}

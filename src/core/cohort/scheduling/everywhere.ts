@@ -1,0 +1,101 @@
+/**
+ * Deployments with `everywhere` run one replica on each eligible node, like a DaemonSet. The leader adds a
+ * slot when a node arrives and removes it when the node goes, so that the replica is not rescheduled
+ * elsewhere.
+ */
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import { isEverywhere, misfit } from "../../../model/place.ts";
+import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { StewardChange } from "../log/commands.ts";
+import { note, slotsWithout, type Draft } from "../log/draft.ts";
+import type { Candidate } from "../messages.ts";
+import { closedBeside, wantedSlots } from "../slots.ts";
+import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
+
+/** Returns the nodes that are known to be eligible. */
+function nodesFor(
+  { place }: Pick<DeploymentSpec, "place">,
+  alive: Iterable<Candidate>,
+): readonly Candidate[] {
+  return [...alive]
+    .filter((node) => node.isLeaving !== true && node.isClosed !== true)
+    .filter((node) => node.marks !== undefined && misfit(place, node) === undefined)
+    .toSorted((a, b) => (a.id < b.id ? -1 : 1));
+}
+
+/**
+ * Sets the initial replica count, which the user does not specify, to the current number of eligible nodes.
+ */
+export function spreadOver<Spec extends Pick<DeploymentSpec, "place" | "replicas">>(
+  spec: Spec,
+  alive: Iterable<Candidate>,
+): Spec {
+  if (!isEverywhere(spec.place) || spec.replicas === 0) return spec;
+  return { ...spec, replicas: Math.max(1, nodesFor(spec, alive).length) };
+}
+
+/**
+ * Returns the desired slots, or undefined if they are unchanged.
+ * - `toGo`: promises that must leave their nodes.
+ * - `back`: broken promises that may be reinstated.
+ */
+export function slotsEverywhere(
+  { state, fleet, isLost }: Pick<StewardStep, "state" | "fleet" | "isLost">,
+  toGo: ReadonlyMap<PromiseId, string>,
+  back: readonly PromiseRecord[],
+): readonly number[] | undefined {
+  const { spec, promises } = state;
+  if (!isEverywhere(spec.place) || spec.replicas === 0 || state.status !== "active") return undefined;
+  const wanted = wantedSlots(state);
+  const slots = new Map<NodeId, number>();
+  for (const { id, node, replica, stage } of promises.values())
+    if (stage !== "broken" && wanted.includes(replica) && !isLost(node) && !toGo.has(id) && !slots.has(node))
+      slots.set(node, replica);
+  const used = new Set(slots.values());
+  for (const { node, replica } of back) {
+    if (slots.has(node) || used.has(replica)) continue;
+    slots.set(node, replica);
+    used.add(replica);
+  }
+  for (const { id } of nodesFor(spec, fleet.alive.values())) {
+    if (slots.has(id)) continue;
+    const slot = slotFor(state, id, used);
+    slots.set(id, slot);
+    used.add(slot);
+  }
+  // Keep one slot even without an eligible node, so that the scheduling failure is reported.
+  const next = used.size === 0 ? [wanted[0] ?? 0] : [...used].toSorted((a, b) => a - b);
+  return next.join() === wanted.join() && state.replacements.size === 0 ? undefined : next;
+}
+
+/**
+ * Returns the slot whose data or replica is on the node, or else the lowest slot that has no data anywhere.
+ */
+function slotFor({ homes, promises }: CohortState, node: NodeId, used: ReadonlySet<number>): number {
+  for (const [slot, home] of homes) if (home === node && !used.has(slot)) return slot;
+  for (const one of promises.values())
+    if (one.node === node && one.stage === "promised" && !used.has(one.replica)) return one.replica;
+  let slot = 0;
+  while (used.has(slot) || homes.has(slot)) slot++;
+  return slot;
+}
+
+export function applyFitted(
+  draft: Draft,
+  { slots }: Extract<StewardChange, { readonly kind: "fitted" }>,
+): void {
+  const { spec } = draft;
+  if (draft.status !== "active" || !isEverywhere(spec.place) || spec.replicas === 0 || slots.length === 0)
+    return;
+  const before = new Set(wantedSlots(draft));
+  draft.spec = { ...spec, replicas: slots.length };
+  draft.closed = closedBeside(slots);
+  draft.replacements = new Map();
+  const opened = slots.filter((slot) => !before.has(slot)).length;
+  draft.emptyOtherwise = Math.min(slotsWithout(draft, isOccupying), draft.emptyOtherwise + opened);
+  note(draft, {
+    kind: "scaled",
+    cause: `${spec.replicas} -> ${slots.length} replicas, one on each machine for it`,
+  });
+}

@@ -1,0 +1,35 @@
+/**
+ * Ensures that no slot waits for data on a node that the fleet has forgotten (H15). The command that forgets
+ * a node notifies each leader, but a cohort may have no leader at that moment, or a lease may still hold the
+ * slot.
+ */
+import { shortId } from "../../../model/ids.ts";
+import type { Instant } from "../../machine.ts";
+import { isOccupying } from "../state.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
+
+/** Delay that lets the user's command go first, because its entry names the caller in the history. */
+const commandMs = 5_000;
+
+export class ForgottenHomes {
+  #dueAt: Instant | undefined;
+
+  deadline(): Instant | undefined {
+    return this.#dueAt;
+  }
+
+  advance({ state, fleet, now, propose }: StewardStep): void {
+    const isHeld = (slot: number): boolean =>
+      state.promises.values().some((promise) => promise.replica === slot && isOccupying(promise));
+    const [, node] =
+      state.homes.entries().find(([slot, home]) => fleet.dead.get(home)?.isForgotten && !isHeld(slot)) ?? [];
+    if (node === undefined || state.status !== "active") {
+      this.#dueAt = undefined;
+      return;
+    }
+    this.#dueAt ??= now + commandMs;
+    if (now < this.#dueAt) return;
+    this.#dueAt = now + commandMs;
+    propose({ kind: "forget-data", node, requestId: `forgotten/${shortId(node)}/${state.index}` });
+  }
+}

@@ -1,0 +1,97 @@
+/**
+ * Finds replicas that violate their placement rules, because the node's labels or the deployment's rules have
+ * changed.
+ */
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import type { Instant } from "../../machine.ts";
+import { misfit, mostPerNode } from "../../../model/place.ts";
+import { deploymentName } from "../../../model/spec.ts";
+import type { KnownFleet } from "../fleet.ts";
+import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
+
+/**
+ * Returns a readable reason for each misplaced promise. Rules that only the node itself can evaluate are not
+ * checked.
+ */
+function misplaced({ spec, promises }: CohortState, fleet: KnownFleet): ReadonlyMap<PromiseId, string> {
+  const found = new Map<PromiseId, string>();
+  const most = mostPerNode(spec.place, deploymentName(spec));
+  const serving = [...promises.values()].filter(isServing);
+  // If a node has too many replicas, the lowest slots stay.
+  const inOrder = most === Infinity ? serving : serving.toSorted((a, b) => a.replica - b.replica);
+  const counts = new Map<NodeId, number>();
+  for (const { id, node } of inOrder) {
+    const site = fleet.alive.get(node);
+    if (site === undefined) continue;
+    const count = (counts.get(node) ?? 0) + 1;
+    counts.set(node, count);
+    const why = misfit(spec.place, site);
+    if (why !== undefined) found.set(id, `${site.name} is ${why}`);
+    else if (count > most) found.set(id, `${site.name} has as many others as may be on a machine`);
+  }
+  return found;
+}
+
+/**
+ * Returns whether the node has its maximum number of this deployment's replicas, so that one must stop before
+ * another starts.
+ */
+export function isFull({ spec, promises }: CohortState, node: NodeId): boolean {
+  const most = mostPerNode(spec.place, deploymentName(spec));
+  return (
+    most !== Infinity &&
+    [...promises.values()].filter((one) => one.node === node && isServing(one)).length >= most
+  );
+}
+
+/**
+ * Counts replicas by zone, excluding those that are being replaced. The key undefined stands for nodes
+ * without a zone.
+ */
+export function heldInZones(
+  { promises, replacements }: CohortState,
+  fleet: KnownFleet,
+  without?: PromiseRecord,
+): ReadonlyMap<string | undefined, number> {
+  const held = new Map<string | undefined, number>();
+  for (const promise of promises.values()) {
+    if (!isServing(promise) || promise.id === without?.id || replacements.has(promise.replica)) continue;
+    const node = fleet.alive.get(promise.node) ?? fleet.suspect.get(promise.node);
+    if (node !== undefined) held.set(node.zone, (held.get(node.zone) ?? 0) + 1);
+  }
+  return held;
+}
+
+/**
+ * Decides which replicas must leave their nodes, and why: immediately on a draining node, and after a grace
+ * period if the labels do not match.
+ */
+export class Evictions {
+  #unfitSince: ReadonlyMap<PromiseId, Instant> = new Map();
+  #deadline: Instant | undefined;
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  check(step: StewardStep): ReadonlyMap<PromiseId, string> {
+    const { state, fleet, now, options } = step;
+    const unfit = misplaced(state, fleet);
+    this.#unfitSince = new Map([...unfit.keys()].map((id) => [id, this.#unfitSince.get(id) ?? now]));
+    this.#deadline = undefined;
+    const reasons = new Map<PromiseId, string>();
+    for (const [id, reason] of unfit) {
+      // The gossiped labels may be older than the labels by which the node admitted the replica.
+      const dueAt = (this.#unfitSince.get(id) ?? now) + options.unfitGraceMs;
+      const isBegun = state.replacements.has(state.promises.get(id)?.replica ?? -1);
+      if (isBegun || dueAt <= now) reasons.set(id, reason);
+      else this.#deadline = earlier(this.#deadline, dueAt);
+    }
+    for (const { id, node } of state.promises.values()) {
+      const { isLeaving, name = "" } = fleet.alive.get(node) ?? {};
+      if (isLeaving === true) reasons.set(id, `${name} gives its replicas away`);
+    }
+    return reasons;
+  }
+}

@@ -1,0 +1,99 @@
+import { expect, test } from "bun:test";
+import type { Refusal } from "../../../model/placement.ts";
+import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { PreparationAnswer } from "../messages.ts";
+import type { UserChange } from "../log/commands.ts";
+import { defaultCohortOptions as options } from "../options.ts";
+import { running, specOf, type Harness } from "../testing/harness.ts";
+
+/**
+ * Sets up two replicas on b and c and an update to another image. The replicas write to the host, so each old
+ * one stops before its replacement starts.
+ */
+function updated(): Harness {
+  const spec = writing(specOf(2, "web:2"));
+  const harness = running(writing(specOf(2)));
+  const change = { kind: "declare", spec, templateHash: "web:2", createOnly: false } as const;
+  return harness.feed({ kind: "request", requestId: "update", change });
+}
+
+function answers(harness: Harness, answer: PreparationAnswer): readonly string[] {
+  const asked = harness.takeEffects("prepare");
+  for (const { to, replaces } of asked) harness.feed({ kind: "prepare-answer", node: to, replaces, answer });
+  return asked.map(({ to }) => to);
+}
+
+function writing(spec: DeploymentSpec): DeploymentSpec {
+  const mounts = [{ kind: "bind", source: "/srv", target: "/srv", readOnly: false }] as const;
+  const containers = spec.template.containers.map((container) => ({ ...container, mounts }));
+  return { ...spec, template: { ...spec.template, containers } };
+}
+
+const full: Refusal = { node: "c", reason: "memory", detail: "not enough memory" };
+const reasons = (harness: Harness): readonly string[] => harness.machine.state?.unplaced.reasons ?? [];
+const whole = ["g/1 0@b promised", "g/2 1@c promised"];
+
+test("no replica stops until a node is prepared, and the replacement starts there without a request for offers", () => {
+  const harness = updated();
+  expect(answers(harness, { kind: "pulling" })).toEqual(["c"]);
+  expect(harness.places()).toEqual(whole);
+  harness.pass(options.resendMs);
+  expect(answers(harness, { kind: "ready" })).toEqual(["c"]);
+  expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c releasing"]);
+  harness.report("c", "g/2", 2, "stopped");
+  expect(harness.places()).toEqual(["g/1 0@b promised", "g/3 1@c awarded"]);
+  expect(harness.takeEffects("call")).toEqual([]);
+});
+
+test("an image that cannot be pulled is reported and stops no replica", () => {
+  const harness = updated();
+  answers(harness, { kind: "fault", detail: "web:2 does not exist" });
+  expect(harness.places()).toEqual(whole);
+  expect(reasons(harness)).toEqual(["the update waits, and what runs goes on; node-c: web:2 does not exist"]);
+  expect(answers(harness.pass(options.resendMs), { kind: "ready" })).toEqual([]);
+  expect(answers(harness.pass(options.backoffMaxMs), { kind: "ready" })).toContain("c");
+  expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c releasing"]);
+  expect(reasons(harness)).toEqual([]);
+});
+
+test("a replica that is lost while the new image cannot be pulled restarts in the old version and stays", () => {
+  const harness = updated();
+  const fault = { kind: "fault", detail: "web:2 does not exist" } as const;
+  answers(harness, fault);
+  harness
+    .members({ dead: ["b"] })
+    .offers({ a: 1, c: 0 })
+    .promiseAll();
+  answers(harness, fault);
+  const again = harness.machine.state?.promises.get("g/3");
+  expect(again).toMatchObject({ replica: 0, stage: "promised", templateHash: "web:1" });
+});
+
+test("another node is asked if the preparing node dies", () => {
+  const harness = updated();
+  answers(harness, { kind: "refusal", refusal: full });
+  harness.feed({ kind: "timeout" }).pass(options.resendMs);
+  const [asked = ""] = harness.takeEffects("prepare").map(({ to }) => to);
+  expect(asked).not.toBe("c");
+  harness.members({ dead: [asked] }).pass(options.resendMs);
+  expect(harness.takeEffects("prepare").map(({ to }) => to)).not.toContain(asked);
+});
+
+test("if a node lacks capacity, another node is asked and gets the replica", () => {
+  const harness = updated();
+  answers(harness, { kind: "refusal", refusal: full });
+  const [next] = answers(harness, { kind: "ready" });
+  expect(next).not.toBe("c");
+  harness.report("c", "g/2", 2, "stopped");
+  expect(harness.places()).toContain(`g/3 1@${next} awarded`);
+});
+
+test("no preparation is due while a release waits to be committed", () => {
+  const harness = updated();
+  answers(harness, { kind: "pulling" });
+  harness.holdsLog = true;
+  const change: UserChange = { kind: "scale", replicas: 1 };
+  harness.feed({ kind: "request", requestId: "scale", change }).commit(1);
+  harness.pass(3 * options.resendMs);
+  expect(harness.places()).toEqual(whole);
+});

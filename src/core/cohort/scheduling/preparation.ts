@@ -1,0 +1,186 @@
+/**
+ * Prepares a node before an update stops a replica. The node pulls the images and confirms that it has
+ * capacity, counting the old replica's resources as free. The old replica keeps running until a node has
+ * confirmed.
+ *
+ * Nodes are ranked by the deployment's preference, then by the fewest other replicas in their zone and on the
+ * node, so that replicas spread out again. A tie goes to the old replica's node. If a node lacks capacity,
+ * the next one is asked. If the images cannot be pulled, no other node is asked, because the user must fix
+ * the spec.
+ */
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import { storedWaitingUpdateText } from "../../../model/obstacle.ts";
+import { pinsField } from "../../../model/images/pin.ts";
+import type { Refusal } from "../../../model/placement.ts";
+import { isEverywhere, misfit, preference } from "../../../model/place.ts";
+import { deploymentName } from "../../../model/spec.ts";
+import { keepsOwnData, sharedVolumesOf } from "../../../model/template.ts";
+import type { Instant } from "../../machine.ts";
+import { nodeName } from "../fleet.ts";
+import type { PreparationAnswer } from "../messages.ts";
+import { heldInZones, isFull } from "./misplaced.ts";
+import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
+import { isServing, type PromiseRecord } from "../state.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
+
+interface PrepareRequest {
+  readonly promise: PromiseId;
+  readonly replica: number;
+  readonly templateHash: string;
+  readonly node: NodeId;
+  readonly refusedBy: ReadonlyMap<NodeId, Refusal>;
+  /** Reason why the images cannot be pulled. */
+  readonly fault?: Extract<PreparationAnswer, { readonly kind: "fault" }> | undefined;
+  /** A user request has arrived since the last pull failure or refusal, which may therefore be outdated. */
+  readonly isDoubted?: boolean;
+  readonly askAt: Instant;
+}
+
+/** Maximum number of nodes to ask before backing off. */
+const nodesMax = 5;
+
+export class Preparation {
+  #request: PrepareRequest | undefined;
+  #answer: PreparationAnswer | undefined;
+
+  /** Cancels the preparation, because no replica needs replacing. */
+  cancel(): void {
+    this.#request = undefined;
+  }
+
+  answer(node: NodeId, replaces: PromiseId, answer: PreparationAnswer): void {
+    const request = this.#request;
+    if (request?.node === node && request.promise === replaces) this.#answer = answer;
+  }
+
+  /** Asks the node again immediately, because the user may have fixed the problem. */
+  reconsider(now: Instant): void {
+    if (this.#request !== undefined) this.#request = { ...this.#request, isDoubted: true, askAt: now };
+  }
+
+  deadline(): Instant | undefined {
+    return this.#request?.askAt;
+  }
+
+  /**
+   * Returns the node that is prepared to run this replica's replacement, or undefined if there is none yet.
+   */
+  check(step: StewardStep, outdated: PromiseRecord): NodeId | undefined {
+    const { id, node, replica } = outdated;
+    const { state, fleet, now, options } = step;
+    const { templateHash } = state;
+    const before = this.#request;
+    const isThere = before !== undefined && (before.node === node || fleet.alive.has(before.node));
+    const isSame = isThere && before.promise === id && before.templateHash === templateHash;
+    let request: PrepareRequest = isSame
+      ? before
+      : { promise: id, replica, templateHash, node: first(step, outdated), refusedBy: new Map(), askAt: now };
+    const answer = isSame ? this.#answer : undefined;
+    this.#answer = undefined;
+    if (answer?.kind === "ready") {
+      this.#request = undefined;
+      return request.node;
+    }
+    if (answer?.kind === "fault")
+      request = { ...request, fault: answer, isDoubted: false, askAt: now + options.backoffMaxMs };
+    if (answer?.kind === "refusal") {
+      const refusedBy = new Map([...request.refusedBy, [request.node, answer.refusal]]);
+      const next = homeOf(step, refusedBy, answer.refusal) ?? nextOf(step, outdated, refusedBy);
+      request = { ...request, fault: undefined };
+      request =
+        next === undefined
+          ? { ...request, node, refusedBy, isDoubted: false, askAt: now + options.backoffMaxMs }
+          : { ...request, node: next, refusedBy, askAt: now };
+    }
+    if (request.askAt <= now) {
+      request = { ...request, askAt: now + options.resendMs };
+      const { deployment, spec } = state;
+      const volumes = sharedVolumesOf(spec);
+      step.emit({
+        ...{ kind: "prepare", to: request.node, replaces: id, deployment },
+        template: spec.template,
+        ...pinsField(state.pins.get(templateHash)),
+        ...(volumes.length === 0 ? {} : { volumes }),
+        name: deploymentName(spec),
+        ...(spec.place === undefined ? {} : { place: spec.place }),
+      });
+    }
+    this.#request = request;
+    return undefined;
+  }
+
+  /** Returns the reasons why the update is blocked. */
+  reasons(step: StewardStep): Reasons {
+    const request = this.#request;
+    const reasons = request === undefined ? noReasons : reasonsOf(step, request);
+    return request?.isDoubted === true && reasons.key !== "" ? { ...reasons, obstacles: undefined } : reasons;
+  }
+}
+
+function reasonsOf(step: StewardStep, { node, replica, fault, refusedBy }: PrepareRequest): Reasons {
+  const { fleet, state } = step;
+  if (fault !== undefined) {
+    const { kind: _kind, ...what } = fault;
+    const obstacle = { kind: "no-image", nodeName: nodeName(fleet, node), ...what } as const;
+    const line = storedWaitingUpdateText([`${obstacle.nodeName}: ${fault.detail}`]);
+    return { key: "update:image", lines: [line], obstacles: [obstacle] };
+  }
+  if (refusedBy.size === 0) return noReasons;
+  const refusal = refusedBy.get(state.homes.get(replica) ?? "");
+  // A node that cannot reach a registry also refuses, but that is unrelated to where the data is.
+  if (refusal !== undefined && refusal.reason !== "policy")
+    return refusedData(step, { node: refusal.node, replicas: [replica], refusal });
+  const details = [...refusedBy].map(([id, { detail }]) => `${nodeName(fleet, id)}: ${detail}`);
+  return noPlace(step, { key: `update:${details.length}`, lines: [storedWaitingUpdateText(details)] });
+}
+
+function first(step: StewardStep, outdated: PromiseRecord): NodeId {
+  const { node } = outdated;
+  return step.fleet.alive.has(node) ? (nextOf(step, outdated, new Map()) ?? node) : node;
+}
+
+/** Returns the node that has the replacement's shared volume, if that node can be asked. */
+function homeOf(
+  { fleet, state }: StewardStep,
+  refusedBy: ReadonlyMap<NodeId, Refusal>,
+  { home }: Refusal,
+): NodeId | undefined {
+  const isOpen = home !== undefined && fleet.alive.has(home) && !refusedBy.has(home);
+  return isOpen && !keepsOwnData(state.spec.template) ? home : undefined;
+}
+
+function nextOf(
+  { fleet, state }: StewardStep,
+  outdated: PromiseRecord,
+  refusedBy: ReadonlyMap<NodeId, Refusal>,
+): NodeId | undefined {
+  if (refusedBy.size >= nodesMax) return undefined;
+  const { id, node: own, replica } = outdated;
+  const { place } = state.spec;
+  const others = [...state.promises.values()].filter((promise) => promise.id !== id && isServing(promise));
+  const heldIn = heldInZones(state, fleet, outdated);
+  const isBound = state.homes.has(replica) || isEverywhere(place);
+  // If the old replica would have to stop first on its own node, prefer other nodes.
+  const isLast = isFull(state, own);
+  const beside = (node: NodeId): number => others.filter((promise) => promise.node === node).length;
+  return [...fleet.alive.values()]
+    .filter((one) => !refusedBy.has(one.id) && one.isLeaving !== true)
+    .filter((one) => (isBound ? one.id === own : one.isClosed !== true))
+    .filter((one) => misfit(place, one) === undefined)
+    .map((one) => ({
+      ...one,
+      preferred: preference(place, one),
+      inZone: heldIn.get(one.zone) ?? 0,
+      beside: beside(one.id),
+      isOther: Number((one.id !== own) !== isLast),
+    }))
+    .toSorted(
+      (a, b) =>
+        b.preferred - a.preferred ||
+        a.inZone - b.inZone ||
+        a.beside - b.beside ||
+        a.isOther - b.isOther ||
+        b.free.memoryBytes - a.free.memoryBytes ||
+        (a.id < b.id ? -1 : 1),
+    )[0]?.id;
+}

@@ -1,0 +1,105 @@
+/** Reasons why slots stay empty or an update is blocked, as text for the history and as structured data. */
+import { advise } from "../../../model/advice-words.ts";
+import { helpsField, type Advice } from "../../../model/advice.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import {
+  storedFitNodeText,
+  storedRefusedDataText,
+  refusersMax,
+  removeDataAdvice,
+  type CommonRefusal,
+  type Obstacle,
+} from "../../../model/obstacle.ts";
+import { misfit } from "../../../model/place.ts";
+import type { Refusal } from "../../../model/placement.ts";
+import { nodeName } from "../fleet.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
+
+export interface Reasons {
+  /** Identifies the set of reasons, ignoring their ever-changing counts. Empty if there are none. */
+  readonly key: string;
+  readonly lines: readonly string[];
+  /** The commands that the lines suggest, as data. */
+  readonly helps?: readonly Advice[];
+  /** Undefined while the nodes are queried again after a user request. */
+  readonly obstacles: readonly Obstacle[] | undefined;
+}
+
+export const noReasons: Reasons = { key: "", lines: [], obstacles: [] };
+
+export function joined(...all: readonly Reasons[]): Reasons {
+  const isDoubted = all.some(({ obstacles }) => obstacles === undefined);
+  return {
+    key: all.flatMap(({ key }) => (key === "" ? [] : key)).join(","),
+    lines: all.flatMap(({ lines }) => lines),
+    ...helpsField(all.flatMap(({ helps = [] }) => helps)),
+    obstacles: isDoubted ? undefined : all.flatMap(({ obstacles = [] }) => obstacles),
+  };
+}
+
+/** Returns the reasons for slots whose data node refuses their replicas. */
+export function refusedData(
+  { state, fleet }: StewardStep,
+  {
+    node,
+    replicas,
+    refusal,
+  }: { readonly node: NodeId; readonly replicas: readonly number[]; readonly refusal: Refusal },
+): Reasons {
+  const site = fleet.alive.get(node);
+  // A placement refusal may be caused by other replicas on the node, which is temporary.
+  const unfit = refusal.reason === "place" && site !== undefined ? misfit(state.spec.place, site) : undefined;
+  const name = nodeName(fleet, node);
+  const obstacle = {
+    ...({ kind: "data-refused", nodeName: name, replicas } as const),
+    ...{ detail: unfit ?? refusal.detail, isLasting: unfit !== undefined },
+  };
+  const { next, helps } = advise`${storedFitNodeText(name)}, or ${removeDataAdvice(name)}`;
+  return {
+    key: `refused:${node}:${unfit ?? refusal.reason}:${replicas.length}`,
+    lines: [`${storedRefusedDataText(obstacle)}; ${next}`],
+    ...helpsField(helps),
+    obstacles: [obstacle],
+  };
+}
+
+/**
+ * Returns the reasons for a round without offers. `commonRefusals` has the IDs of the nodes that refused. The failure
+ * is not permanent while a node is down, because that node's labels are unknown.
+ */
+export function noPlace(
+  { state, fleet }: StewardStep,
+  { key, lines, helps }: Omit<Reasons, "obstacles">,
+  commonRefusals: readonly CommonRefusal[] = [],
+): Reasons {
+  const refusals = commonRefusals.map(({ nodes, ...refusal }) => ({
+    ...refusal,
+    nodes: [...new Set(nodes)]
+      .map((node) => nodeName(fleet, node))
+      .toSorted()
+      .slice(0, refusersMax),
+  }));
+  const isAnyAway =
+    fleet.suspect.size > 0 || [...fleet.dead.values()].some(({ hasLeft }) => hasLeft !== true);
+  const fits = [...fleet.alive.values()].some((site) => misfit(state.spec.place, site) === undefined);
+  return {
+    key,
+    lines,
+    ...helpsField(helps),
+    obstacles: [
+      {
+        kind: "no-place",
+        reasons: lines,
+        isLasting: !isAnyAway && !fits,
+        ...(refusals.length === 0 ? {} : { refusals }),
+      },
+    ],
+  };
+}
+
+/** Returns whether the log already has these reasons, ignoring their text and counts. */
+export function areLogged(found: readonly Obstacle[], logged: readonly Obstacle[] | undefined): boolean {
+  const gist = (all: readonly Obstacle[]): string =>
+    all.map((one) => `${one.kind} ${"isLasting" in one && one.isLasting}`).join();
+  return logged !== undefined && gist(found) === gist(logged);
+}

@@ -1,0 +1,96 @@
+/**
+ * Reinstates replicas when a node that was declared dead returns and their slots are still free, because
+ * their data is on that node, they are bound to it, or no other node had capacity. Restarting them would only
+ * cause an outage, so they keep running.
+ */
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import { isEverywhere } from "../../../model/place.ts";
+import type { InstanceReport } from "../../../model/promise.ts";
+import { isWantedSlot } from "../slots.ts";
+import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
+import { isFilling } from "./filling.ts";
+import { slotsByHome } from "./data-nodes.ts";
+
+type State = Pick<CohortState, "status" | "spec" | "templateHash" | "rollout" | "promises" | "homes">;
+
+/**
+ * Returns whether the promise is broken, its slot is empty, and the slot could be awarded to the same node
+ * with the same version.
+ */
+export function mayReinstate(state: State, promise: PromiseRecord): boolean {
+  const { node, replica, templateHash } = promise;
+  // A job's run has already counted the try as lost.
+  if (state.spec.job !== undefined) return false;
+  // An exclusive replica stopped when its lease expired, and its successor needs a higher fencing token.
+  if (isOccupying(promise) || state.status !== "active" || state.spec.guarantee !== undefined) return false;
+  return (
+    (templateHash === state.templateHash || isFilling(state, templateHash)) &&
+    slotsByHome(state, [replica]).bound.every((slot) => slot.node === node) &&
+    !state.promises.values().some((other) => other.replica === replica && isOccupying(other))
+  );
+}
+
+export class Reinstatement {
+  /**
+   * The nodes' reports on broken promises, from inquiries. Undefined means that the replica is gone or
+   * stopping.
+   */
+  readonly #reported = new Map<PromiseId, InstanceReport | undefined>();
+
+  /** Records the response to an inquiry. `reports` lists everything that the node has. */
+  reported({ promises }: CohortState, node: NodeId, reports: readonly InstanceReport[]): void {
+    for (const promise of promises.values()) {
+      if (promise.node !== node || isOccupying(promise)) continue;
+      const report = reports.find((one) => one.promise === promise.id);
+      const isGoing = report?.phase === "stopping" || report?.phase === "stopped";
+      this.#reported.set(promise.id, isGoing ? undefined : report);
+    }
+  }
+
+  /**
+   * Returns the broken promises to reinstate unless their nodes report them gone. They are not released in
+   * the meantime.
+   */
+  candidates({ state, fleet }: StewardStep): readonly PromiseRecord[] {
+    for (const id of this.#reported.keys())
+      if (state.promises.get(id)?.stage !== "broken") this.#reported.delete(id);
+    const { place, replicas } = state.spec;
+    return [...state.promises.values()].filter((promise) => {
+      const node = isOccupying(promise) ? undefined : fleet.alive.get(promise.node);
+      if (node === undefined) return false;
+      if (this.#reported.has(promise.id) && this.#reported.get(promise.id) === undefined) return false;
+      // With `everywhere`, the slot was removed with the node and is added again for it, unless the node is
+      // draining.
+      const isWanted = isEverywhere(place)
+        ? replicas > 0 &&
+          node.isLeaving !== true &&
+          !state.promises.values().some((one) => one.node === node.id && isOccupying(one))
+        : isWantedSlot(state, promise.replica);
+      return isWanted && mayReinstate(state, promise);
+    });
+  }
+
+  /** Returns the nodes that have not yet reported on these promises. */
+  unreported(back: readonly PromiseRecord[]): readonly NodeId[] {
+    return back.filter(({ id }) => !this.#reported.has(id)).map(({ node }) => node);
+  }
+
+  /**
+   * Proposes the reinstatements and returns their slots. An unresponsive node does not prevent its slot from
+   * being rescheduled.
+   */
+  advance(step: StewardStep, back: readonly PromiseRecord[]): ReadonlySet<number> {
+    const going = back.filter(
+      ({ id, replica }) => this.#reported.has(id) && isWantedSlot(step.state, replica),
+    );
+    if (!step.isInFlight("gone-on"))
+      for (const [node, promises] of Map.groupBy(going, (promise) => promise.node))
+        step.propose({
+          kind: "gone-on",
+          node,
+          reports: promises.flatMap(({ id }) => this.#reported.get(id) ?? []),
+        });
+    return new Set(going.map(({ replica }) => replica));
+  }
+}

@@ -1,0 +1,479 @@
+/**
+ * The leader's scheduler for empty slots. A slot with data on a node goes to that node (`data-node-scheduler.ts`). For
+ * the other slots it requests offers, in one round at a time that covers all of them.
+ *
+ * A round's unused offers briefly serve as fallbacks. A node that refuses an award gets a backoff. A
+ * scheduling failure is logged once and retried.
+ */
+import { helpsField, type Advice } from "../../../model/advice.ts";
+import { defined } from "../../../model/assert.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import {
+  closedRefusalOf,
+  type OfferResponse,
+  type Offer,
+  type PlacementRequest,
+  type Refusal,
+} from "../../../model/placement.ts";
+import type { Instant } from "../../machine.ts";
+import { OfferRound } from "./offer-round.ts";
+import { DataNodeScheduler } from "./data-node-scheduler.ts";
+import { hasRun, slotsByHome, type BoundSlot } from "./data-nodes.ts";
+import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
+import { hintsImproved, supportsProtocol, nodeName, type KnownFleet } from "../fleet.ts";
+import type { Candidate } from "../messages.ts";
+import { heldInZones } from "./misplaced.ts";
+import type { CohortOptions } from "../options.ts";
+import type { PlacementPolicy } from "./placement-policy.ts";
+import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import { isNearOthers, misfit } from "../../../model/place.ts";
+import { protocolOfReplica } from "../../../model/protocol.ts";
+import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { callNeedsOf } from "../../../model/template.ts";
+
+interface Spare {
+  readonly callId: number;
+  readonly templateHash: string;
+  readonly offers: readonly Offer[];
+  readonly until: Instant;
+}
+
+interface Backoff {
+  readonly until: Instant;
+  readonly attempt: number;
+  readonly refusal: Refusal;
+}
+
+export class Scheduler {
+  readonly #policy: PlacementPolicy;
+  readonly #options: CohortOptions;
+  readonly #homes: DataNodeScheduler;
+  #nextCallId = 1;
+  #round: OfferRound | undefined;
+  #spare: Spare | undefined;
+  readonly #backoffs = new Map<NodeId, Backoff>();
+  /** Set while a slot cannot be scheduled: the time of the next round, and the number of failed rounds. */
+  #retry: { at: Instant; readonly attempt: number } | undefined;
+  #lastClosedAt: Instant | undefined;
+  /** By slot, the node that is prepared to run the next replica once the old one has stopped. */
+  readonly #expected = new Map<number, NodeId>();
+  /** By slot, the node that is to preempt replicas of lower priority. */
+  readonly #preempting = new Map<number, NodeId>();
+  /** The reasons why the last round failed. */
+  #refused: Reasons | undefined;
+  #deadline: Instant | undefined;
+
+  constructor(policy: PlacementPolicy, options: CohortOptions) {
+    this.#policy = policy;
+    this.#options = options;
+    this.#homes = new DataNodeScheduler(options);
+  }
+
+  answer(callId: number, node: NodeId, answer: OfferResponse, now: Instant): void {
+    this.#homes.answer(callId, node, answer, now);
+    if (this.#round?.id === callId) this.#round.answer(node, answer);
+    const spare = this.#spare;
+    if (spare?.callId !== callId || answer.kind === "refusal") return;
+    if (spare.offers.some((offer) => offer.node === node)) return;
+    this.#spare = { ...spare, offers: [...spare.offers, answer.offer] };
+  }
+
+  /** Clears the backoff of a node that accepted its award. */
+  awardAccepted(node: NodeId): void {
+    this.#backoffs.delete(node);
+    this.#homes.awardAccepted(node);
+  }
+
+  awardRefused(node: NodeId, refusal: Refusal, now: Instant): void {
+    this.#homes.awardRefused(node, refusal, now);
+    const attempt = (this.#backoffs.get(node)?.attempt ?? -1) + 1;
+    this.#backoffs.set(node, {
+      until: now + this.#pauseMs(attempt),
+      attempt,
+      refusal,
+    });
+  }
+
+  /** Retries immediately, because a released replica or a new request may have made scheduling possible. */
+  retryNow(now: Instant): void {
+    if (this.#retry !== undefined) this.#retry.at = now;
+  }
+
+  /** Retries after a user request, because the user may have fixed the problem. */
+  reconsider(now: Instant): void {
+    this.retryNow(now);
+    this.#homes.reconsider(now);
+    if (this.#refused !== undefined) this.#refused = { ...this.#refused, obstacles: undefined };
+  }
+
+  fleetChanged(before: KnownFleet | undefined, { state, fleet: after, now }: StewardStep): void {
+    if (this.#retry === undefined && state.unplaced.key === "") return;
+    const improved = hintsImproved(before, after, isNearOthers(state.spec.place));
+    if (improved === "node") this.#homes.reconsider(now);
+    if (this.#retry === undefined) return;
+    if (improved === "node") this.#retry.at = now;
+    if (improved === "free") {
+      const soonest = (this.#lastClosedAt ?? now) + this.#options.hintPauseMs;
+      this.#retry.at = Math.min(this.#retry.at, Math.max(now, soonest));
+    }
+  }
+
+  /** Whether any slot is still unscheduled. */
+  get isSearching(): boolean {
+    return this.#round !== undefined || this.#retry !== undefined;
+  }
+
+  /** Whether the last round found too few placements. */
+  get hasFailed(): boolean {
+    return this.#refused !== undefined;
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  /** Reserves the slot, which is about to become free, for a node that is prepared for it. */
+  expect(replica: number, node: NodeId): void {
+    this.#expected.set(replica, node);
+  }
+
+  isExpected(replica: number): boolean {
+    return this.#expected.has(replica);
+  }
+
+  /**
+   * Returns whether the award may preempt replicas of lower priority, because no other node has the capacity
+   * or the data.
+   */
+  makesRoom({ homes }: CohortState, { replica, node }: PromiseRecord): boolean {
+    return this.#preempting.get(replica) === node || homes.get(replica) === node;
+  }
+
+  /** Advances the scheduling of the missing slots by one step. */
+  advance(step: StewardStep, missing: readonly number[], update: Reasons = noReasons): void {
+    const { bound, free } = slotsByHome(step.state, missing);
+    this.#awardExpected(step, free);
+    const home = this.#homes.advance(step, bound, {
+      uncleared: nodesToClear(step.state),
+      call: (to, count) => {
+        const callId = this.#nextCallId++;
+        step.emit({ kind: "call", callId, to, request: requestFor(step.state, count) });
+        return callId;
+      },
+    });
+    if (free.length === 0) this.#reset();
+    else if (!step.isInFlight("award")) this.#search(step, free);
+    this.#logReasons(step, missing, joined(home.reasons, update));
+    // No deadline is needed while an award is in flight, because its commit or drop triggers the next step.
+    this.#deadline = step.isInFlight("award")
+      ? undefined
+      : earlier(home.againAt, this.#round?.closesAt ?? this.#retry?.at);
+  }
+
+  /**
+   * Awards slots to the nodes that are prepared for them. If such a node has become unavailable, its slot is
+   * scheduled normally.
+   */
+  #awardExpected(step: StewardStep, free: readonly number[]): void {
+    if (step.isInFlight("award")) return;
+    const awards: BoundSlot[] = [];
+    for (const replica of free) {
+      const node = this.#expected.get(replica);
+      if (node !== undefined && step.fleet.alive.has(node) && !this.#isBackedOff(node, step))
+        awards.push({ replica, node });
+      this.#expected.delete(replica);
+    }
+    const { templateHash } = step.state;
+    if (awards.length > 0)
+      step.propose({ kind: "award", templateHash, awards, reason: "it was ready before the old one went" });
+  }
+
+  /** Logs once why slots cannot be scheduled, and once when all are scheduled. */
+  #logReasons(step: StewardStep, missing: readonly number[], waiting: Reasons): void {
+    const { key, lines, obstacles, helps } = joined(waiting, this.#refused ?? noReasons);
+    const { key: before, obstacles: logged } = step.state.unplaced;
+    if (key !== "" && !step.isInFlight("unplaceable")) {
+      const hasObstacles = obstacles !== undefined;
+      if (key !== before || (hasObstacles && !areLogged(obstacles, logged)))
+        step.propose({
+          kind: "unplaceable",
+          key,
+          reasons: lines,
+          ...(hasObstacles ? { obstacles, ...helpsField(helps) } : {}),
+        });
+    }
+    if (key === "" && missing.length === 0 && before !== "" && !step.isInFlight("placeable"))
+      step.propose({ kind: "placeable" });
+  }
+
+  #search(step: StewardStep, missing: readonly number[]): void {
+    if (this.#round !== undefined && this.#round.templateHash !== step.state.templateHash)
+      this.#round = undefined;
+    if (this.#round === undefined && !this.#awardFromSpare(step, missing)) this.#open(step, missing);
+    this.#follow(step, missing);
+  }
+
+  #reset(): void {
+    this.#round = undefined;
+    this.#retry = undefined;
+    this.#refused = undefined;
+  }
+
+  #open(step: StewardStep, missing: readonly number[]): void {
+    if (this.#retry !== undefined && step.now < this.#retry.at) return;
+    const request = requestFor(step.state, missing.length);
+    const { first, rest: reset } = this.#policy.sample(this.#candidates(step), request);
+    this.#round = new OfferRound(
+      {
+        id: this.#nextCallId,
+        request,
+        templateHash: step.state.templateHash,
+        first,
+        rest: reset,
+      },
+      step.now + this.#timeoutMs(),
+    );
+    this.#nextCallId += 1;
+    this.#requestOffers(step, this.#round, first);
+  }
+
+  #requestOffers(step: StewardStep, round: OfferRound, nodes: readonly NodeId[]): void {
+    for (const to of nodes) step.emit({ kind: "call", callId: round.id, to, request: round.request });
+  }
+
+  #follow(step: StewardStep, missing: readonly number[]): void {
+    const round = this.#round;
+    if (round === undefined) return;
+    const verdict = round.verdict(step.now);
+    if (verdict === "widen") this.#requestOffers(step, round, round.widen(step.now + this.#timeoutMs()));
+    if (verdict !== "close") return;
+    this.#round = undefined;
+    this.#lastClosedAt = step.now;
+    const taken = this.#award(step, missing, {
+      callId: round.id,
+      templateHash: round.templateHash,
+      offers: round.offers,
+      until: step.now + this.#options.offerFreshMs,
+      reason: `best of ${round.offers.length} offers, ${round.askedCount} nodes asked`,
+    });
+    const left = missing.slice(countOf(taken));
+    if (left.length === 0 || this.#displace(step, left, round)) this.#retry = undefined;
+    else this.#recordFailure(step, round);
+  }
+
+  /**
+   * Tries preemption when all nodes have responded and none has capacity. Any remaining slots go into another
+   * round.
+   */
+  #displace(step: StewardStep, missing: readonly number[], round: OfferRound): boolean {
+    const refusals = round.refusals();
+    if (this.#retry === undefined && refusals.some(({ reason }) => reason === "unreachable")) return false;
+    // Nodes in backoff were not queried, and may have capacity by now.
+    const isUnqueried = ([node, { until, refusal }]: readonly [NodeId, Backoff]): boolean =>
+      until > step.now && refusal.free !== undefined && step.fleet.alive.has(node);
+    if ([...this.#backoffs].some(isUnqueried)) return false;
+    const slots = missing.filter((slot) => !isStillServed(step, slot));
+    const nodes =
+      slots.length === 0 ? [] : this.#policy.displace(refusals, requestFor(step.state, slots.length));
+    if (nodes.length === 0) return false;
+    const awards = nodes.map((node, position) => ({
+      replica: defined(slots[position], "a missing slot for each node"),
+      node,
+    }));
+    for (const { replica, node } of awards) this.#preempting.set(replica, node);
+    const { templateHash } = round;
+    step.propose({ kind: "award", templateHash, awards, reason: "less important replicas make room" });
+    return true;
+  }
+
+  #recordFailure(step: StewardStep, round: OfferRound): void {
+    const attempt = (this.#retry?.attempt ?? -1) + 1;
+    const refusals = [...round.refusals()];
+    const isSilence = attempt === 0 && refusals.some(({ reason }) => reason === "unreachable");
+    const pauseMs = isSilence ? this.#options.silenceRetryMs : this.#pauseMs(attempt);
+    this.#retry = { at: step.now + pauseMs, attempt };
+    if (isSilence) return;
+    for (const [node, backoff] of this.#backoffs) {
+      if (backoff.until <= step.now) continue;
+      this.#retry.at = Math.min(this.#retry.at, backoff.until);
+      if (step.fleet.alive.has(node)) refusals.push(backoff.refusal);
+    }
+    for (const node of nodesToClear(step.state))
+      if (step.fleet.alive.has(node))
+        refusals.push({
+          node,
+          reason: "busy",
+          detail: "must first stop replicas that were replaced while it was down",
+        });
+    for (const node of step.fleet.alive.values())
+      if (!supportsProtocol(node, protocolOfReplica(step.state.spec)))
+        refusals.push({
+          node: node.id,
+          reason: "policy",
+          detail: "runs an older release that does not support this spec",
+        });
+    for (const { id, isClosed, isLeaving } of step.fleet.alive.values())
+      if ((isClosed === true || isLeaving === true) && !refusals.some(({ node }) => node === id))
+        refusals.push(
+          isClosed === true
+            ? closedRefusalOf(id)
+            : { node: id, reason: "policy", detail: "is leaving the fleet" },
+        );
+    const explained = this.#policy.explain(refusals, round.offers, round.request);
+    const helps = refusals
+      .filter(({ isClosed }) => isClosed)
+      .map(({ node }): Advice => ({ kind: "uncordon", nodeName: nodeName(step.fleet, node) }));
+    const lacksPath = refusals.some(({ reason }) => reason === "path");
+    this.#refused = noPlace(
+      step,
+      joined(lacksPath ? awaited(step) : noReasons, { ...noReasons, ...explained, helps }),
+      explained.refusals,
+    );
+  }
+
+  #awardFromSpare(step: StewardStep, missing: readonly number[]): boolean {
+    const spare = this.#spare;
+    this.#spare = undefined;
+    if (spare === undefined || step.now > spare.until || spare.templateHash !== step.state.templateHash)
+      return false;
+    const offers = spare.offers.filter(
+      (offer) => step.fleet.alive.has(offer.node) && !this.#isBackedOff(offer.node, step),
+    );
+    const taken = this.#award(step, missing, {
+      ...spare,
+      offers,
+      reason: "next best offer",
+    });
+    return taken.size > 0;
+  }
+
+  /** Proposes awards for the best offers, and returns the number of slots that each node got. */
+  #award(
+    step: StewardStep,
+    missing: readonly number[],
+    from: Spare & { readonly reason: string },
+  ): ReadonlyMap<NodeId, number> {
+    const held = heldByNode(step.state);
+    // Add the logged awards that had not reached the node's promise table when it made its offer.
+    const offers = from.offers.map((offer) => {
+      const more = Math.max(0, (held.get(offer.node) ?? 0) - offer.held);
+      return {
+        ...offer,
+        held: offer.held + more,
+        promises: offer.promises + more,
+      };
+    });
+    const request = requestFor(step.state, missing.length);
+    const nodes = this.#policy.assign(offers, request, heldInZones(step.state, step.fleet));
+    const taken = new Map<NodeId, number>();
+    for (const node of nodes) taken.set(node, (taken.get(node) ?? 0) + 1);
+    if (nodes.length > 0) {
+      const awards = nodes.map((node, position) => ({
+        replica: defined(missing[position], "a missing slot for each award"),
+        node,
+      }));
+      for (const { replica } of awards) this.#preempting.delete(replica);
+      const { templateHash, reason } = from;
+      step.propose({ kind: "award", templateHash, awards, reason });
+      this.#spare = { ...from, offers: leftOf(from.offers, taken) };
+    }
+    return taken;
+  }
+
+  /**
+   * Returns the live nodes that are not leaving or cordoned, support the template, are not in backoff, and
+   * have no broken promise of this deployment left to stop.
+   */
+  #candidates(step: StewardStep): readonly Candidate[] {
+    const tainted = nodesToClear(step.state);
+    const protocol = protocolOfReplica(step.state.spec);
+    return [...step.fleet.alive.values()].filter(
+      (node) =>
+        node.isLeaving !== true &&
+        node.isClosed !== true &&
+        supportsProtocol(node, protocol) &&
+        !tainted.has(node.id) &&
+        !this.#isBackedOff(node.id, step),
+    );
+  }
+
+  #isBackedOff(node: NodeId, step: StewardStep): boolean {
+    const backoff = this.#backoffs.get(node);
+    return backoff !== undefined && backoff.until > step.now;
+  }
+
+  /**
+   * Returns the round's timeout. It grows with each attempt, so that slow nodes eventually respond in time.
+   */
+  #timeoutMs(): number {
+    const attempts = (this.#retry?.attempt ?? -1) + 1;
+    const { callTimeoutMs, callTimeoutMaxMs } = this.#options;
+    return Math.min(callTimeoutMs * 2 ** Math.min(attempts, 10), callTimeoutMaxMs);
+  }
+
+  #pauseMs(attempt: number): number {
+    const { backoffMinMs, backoffMaxMs } = this.#options;
+    return Math.min(backoffMinMs * 2 ** Math.min(attempt, 30), backoffMaxMs);
+  }
+}
+
+/**
+ * Returns a reason that names the lost nodes on which the deployment ran, because they have the host paths
+ * that it mounts.
+ */
+function awaited({ state, fleet, isLost }: StewardStep): Reasons {
+  const nodes = new Set<NodeId>();
+  for (const { node, phase } of state.promises.values()) if (isLost(node) && hasRun(phase)) nodes.add(node);
+  const names = [...nodes].map((node) => nodeName(fleet, node)).toSorted();
+  if (names.length === 0) return noReasons;
+  return {
+    ...noReasons,
+    key: `away:${names.join()}`,
+    lines: [`waits for ${names.join(" or ")}, where it ran`],
+  };
+}
+
+/**
+ * Returns whether the slot replaces a replica that can keep serving. Such a slot does not justify preemption.
+ */
+function isStillServed({ state, fleet }: StewardStep, successor: number): boolean {
+  const old = [...state.promises.values()].find(
+    (one) => isServing(one) && state.replacements.get(one.replica) === successor,
+  );
+  const site = old === undefined ? undefined : fleet.alive.get(old.node);
+  return site !== undefined && site.isLeaving !== true && misfit(state.spec.place, site) === undefined;
+}
+
+function requestFor(state: CohortState, count: number): PlacementRequest {
+  const { deployment, spec } = state;
+  return { deployment, count, ...callNeedsOf(spec) };
+}
+
+function heldByNode(state: CohortState): ReadonlyMap<NodeId, number> {
+  const held = new Map<NodeId, number>();
+  for (const promise of state.promises.values())
+    if (isOccupying(promise)) held.set(promise.node, (held.get(promise.node) ?? 0) + 1);
+  return held;
+}
+
+/** Nodes that may still run a broken promise of this deployment. */
+function nodesToClear(state: CohortState): ReadonlySet<NodeId> {
+  const nodes = new Set<NodeId>();
+  for (const promise of state.promises.values()) if (!isOccupying(promise)) nodes.add(promise.node);
+  return nodes;
+}
+
+function countOf(taken: ReadonlyMap<NodeId, number>): number {
+  let count = 0;
+  for (const slots of taken.values()) count += slots;
+  return count;
+}
+
+function leftOf(offers: readonly Offer[], taken: ReadonlyMap<NodeId, number>): readonly Offer[] {
+  return offers
+    .map((offer) => ({
+      ...offer,
+      slots: offer.slots - (taken.get(offer.node) ?? 0),
+    }))
+    .filter((offer) => offer.slots > 0);
+}

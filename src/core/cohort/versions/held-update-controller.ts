@@ -1,0 +1,78 @@
+/**
+ * The leader's controller for a held update. It evaluates the dependency versions received during its term.
+ */
+import type { DeploymentName } from "../../../model/ids.ts";
+import { formatWaiting } from "../../../model/order.ts";
+import { verdictOn, type ReportedVersion, type Verdict } from "../../../model/version-order.ts";
+import type { Instant } from "../../machine.ts";
+import { missingMs } from "../dependencies.ts";
+import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { heldFor, waitingUpdate } from "./held-update.ts";
+
+/**
+ * A dependency that is still missing after this time has been deleted. This is longer than a stale endpoint
+ * list can count as fresh (N2).
+ */
+export const goneMs = 30_000;
+
+export class HeldUpdateController {
+  #missingSince = new Map<string, Instant>();
+
+  /** Proposes the progress of the awaited versions, and returns the time of the next check. */
+  advance(
+    step: StewardStep,
+    reported: ReadonlyMap<DeploymentName, ReportedVersion | "missing">,
+  ): Instant | undefined {
+    const { state, now } = step;
+    const before = this.#missingSince;
+    const update = waitingUpdate(state);
+    if (before.size > 0) this.#missingSince = new Map();
+    if (update === undefined) return undefined;
+    const versions = state.awaitedVersions;
+    const reached: DeploymentName[] = [];
+    const reasons: string[] = [];
+    let failure: string | undefined;
+    let againAt: Instant | undefined;
+    for (const [name, milestone] of Object.entries(heldFor(state))) {
+      const awaited = versions[name];
+      if (awaited === undefined) continue;
+      let verdict = verdictOn(awaited, milestone, reported.get(name));
+      if (verdict.kind === "missing") {
+        // Each new spec restarts the timeout.
+        const key = `${name} ${update.declaredMs}`;
+        const since = before.get(key) ?? now;
+        this.#missingSince.set(key, since);
+        const dueAt = [since + missingMs, since + goneMs].find((at) => at > now);
+        againAt = earlier(againAt, dueAt);
+        verdict = verdictOnMissing(awaited.templateHash !== "", since, now);
+      }
+      // Omit the cause for another namespace, because it may contain details that this namespace must not
+      // read.
+      const isSameNamespace = name.startsWith(`${state.spec.namespace}/`);
+      if (verdict.kind === "failed")
+        failure ??= `${name} ${verdict.words}${isSameNamespace && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;
+      else if (verdict.kind !== "waiting") reached.push(name);
+      else reasons.push([formatWaiting(name, milestone), verdict.hindrance ?? []].flat().join(": "));
+    }
+    const isNews = failure !== undefined || reached.length > 0 || reasons.join() !== update.reasons.join();
+    if (isNews && !step.isInFlight("awaited"))
+      step.propose({
+        kind: "awaited",
+        versions,
+        reached,
+        reasons,
+        ...(failure === undefined ? {} : { failure }),
+      });
+    return againAt;
+  }
+}
+
+function verdictOnMissing(wasDeclared: boolean, since: Instant, now: Instant): Verdict {
+  if (now >= since + goneMs)
+    return { kind: "failed", words: wasDeclared ? "was deleted" : "was not declared" };
+  if (now < since + missingMs) return { kind: "waiting" };
+  return {
+    kind: "waiting",
+    hindrance: wasDeclared ? "there is no such deployment" : "it is not declared yet",
+  };
+}

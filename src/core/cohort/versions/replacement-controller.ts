@@ -1,0 +1,81 @@
+/** The leader's controller for start-first replacements. It decides when they begin and end. */
+import type { PromiseId } from "../../../model/ids.ts";
+import type { Pace } from "../leader/reconcile.ts";
+import { canUpdateBeside } from "../../../model/template.ts";
+import { replacementSteps } from "./replacements.ts";
+import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
+
+export class ReplacementController {
+  /** The template hash for which no node had capacity for an extra replica. */
+  #noCapacityHash: string | undefined;
+
+  /** Returns whether an outdated replica may keep serving until its successor does. */
+  canBegin({ state }: StewardStep, { templateHash }: PromiseRecord): boolean {
+    const old = state.templates.get(templateHash);
+    const order = state.spec.update?.order;
+    return (
+      state.spec.guarantee === undefined &&
+      this.#noCapacityHash !== state.templateHash &&
+      old !== undefined &&
+      canUpdateBeside(old, order) &&
+      canUpdateBeside(state.spec.template, order)
+    );
+  }
+
+  /**
+   * Proposes the next replacement steps. `toGo` has the promises that must leave their nodes, with the
+   * reasons.
+   */
+  advance(
+    step: StewardStep,
+    pace: Pick<Pace, "isTried" | "isWatched">,
+    { isInVain, toGo }: { readonly isInVain: boolean; readonly toGo: ReadonlyMap<PromiseId, string> },
+  ): void {
+    const { state, isLost } = step;
+    const reasonOf = ({ id }: PromiseRecord): string | undefined => toGo.get(id);
+    const isGoing = ({ id }: PromiseRecord): boolean => toGo.has(id);
+    const { begin, idle, done, kept } = replacementSteps(state, { isGoing, isLost }, pace);
+    if (begin.length > 0 && !step.isInFlight("replace"))
+      for (const [reason = "", promises] of Map.groupBy(begin, reasonOf))
+        step.propose({ kind: "replace", replicas: promises.map(({ replica }) => replica), reason });
+    if (idle.length > 0 && !step.isInFlight("release"))
+      for (const [reason = "", promises] of Map.groupBy(idle, reasonOf))
+        step.propose({ kind: "release", promises: promises.map(({ id }) => id), reason });
+    if (done.length > 0 && !step.isInFlight("replaced"))
+      step.propose({ kind: "replaced", replicas: done, reason: "another replica serves in its place" });
+    const blocked = isInVain ? updatesWithoutCapacity(state, isGoing) : [];
+    if (blocked.length > 0) this.#noCapacityHash = state.templateHash;
+    if (kept.length + blocked.length > 0 && !step.isInFlight("kept"))
+      step.propose({
+        kind: "kept",
+        replicas: [...kept, ...blocked],
+        reason: blocked.length > 0 ? "there is no room for another one beside it" : "it may stay",
+      });
+  }
+}
+
+/**
+ * Returns the slots of an update whose successors cannot be scheduled, so that the old replicas must stop
+ * first. Returns none while another successor has a promise, because capacity frees up when its old replica
+ * stops. A replica that must leave its node is excluded: stopping it frees no usable capacity, so it keeps
+ * serving.
+ */
+function updatesWithoutCapacity(
+  { replacements, promises, templateHash, spec }: CohortState,
+  isGoing: (promise: PromiseRecord) => boolean,
+): readonly number[] {
+  const held = new Map(
+    [...promises.values()].filter(isOccupying).map((promise) => [promise.replica, promise] as const),
+  );
+  const isMoving = [...replacements.values()].some((successor) => held.has(successor));
+  if (isMoving || spec.update?.order === "start-first") return [];
+  return [...replacements]
+    .filter(([slot, successor]) => {
+      const old = held.get(slot);
+      return (
+        !held.has(successor) && old?.templateHash !== templateHash && (old === undefined || !isGoing(old))
+      );
+    })
+    .map(([slot]) => slot);
+}

@@ -1,0 +1,312 @@
+/**
+ * The subscriber side of endpoint distribution. Caches the latest listing of each deployment that this node
+ * needs, and tracks whether it is fresh.
+ */
+import { isDeposedBy, type Charter } from "../../model/charter.ts";
+import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
+import type { Instant } from "../machine.ts";
+import type { Rng } from "../rng.ts";
+import type { EndpointsOptions } from "./options.ts";
+import {
+  isFollowedByAllNodes,
+  type PendingAck,
+  type EndpointsEffect,
+  type EndpointsMessage,
+  type Listing,
+  type LiveNode,
+  type ListingUpdate,
+  type Version,
+} from "./protocol.ts";
+import { LeaderSearches } from "./leader-search.ts";
+import { StewardLeases } from "./leader-leases.ts";
+import { indexOf, isNeeded, rankOfListing, mergeUpdate, type Watch } from "./watch.ts";
+
+type Message<Kind extends EndpointsMessage["kind"]> = Extract<EndpointsMessage, { readonly kind: Kind }>;
+
+/** The replies collected while handling one message. */
+interface Replies {
+  readonly took: Version[];
+  readonly ask: Version[];
+  readonly leave: GroupId[];
+}
+
+export class Subscriber {
+  readonly #self: NodeId;
+  readonly #options: EndpointsOptions;
+  readonly #rng: Rng;
+  readonly #watches = new Map<DeploymentId, Watch>();
+  readonly #searches: LeaderSearches;
+  readonly #stewards: StewardLeases;
+  /** Acks that are deferred until this node routes connections by the listing. */
+  readonly #pendingAcks = new Map<GroupId, PendingAck>();
+  #nodes: ReadonlySet<NodeId> = new Set();
+  /** Nodes that have been sent `hello`, and so know that this agent run started with an empty cache. */
+  readonly #greeted = new Set<NodeId>();
+  #effects: EndpointsEffect[] = [];
+
+  constructor(self: NodeId, rng: Rng, options: EndpointsOptions) {
+    this.#self = self;
+    this.#rng = rng;
+    this.#options = options;
+    this.#searches = new LeaderSearches(rng, options);
+    this.#stewards = new StewardLeases(self, options);
+  }
+
+  get watches(): ReadonlyMap<DeploymentId, Readonly<Watch>> {
+    return this.#watches;
+  }
+
+  deadline(): Instant {
+    return Math.min(this.#searches.deadline(), this.#stewards.deadline());
+  }
+
+  follow(deployment: DeploymentId, now: Instant): void {
+    const watch = this.#watches.get(deployment) ?? this.#open(deployment);
+    watch.isWanted = true;
+    if (!watch.isFresh) this.#searches.begin(deployment, now);
+  }
+
+  unfollow(deployment: DeploymentId): void {
+    const watch = this.#watches.get(deployment);
+    if (watch === undefined) return;
+    watch.isWanted = false;
+    if (isNeeded(watch)) return;
+    const { publisher, listing } = watch;
+    if (publisher !== undefined && listing !== undefined)
+      this.#send(publisher, { kind: "leave", groups: [listing.endpoints.group] });
+    this.#close(watch);
+  }
+
+  membersChanged(nodes: readonly LiveNode[], now: Instant): void {
+    this.#nodes = new Set(nodes.map(({ id }) => id));
+    const newNodes = [...this.#nodes].filter((node) => node !== this.#self && !this.#greeted.has(node));
+    for (const node of newNodes) this.#greeted.add(node);
+    if (newNodes.length > 0) this.#effects.push({ kind: "send", to: newNodes, message: { kind: "hello" } });
+    for (const node of this.#stewards.membersChanged(nodes, now)) this.#loseAll(node, now);
+  }
+
+  receiveUpdate(from: NodeId, pieces: readonly ListingUpdate[], now: Instant): void {
+    const answer: Replies = { took: [], ask: [], leave: [] };
+    for (const piece of pieces) this.#applyUpdate(from, piece, answer, now);
+    this.#reply(from, answer);
+  }
+
+  #applyUpdate(from: NodeId, piece: ListingUpdate, answer: Replies, now: Instant): void {
+    const { deployment, group, index } = piece.about;
+    const watch = this.#watches.get(deployment) ?? this.#open(deployment);
+    const before = watch.listing;
+    const reading = mergeUpdate(before, piece);
+    if (reading.kind === "loser") answer.leave.push(group);
+    else if (reading.kind === "gap") answer.ask.push(this.#appliedVersion({ group, index: reading.index }));
+    else if (reading.kind === "same") {
+      watch.listing = reading.listing;
+      const debt = this.#pendingAcks.get(group);
+      if (debt === undefined) answer.took.push({ group, index });
+      else this.#pendingAcks.set(group, { ...debt, to: from });
+      if (!piece.isOver) this.#confirm(watch, from, now);
+    } else if (reading.kind === "newer") {
+      watch.listing = reading.listing;
+      this.#setPublisher(watch, from, now);
+      if (piece.isOver) this.#end(watch, now);
+      if (isNeeded(watch) || before !== undefined) this.#changed(watch, { to: from, group, index });
+      else answer.took.push({ group, index });
+      const wasForAll = before !== undefined && isFollowedByAllNodes(before.endpoints);
+      // The deployment is not broadcast to all nodes any more, so this node must subscribe explicitly.
+      if (watch.isWanted && wasForAll && !isFollowedByAllNodes(piece.about))
+        answer.ask.push({ group, index: 0 });
+      // If this node had a listing before, the leader drops the subscription when the ack arrives, after the
+      // routes are gone.
+      if (!isNeeded(watch) && before === undefined) answer.leave.push(group);
+    }
+    if (!isNeeded(watch)) this.#close(watch);
+  }
+
+  leads(from: NodeId, { versions, isAll }: Message<"leads">, now: Instant): void {
+    const answer: Replies = { took: [], ask: [], leave: [] };
+    const named = new Set<DeploymentId>();
+    for (const { group, index } of versions) {
+      const deployment = deploymentOf(group);
+      named.add(deployment);
+      const watch = this.#watches.get(deployment);
+      const has = indexOf(watch, group);
+      if (watch === undefined) {
+        if (isAll) answer.ask.push({ group, index: 0 });
+      } else if (has === index) {
+        const isTold = isAll || watch.publisher === from;
+        // Announcements are broadcast. A new leader does not know a node that got this version from another
+        // voter, so the node must subscribe.
+        if (!isTold) answer.ask.push(this.#versionOf(watch, group));
+        else if (watch.listing?.isOver !== true) this.#confirm(watch, from, now);
+      } else if (has === 0 && watch.publisher !== undefined) answer.ask.push({ group, index: 0 });
+      else if (has < index) {
+        this.#searches.hint(deployment, { group, node: from, isItsOwn: true }, now);
+        this.#searches.lags(deployment, now);
+      }
+    }
+    if (isAll) {
+      this.#stewards.renew(from, now);
+      for (const deployment of this.#stewards.deploymentsOf(from))
+        if (!named.has(deployment)) this.#lose(deployment, now);
+    }
+    this.#reply(from, answer);
+  }
+
+  hearsay(from: NodeId, { group, piece, steward }: Message<"hearsay">, now: Instant): void {
+    const deployment = deploymentOf(group);
+    const watch = this.#watches.get(deployment);
+    if (watch === undefined) return;
+    const reading = piece === undefined ? undefined : mergeUpdate(watch.listing, piece);
+    if (reading?.kind === "newer") {
+      watch.listing = reading.listing;
+      watch.isFresh = false;
+      this.#changed(watch);
+    }
+    if (watch.publisher === from && watch.listing?.endpoints.group === group) this.#lose(deployment, now);
+    if (watch.publisher !== undefined) return;
+    if (steward === undefined || steward === from) this.#searches.tryNext(deployment, from, now);
+    else this.#searches.hint(deployment, { group, node: steward, isItsOwn: false }, now);
+  }
+
+  found(deployment: DeploymentId, charter: Charter | undefined | "unknown", now: Instant): void {
+    const watch = this.#watches.get(deployment);
+    // A leader may have announced itself during the lookup.
+    if (watch === undefined || !this.#searches.has(deployment)) return;
+    if (charter === "unknown") return this.#searches.found(deployment, undefined, now);
+    const living = charter?.deleted === true ? undefined : charter;
+    this.#searches.found(deployment, living, now);
+    const { listing } = watch;
+    const isEnded =
+      listing === undefined ||
+      listing.isOver ||
+      (charter?.deleted === true && isDeposedBy(charter, rankOfListing(listing)));
+    if (living !== undefined && isEnded && watch.isFresh) this.#markStale(watch);
+    // Keep the cached listing if no record was found, because the directory nodes may be unreachable.
+    if (living !== undefined || !isEnded) return;
+    const isNews = !watch.isFresh;
+    this.#clearPublisher(watch);
+    watch.listing = undefined;
+    watch.isFresh = true;
+    if (isNews) this.#changed(watch);
+    if (!watch.isWanted) this.#close(watch);
+  }
+
+  taken(debt: PendingAck): void {
+    const { group, index } = debt;
+    const open = this.#pendingAcks.get(group);
+    if (open?.index === index) this.#pendingAcks.delete(group);
+    this.#send(open?.to ?? debt.to, { kind: "took", versions: [{ group, index }] });
+  }
+
+  /** Runs the timers that are due, and returns all pending effects. */
+  advance(now: Instant): readonly EndpointsEffect[] {
+    for (const node of this.#stewards.expired(now)) this.#loseAll(node, now);
+    for (const step of this.#searches.advance(now, (node) => this.#nodes.has(node))) {
+      const watch = this.#watches.get(step.deployment);
+      if (watch === undefined) continue;
+      if (step.kind === "find") this.#effects.push(step);
+      else if (step.kind === "ask")
+        this.#send(step.node, { kind: "ask", versions: [this.#versionOf(watch, step.group)] });
+      else if (watch.isFresh) this.#markStale(watch);
+    }
+    const effects = this.#effects;
+    this.#effects = [];
+    return effects;
+  }
+
+  #open(deployment: DeploymentId): Watch {
+    const fresh = { isWanted: false, listing: undefined, publisher: undefined, isFresh: false };
+    const watch: Watch = { deployment, ...fresh };
+    this.#watches.set(deployment, watch);
+    return watch;
+  }
+
+  #close(watch: Watch): void {
+    this.#clearPublisher(watch);
+    this.#searches.end(watch.deployment);
+    this.#watches.delete(watch.deployment);
+  }
+
+  #versionOf(watch: Watch, group: GroupId): Version {
+    return this.#appliedVersion({ group, index: indexOf(watch, group) });
+  }
+
+  /**
+   * Returns the version to report to the leader. The index is 0 while an ack is pending, because the listing
+   * may not be applied yet.
+   */
+  #appliedVersion({ group, index }: Version): Version {
+    return { group, index: this.#pendingAcks.has(group) ? 0 : index };
+  }
+
+  /** Marks the listing as fresh, because the leader has the same version. */
+  #confirm(watch: Watch, steward: NodeId, now: Instant): void {
+    const wasFresh = watch.isFresh;
+    this.#setPublisher(watch, steward, now);
+    if (!wasFresh) this.#changed(watch);
+  }
+
+  #setPublisher(watch: Watch, steward: NodeId, now: Instant): void {
+    if (watch.publisher !== steward) {
+      this.#clearPublisher(watch);
+      this.#stewards.add(steward, watch.deployment, now);
+    }
+    watch.publisher = steward;
+    watch.isFresh = true;
+    this.#searches.end(watch.deployment);
+  }
+
+  #clearPublisher(watch: Watch): void {
+    if (watch.publisher !== undefined) this.#stewards.remove(watch.publisher, watch.deployment);
+    watch.publisher = undefined;
+  }
+
+  #loseAll(steward: NodeId, now: Instant): void {
+    for (const deployment of this.#stewards.deploymentsOf(steward)) this.#lose(deployment, now);
+  }
+
+  /**
+   * Handles a deleted deployment. A new deployment with the same name is announced; the delayed search covers
+   * a lost announcement.
+   */
+  #end(watch: Watch, now: Instant): void {
+    this.#clearPublisher(watch);
+    this.#searches.begin(watch.deployment, now + this.#options.searchMaxMs);
+  }
+
+  /**
+   * Marks the listing as stale after losing its leader. The search is delayed, because the next leader
+   * usually announces itself.
+   */
+  #lose(deployment: DeploymentId, now: Instant): void {
+    const watch = this.#watches.get(deployment);
+    if (watch === undefined) return;
+    this.#clearPublisher(watch);
+    this.#searches.begin(deployment, now + this.#options.patienceMs * (1 + this.#rng.next()));
+    this.#markStale(watch);
+  }
+
+  #markStale(watch: Watch): void {
+    watch.isFresh = false;
+    this.#changed(watch);
+  }
+
+  #changed({ deployment }: Watch, debt?: PendingAck): void {
+    if (debt !== undefined) this.#pendingAcks.set(debt.group, debt);
+    this.#effects.push({ kind: "changed", deployment, ...(debt === undefined ? {} : { debt }) });
+  }
+
+  #reply(to: NodeId, { took, ask, leave }: Replies): void {
+    if (took.length > 0) this.#send(to, { kind: "took", versions: took });
+    if (ask.length > 0) this.#send(to, { kind: "ask", versions: ask });
+    if (leave.length > 0) this.#send(to, { kind: "leave", groups: leave });
+  }
+
+  #send(to: NodeId, message: EndpointsMessage): void {
+    this.#effects.push({ kind: "send", to: [to], message });
+  }
+}
+
+/** Returns the listing's endpoints, or undefined if the deployment is deleted. */
+export function endpointsIn(listing: Listing | undefined): Listing["endpoints"] | undefined {
+  return listing === undefined || listing.isOver ? undefined : listing.endpoints;
+}

@@ -1,0 +1,69 @@
+/**
+ * Preemption: replicas of higher priority evict those of lower priority. It frees only CPU and memory, so a
+ * port or anti-affinity conflict is won by the replica that came first. Only replicas that can run on another
+ * node are evicted.
+ */
+import type { PromiseId } from "../../model/ids.ts";
+import { rankOf, type Place } from "../../model/place.ts";
+import type { Refusal } from "../../model/placement.ts";
+import type { Resources } from "../../model/spec.ts";
+import type { PromiseRow, PromiseTableSummary } from "./promise-table.ts";
+
+interface Need {
+  readonly resources: Resources;
+  readonly place?: Place;
+  /** ID of the award, for which capacity may already be reserved. */
+  readonly promise?: PromiseId;
+}
+
+/**
+ * Returns the replicas to evict after a node has refused for lack of CPU or memory: lowest priority first,
+ * youngest first within a priority, and no more than necessary. Returns an empty list if replicas that are
+ * already stopping free enough, and undefined if evicting all candidates would not.
+ */
+export function displacedBy(
+  { capacity, lines, kept = [] }: PromiseTableSummary,
+  { reason }: Pick<Refusal, "reason">,
+  { resources, place, promise }: Need,
+): readonly PromiseRow[] | undefined {
+  if (reason !== "cpu" && reason !== "memory") return undefined;
+  const lesser = lines.filter((line) => rankOf(line.place) < rankOf(place));
+  if (lesser.length === 0) return undefined;
+  const staying = lines.filter(({ isGoing }) => isGoing !== true);
+  const reserved = [...staying, ...kept.filter((room) => room.promise !== promise)];
+  const free = { cpuMillis: capacity.cpuMillis, memoryBytes: capacity.memoryBytes };
+  const add = (more: Resources, sign: 1 | -1): void => {
+    free.cpuMillis += sign * more.cpuMillis;
+    free.memoryBytes += sign * more.memoryBytes;
+  };
+  for (const one of reserved) add(one.resources, -1);
+  const fits = (): boolean =>
+    (resources.cpuMillis === 0 || free.cpuMillis >= resources.cpuMillis) &&
+    (resources.memoryBytes === 0 || free.memoryBytes >= resources.memoryBytes);
+  // Lines are in the order in which they were admitted.
+  const order = lesser
+    .filter((line) => line.isGoing !== true && line.isBound !== true && !isNeighbour(line, place))
+    .toReversed()
+    .toSorted((a, b) => rankOf(a.place) - rankOf(b.place));
+  const gone: PromiseRow[] = [];
+  for (const line of order) {
+    if (fits()) break;
+    add(line.resources, 1);
+    gone.push(line);
+  }
+  if (!fits()) return undefined;
+  return gone
+    .toReversed()
+    .filter((line) => {
+      add(line.resources, -1);
+      if (fits()) return false;
+      add(line.resources, 1);
+      return true;
+    })
+    .toReversed();
+}
+
+/** Returns whether the new replica must run on the same node as this one. */
+function isNeighbour({ holder }: PromiseRow, place: Place | undefined): boolean {
+  return place?.on?.includes(`runs=${holder}`) === true;
+}

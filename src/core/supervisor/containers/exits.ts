@@ -1,0 +1,132 @@
+/** Container exit handling. The restart policy is applied exactly once per exit, whatever the cause. */
+import { isPlannedEnd } from "../../../model/promise.ts";
+import type { Instant } from "../../machine.ts";
+import {
+  updateContainerEntry,
+  entryOf,
+  isCompleted,
+  setExit,
+  setPartMessage,
+  type Instance,
+} from "../promises/instance.ts";
+import type { ObservedContainer } from "../protocol.ts";
+import type { SupervisorOptions } from "../options.ts";
+import { isSidecar, noRun, type Part } from "./part.ts";
+import { crashDelayMs, describeExit, shouldRestart } from "./restart-policy.ts";
+
+/** Records a container's exit. `status` is undefined if the container does not exist any more. */
+export function containerEnded(
+  instance: Instance,
+  part: Part,
+  status: ObservedContainer | undefined,
+  now: Instant,
+): void {
+  const { state } = part;
+  if (state.kind === "none" || state.kind === "ended") return;
+  const ranMs = state.kind === "running" ? now - state.since : 0;
+  const exitCode = status?.exitCode;
+  const remains = remainsOf(status);
+  part.state = { kind: "ended", attempt: state.attempt, exitCode, ranMs, isSettled: false, remains };
+  part.probes = [];
+  updateContainerEntry(instance, part, { ready: false, hasStartedUp: false });
+  const cause = part.ending?.cause ?? describeExit(status);
+  setExit(instance, part, { exitCode, oomKilled: status?.oomKilled === true, cause });
+  if (instance.entry.desired === "running") setPartMessage(instance, part, cause);
+}
+
+export function remainsOf(status: ObservedContainer | undefined): "doubtful" | "logs" {
+  return status?.phase === "unknown" && status.pid !== undefined ? "doubtful" : "logs";
+}
+
+/** Treats a container as exited if it survives SIGKILL for too long. Removing it is the last resort. */
+export function abandonUnkillable(instance: Instance, part: Part, now: Instant): void {
+  const { ending, state } = part;
+  if (state.kind !== "running" || part.inFlight !== undefined) return;
+  if (ending?.sent !== "kill" || now < ending.until) return;
+  containerEnded(instance, part, undefined, now);
+  if (part.state.kind === "ended") part.state = { ...part.state, remains: "doubtful" };
+}
+
+/**
+ * Applies the restart policy to an exit, once no step is in flight. Returns the cause of the exit on the
+ * first call, and undefined afterwards.
+ */
+export function applyRestartPolicy(
+  instance: Instance,
+  part: Part,
+  now: Instant,
+  options: SupervisorOptions,
+): string | undefined {
+  const { state } = part;
+  if (state.kind !== "ended" || state.isSettled || state.remains === "doubtful") return undefined;
+  if (part.inFlight !== undefined || instance.entry.desired === "released") return undefined;
+  part.state = state.remains === "nothing" ? noRun : { ...state, isSettled: true };
+  if (state.ranMs >= options.backoffResetMs) part.crashes = 0;
+  const entry = entryOf(instance, part);
+  const cause = entry.message ?? "ended";
+  // A container that exited without ever running is a failed start, which is retried under every restart
+  // policy.
+  const hasRun = entry.startedAttempt === state.attempt;
+  // If the node stopped the container, that counts as a failure regardless of the exit code.
+  const exitCode = part.ending === undefined ? state.exitCode : undefined;
+  part.ending = undefined;
+  if (hasRun && isFinal(instance, part, exitCode)) {
+    updateContainerEntry(instance, part, { isDone: true });
+    if (part.isInit && exitCode === 0) {
+      setPartMessage(instance, part, undefined);
+      // Reset the count, because the init container runs again if the network is recreated.
+      if (entry.retries !== undefined) updateContainerEntry(instance, part, { retries: 0 });
+    }
+    return cause;
+  }
+  const { restartLimit } = instance.entry.terms.template;
+  if (hasRun && restartLimit !== undefined && !isPlannedEnd(cause) && !isSidecar(part)) {
+    const retries = entry.retries ?? 0;
+    if (retries >= restartLimit) {
+      updateContainerEntry(instance, part, { isDone: true });
+      setPartMessage(instance, part, `${cause}; not started again: restartLimit is ${restartLimit}`);
+      return cause;
+    }
+    updateContainerEntry(instance, part, { retries: retries + 1 });
+  }
+  part.crashes++;
+  const delayMs = crashDelayMs(part.crashes, options);
+  if (delayMs > 0) part.retryAt = Math.max(part.retryAt ?? now, now + delayMs);
+  return cause;
+}
+
+/**
+ * Returns true if the container must not restart. An init container is final after success, or after any exit
+ * under `restart: never`. A sidecar is stopped permanently only by `stopSidecars`.
+ */
+function isFinal(instance: Instance, part: Part, exitCode: number | undefined): boolean {
+  const { restart } = instance.entry.terms.template;
+  if (part.isInit) return exitCode === 0 || restart === "never";
+  return !isSidecar(part) && !shouldRestart(restart, exitCode);
+}
+
+/** Allocates a new attempt number for the next run, so that a container id is never reused (K5). */
+export function renewAttempt(instance: Instance, part: Part): void {
+  if (part.isAttemptFresh || part.inFlight !== undefined) return;
+  if (instance.entry.desired === "released" || isCompleted(instance)) return;
+  const { attempt, isDone } = entryOf(instance, part);
+  if (isDone || part.state.kind === "running" || part.state.kind === "created") return;
+  updateContainerEntry(instance, part, { attempt: attempt + 1 });
+  part.isAttemptFresh = true;
+  instance.isDirty = true;
+}
+
+/**
+ * Requests a new run and resets the crash backoff. A running container is stopped, and a waiting one starts
+ * immediately.
+ */
+export function restartRun(part: Part, cause: string, now: Instant): void {
+  part.crashes = 0;
+  if (part.state.kind === "running") beginStop(part, cause, now);
+  else part.retryAt = undefined;
+}
+
+/** Starts to stop a container whose promise is still active. Its restart policy decides what happens next. */
+export function beginStop(part: Part, cause: string, now: Instant): void {
+  part.ending ??= { sent: "nothing", until: now, killAt: undefined, cause };
+}

@@ -1,0 +1,32 @@
+/**
+ * Stops containers before a machine shutdown, in the same way as on a release, but keeps the promise. Because
+ * the node caused the exit, the next agent restarts the container regardless of its exit code, unless it runs
+ * only once.
+ *
+ * A promise whose data is being moved is halted in the same way, and resumes when the move allows it.
+ */
+import type { Instant } from "../../machine.ts";
+import { beginStop } from "./exits.ts";
+import type { Instance } from "../promises/instance.ts";
+import { mayRun } from "../reconcile/next-step.ts";
+import { startsBefore } from "./part.ts";
+
+/** Stops the next container. Containers stop one at a time, in reverse start order. */
+export function haltNext({ entry, parts }: Instance, cause: string, now: Instant): void {
+  const running = parts.filter(mayRun);
+  const last = running.find((part) => !running.some((other) => startsBefore(part, other)));
+  if (entry.desired === "running" && last?.state.kind === "running") beginStop(last, cause, now);
+}
+
+/** Returns true if no container is running and the cause of each exit is recorded in the promise table. */
+export function isHalted({ parts }: Instance): boolean {
+  return parts.every((part) => !mayRun(part) && part.ending?.cause === undefined);
+}
+
+/**
+ * Like `isHalted`, but also requires that no container is being created, because creation may populate a
+ * volume from the image.
+ */
+export function isQuiesced(instance: Instance): boolean {
+  return isHalted(instance) && instance.parts.every(({ inFlight }) => inFlight?.step !== "create");
+}

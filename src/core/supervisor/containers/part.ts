@@ -1,0 +1,169 @@
+/** The in-memory state of one container of a replica (a "part"): its current run and the step in flight. */
+import type { Probe } from "../../../model/container/probe.ts";
+import type { ContainerPhase, InstancePhase } from "../../../model/promise.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../../../model/spec.ts";
+import type { Instant } from "../../machine.ts";
+import type { ContainerEntry, ProbePurpose, StepName } from "../protocol.ts";
+
+/** The state of the run that exists or may exist. A part has at most one run. */
+export type RunState =
+  | { readonly kind: "none" }
+  /** The container is being created, or a step failed. It may exist in any state. */
+  | {
+      readonly kind: "unsure";
+      readonly attempt: number;
+      /**
+       * The attempt of the exited run that this one replaces. That container may exist until this one is
+       * created.
+       */
+      readonly replaces: number | undefined;
+    }
+  | { readonly kind: "created"; readonly attempt: number }
+  | {
+      readonly kind: "running";
+      readonly attempt: number;
+      readonly since: Instant;
+    }
+  | {
+      readonly kind: "ended";
+      readonly attempt: number;
+      /** Undefined if the exit status is unknown. */
+      readonly exitCode: number | undefined;
+      /** The duration of the run, or 0 if unknown. */
+      readonly ranMs: number;
+      /** True once the restart policy has been applied to this exit. */
+      readonly isSettled: boolean;
+      /**
+       * The remains of the container. `doubtful` means that it may still be running, because it survived
+       * SIGKILL or lost its monitor. It must then be removed before the restart policy is applied.
+       */
+      readonly remains: "logs" | "doubtful" | "nothing";
+    };
+
+/** The progress of a stop that the node has initiated. */
+export interface StopProgress {
+  /** The last action taken to stop the container. */
+  readonly sent: "nothing" | "hook" | "stop" | "kill";
+  /** Earliest time for the next action. */
+  readonly until: Instant;
+  /** The time at which SIGKILL is due. Undefined before the first action. */
+  readonly killAt: Instant | undefined;
+  /** The reason for stopping a container whose promise is still active. Undefined for a release. */
+  readonly cause: string | undefined;
+}
+
+/**
+ * A class of steps with its own concurrency limit. Slow pulls then do not delay starts, starts do not delay
+ * stops, and hooks delay none of them.
+ */
+export type Lane = "image" | "start" | "stop" | "hook";
+
+export interface StepInFlight {
+  readonly step: StepName;
+  readonly lane: Lane;
+}
+
+/** The state of one probe of the current run. */
+export interface ProbeRun {
+  readonly purpose: ProbePurpose;
+  probe: Probe;
+  nextAt: Instant;
+  isInFlight: boolean;
+  /** The number of consecutive successes. `failures` is also consecutive. */
+  successes: number;
+  failures: number;
+}
+
+export interface Part {
+  readonly name: string;
+  /** The position in the template, counting init containers first. */
+  readonly index: number;
+  readonly isInit: boolean;
+  readonly template: ContainerTemplate;
+  state: RunState;
+  hasImage: boolean;
+  /** True if no container was ever created with the entry's attempt number. */
+  isAttemptFresh: boolean;
+  /**
+   * True if the container has started since the replica's network was created, so later containers may start.
+   */
+  hasStarted: boolean;
+  /** True if any startup step has begun in this agent run. */
+  isBegun: boolean;
+  inFlight: StepInFlight | undefined;
+  isAborting: boolean;
+  /** Earliest time for the next step. */
+  retryAt: Instant | undefined;
+  /** The number of failed steps since the container last started. */
+  stepFailures: number;
+  /** The number of consecutive exits without a long run in between. */
+  crashes: number;
+  ending: StopProgress | undefined;
+  /** The probes of the current run. Empty unless the container is running. */
+  probes: ProbeRun[];
+  /**
+   * The serial of the last step that started or finished. Observations with a lower serial are outdated for
+   * this part.
+   */
+  touched: number;
+}
+
+export function isSidecar({ isInit, template }: Part): boolean {
+  return !isInit && template.sidecar === true;
+}
+
+/** Returns whether `part` starts before `other`, and so stops after it. The order is init containers, sidecars, then the others. */
+export function startsBefore(part: Part, other: Part): boolean {
+  const stageOf = (one: Part): number => (one.isInit ? 0 : isSidecar(one) ? 1 : 2);
+  return (stageOf(part) - stageOf(other) || part.index - other.index) < 0;
+}
+
+export const noRun: RunState = { kind: "none" };
+
+/** Returns the state of an exited run that is kept only for its logs. */
+export function endedRun(attempt: number): RunState {
+  return { kind: "ended", attempt, exitCode: undefined, ranMs: 0, isSettled: true, remains: "logs" };
+}
+
+export function partsOf({ initContainers, containers }: ReplicaTemplate): Part[] {
+  return [...initContainers, ...containers].map((template, index) => ({
+    name: template.name,
+    index,
+    isInit: index < initContainers.length,
+    template,
+    state: noRun,
+    hasImage: false,
+    isAttemptFresh: false,
+    hasStarted: false,
+    isBegun: false,
+    inFlight: undefined,
+    isAborting: false,
+    retryAt: undefined,
+    stepFailures: 0,
+    crashes: 0,
+    ending: undefined,
+    probes: [],
+    touched: 0,
+  }));
+}
+
+/** Returns the initial entry of every container in a template. */
+export function freshEntries({ initContainers, containers }: ReplicaTemplate): readonly ContainerEntry[] {
+  return [...initContainers, ...containers].map(() => ({
+    attempt: 0,
+    startedAttempt: -1,
+    starts: 0,
+    isDone: false,
+    hasStartedUp: false,
+    phase: "waiting",
+    ready: false,
+  }));
+}
+
+export function partPhaseOf(part: Part, entry: ContainerEntry, replica: InstancePhase): ContainerPhase {
+  if (replica === "stopping" || replica === "stopped") return "stopping";
+  if (part.state.kind === "running") return part.ending === undefined ? "running" : "stopping";
+  if (entry.isDone) return "completed";
+  if (part.retryAt !== undefined) return "backoff";
+  return part.inFlight !== undefined || part.state.kind !== "none" ? "starting" : "waiting";
+}

@@ -1,0 +1,46 @@
+/** Restart policy and backoff for exited containers and failed steps. */
+import type { RestartPolicy } from "../../../model/spec.ts";
+import type { ObservedContainer } from "../protocol.ts";
+import type { SupervisorOptions } from "../options.ts";
+
+/** Returns true if the policy restarts an exited container. An unknown exit code counts as a failure. */
+export function shouldRestart(policy: RestartPolicy, exitCode: number | undefined): boolean {
+  switch (policy) {
+    case "always":
+      return true;
+    case "on-failure":
+      return exitCode !== 0;
+    case "never":
+      return false;
+  }
+}
+
+/**
+ * Returns the restart delay after `crashes` consecutive exits: 0 for the first, then doubling from
+ * `backoffMinMs`.
+ */
+export function crashDelayMs(crashes: number, options: SupervisorOptions): number {
+  return crashes <= 1 ? 0 : doubled(crashes - 2, options);
+}
+
+/** Returns the retry delay after `failures` consecutive failed steps. */
+export function failureDelayMs(failures: number, isPermanent: boolean, options: SupervisorOptions): number {
+  const delay = doubled(failures - 1, options);
+  return isPermanent ? Math.max(delay, options.permanentBackoffMs) : delay;
+}
+
+function doubled(times: number, options: SupervisorOptions): number {
+  // Cap the exponent, so that no number of failures overflows.
+  return Math.min(options.backoffMaxMs, options.backoffMinMs * 2 ** Math.min(times, 30));
+}
+
+/**
+ * Returns a human-readable cause of a container's exit. The text enters the history, and
+ * `format/event-cause.ts` matches it.
+ */
+export function describeExit(status: ObservedContainer | undefined): string {
+  if (status?.message !== undefined) return status.message;
+  if (status?.oomKilled === true) return "killed: out of memory";
+  if (status?.exitCode === undefined) return "ended, and nobody saw how (the machine or its monitor stopped)";
+  return `exited with ${status.exitCode}`;
+}

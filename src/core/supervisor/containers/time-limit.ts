@@ -1,0 +1,21 @@
+/**
+ * Enforces the time limit of a job attempt on the node itself, so that it also applies when no leader is
+ * reachable.
+ */
+import type { Instant } from "../../machine.ts";
+import { beginStop } from "./exits.ts";
+import type { Instance } from "../promises/instance.ts";
+
+/** Stops containers that have exceeded the time limit. Returns the deadline if it is still in the future. */
+export function enforceTimeLimit(instance: Instance, now: Instant, wallMs: number): Instant | undefined {
+  const { terms, desired, phase, sinceMs } = instance.entry;
+  const limitMs = terms.run?.timeLimitMs;
+  if (limitMs === undefined || desired !== "running") return undefined;
+  const running = instance.parts.filter(({ state }) => state.kind === "running");
+  if (running.length === 0) return undefined;
+  // Only the wall clock can tell how long the attempt ran under a previous agent.
+  instance.limitAt ??= now + limitMs - (phase === "running" ? Math.max(0, wallMs - sinceMs) : 0);
+  if (now < instance.limitAt) return instance.limitAt;
+  for (const part of running) beginStop(part, `reached its time limit of ${limitMs / 1_000} s`, now);
+  return undefined;
+}

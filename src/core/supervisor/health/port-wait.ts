@@ -1,0 +1,74 @@
+/**
+ * The default readiness check for a replacement replica without probes. The replica is ready once its port
+ * accepts connections, because a program starts some time before it listens. A declared port may never be
+ * opened, so the wait has a timeout, which the status message reports.
+ */
+import type { Probe } from "../../../model/container/probe.ts";
+import type { Instant } from "../../machine.ts";
+import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "../promises/instance.ts";
+import type { Part, ProbeRun } from "../containers/part.ts";
+
+/**
+ * The port is probed often during the wait. After the timeout, it is probed only to clear the status message.
+ */
+const awaitedPeriodMs = 200;
+const silentPeriodMs = 10_000;
+const timeoutMs = 1_000;
+const namedMax = 3;
+
+/** Returns the TCP ports to wait for, of which any one is enough. Empty if there is no wait. */
+function awaitedPorts({ entry: { terms } }: Instance, { template }: Part): readonly number[] {
+  if (terms.portWaitMs === undefined || terms.template.networkMode === "none") return [];
+  const tcp = template.ports.filter(({ protocol }) => protocol === "tcp");
+  return [...new Set(tcp.map(({ container }) => container))];
+}
+
+/** Returns the next probe. Each failure moves on to the next port. */
+function probeAfter(failures: number, ports: readonly number[], periodMs: number): Probe {
+  const action = { kind: "tcp", port: ports[failures % ports.length] ?? 0 } as const;
+  return { action, initialDelayMs: 0, periodMs, timeoutMs, successThreshold: 1, failureThreshold: 1 };
+}
+
+function formatPorts(ports: readonly number[]): string {
+  return `port ${ports.slice(0, namedMax).join(" or ")}${ports.length > namedMax ? " or another" : ""}`;
+}
+
+/**
+ * Starts the wait for a running container without a startup or readiness probe. Returns false if there is no
+ * port to wait for.
+ */
+export function beginPortWait(instance: Instance, part: Part, now: Instant): boolean {
+  const ports = awaitedPorts(instance, part);
+  if (ports.length === 0) return false;
+  const probe = probeAfter(0, ports, awaitedPeriodMs);
+  part.probes.push({ purpose: "port", probe, nextAt: now, isInFlight: false, successes: 0, failures: 0 });
+  updateStatus(instance, part, ports);
+  return true;
+}
+
+export function portProbed(instance: Instance, part: Part, run: ProbeRun, now: Instant): void {
+  if (run.successes > 0) {
+    part.probes = part.probes.filter((other) => other !== run);
+    updateContainerEntry(instance, part, { ready: true, isPortSilent: false });
+    setPartMessage(instance, part, undefined);
+    return;
+  }
+  const { portWaitMs = 0 } = instance.entry.terms;
+  const ports = awaitedPorts(instance, part);
+  const isOver = part.state.kind === "running" && now - part.state.since >= portWaitMs;
+  if (isOver && entryOf(instance, part).isPortSilent !== true) {
+    updateContainerEntry(instance, part, { isPortSilent: true });
+    updateStatus(instance, part, ports);
+  }
+  run.probe = probeAfter(run.failures, ports, isOver ? silentPeriodMs : awaitedPeriodMs);
+}
+
+function updateStatus(instance: Instance, part: Part, ports: readonly number[]): void {
+  const { portWaitMs = 0 } = instance.entry.terms;
+  const ready = entryOf(instance, part).isPortSilent === true;
+  const message = ready
+    ? `nothing is listening on ${formatPorts(ports)}; treated as ready anyway`
+    : `waiting up to ${portWaitMs / 1_000} s for ${formatPorts(ports)} to open`;
+  updateContainerEntry(instance, part, { ready });
+  setPartMessage(instance, part, message);
+}

@@ -1,0 +1,143 @@
+/**
+ * Schedules health probes and applies their results. The startup probe runs first, until its first success,
+ * and the other probes wait for it. A container without a startup probe counts as started immediately. A
+ * container without a readiness probe is ready from then on, unless `port-wait.ts` applies.
+ */
+import { isHealthCheck } from "../../../model/container/health-check.ts";
+import type { Probes } from "../../../model/container/probe.ts";
+import type { Instant } from "../../machine.ts";
+import { beginStop } from "../containers/exits.ts";
+import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "../promises/instance.ts";
+import type { SupervisorInput, ProbePurpose } from "../protocol.ts";
+import type { Part, ProbeRun } from "../containers/part.ts";
+import { beginPortWait, portProbed } from "./port-wait.ts";
+
+type Probed = Extract<SupervisorInput, { readonly kind: "probed" }>;
+
+const purposes = ["startup", "readiness", "liveness"] as const;
+
+/** Sets up the probes of a new run. */
+export function beginProbing(instance: Instance, part: Part, now: Instant): void {
+  const { startup, readiness } = probesFor(instance, part);
+  updateContainerEntry(instance, part, {
+    hasStartedUp: startup === undefined,
+    ready: !part.isInit && startup === undefined && readiness === undefined,
+  });
+  part.probes = probeRuns(instance, part, now);
+  if (entryOf(instance, part).ready) beginPortWait(instance, part, now);
+}
+
+/** Sets up the probes of a run that a previous agent started, keeping the results that it recorded. */
+export function resumeProbing(instance: Instance, part: Part, now: Instant): void {
+  part.probes = probeRuns(instance, part, now);
+  const { startup, readiness } = probesFor(instance, part);
+  const hasStartedUp = entryOf(instance, part).hasStartedUp || startup === undefined;
+  const { ready, isPortSilent } = entryOf(instance, part);
+  if (part.isInit) return;
+  // The previous agent may have been stopping the container. The liveness probe decides again whether it is
+  // healthy.
+  updateContainerEntry(instance, part, { hasStartedUp });
+  const isUnanswered = startup === undefined && readiness === undefined && (!ready || isPortSilent === true);
+  if (isUnanswered && beginPortWait(instance, part, now)) return;
+  if (ready || !hasStartedUp || readiness !== undefined) return;
+  updateContainerEntry(instance, part, { ready: true });
+  setPartMessage(instance, part, undefined);
+}
+
+/**
+ * Returns the container's probes. If the template delegates readiness to the image and the image has no
+ * health check, there is no readiness probe.
+ */
+function probesFor(instance: Instance, part: Part): Omit<Probes, "asksImage"> {
+  if (part.isInit) return {};
+  const { asksImage, ...probes } = part.template.probes;
+  const { imageProbe } = entryOf(instance, part);
+  return asksImage === true && imageProbe !== undefined ? { ...probes, readiness: imageProbe } : probes;
+}
+
+function probeRuns(instance: Instance, part: Part, now: Instant): ProbeRun[] {
+  const probes = probesFor(instance, part);
+  return purposes.flatMap((purpose) => {
+    const probe = probes[purpose];
+    if (probe === undefined) return [];
+    return [
+      {
+        purpose,
+        probe,
+        nextAt: now + probe.initialDelayMs,
+        isInFlight: false,
+        successes: 0,
+        failures: 0,
+      },
+    ];
+  });
+}
+
+/** Returns the probes that should currently run. A container that is being stopped is not probed. */
+export function activeProbes(instance: Instance, part: Part): readonly ProbeRun[] {
+  if (part.probes.length === 0 || part.state.kind !== "running" || part.ending !== undefined) return [];
+  const { hasStartedUp } = entryOf(instance, part);
+  return part.probes.filter(({ purpose }) => (purpose === "startup") !== hasStartedUp);
+}
+
+/** Minimum probe interval, regardless of what a template from another node specifies. */
+const periodMsMin = 100;
+
+/**
+ * Bounds of the readiness probe interval while a container is not ready, so that a near miss does not cost a
+ * full period. The interval equals the container's uptime within these bounds, so a fast starter is detected
+ * early.
+ */
+const unreadyPeriodMsMin = 1_000;
+const unreadyPeriodMsMax = 5_000;
+
+function periodOf(instance: Instance, part: Part, run: ProbeRun, now: Instant): number {
+  const isAwaited = run.purpose === "readiness" && !entryOf(instance, part).ready;
+  const ranMs = part.state.kind === "running" ? now - part.state.since : unreadyPeriodMsMax;
+  const awaitedMs = Math.min(Math.max(ranMs, unreadyPeriodMsMin), unreadyPeriodMsMax);
+  return Math.max(periodMsMin, Math.min(run.probe.periodMs, isAwaited ? awaitedMs : Infinity));
+}
+
+export function probeBegun(instance: Instance, part: Part, run: ProbeRun, now: Instant): void {
+  run.isInFlight = true;
+  run.nextAt = now + periodOf(instance, part, run, now);
+}
+
+/** Applies a probe result. The caller has checked that it belongs to the current run. */
+export function probed(instance: Instance, part: Part, answer: Probed, now: Instant): void {
+  const run = part.probes.find(({ purpose }) => purpose === answer.purpose);
+  if (run === undefined || !run.isInFlight) return;
+  run.isInFlight = false;
+  if (part.state.kind !== "running" || part.ending !== undefined) return;
+  run.successes = answer.isWell ? run.successes + 1 : 0;
+  run.failures = answer.isWell ? 0 : run.failures + 1;
+  if (run.purpose === "port") portProbed(instance, part, run, now);
+  else if (run.successes >= run.probe.successThreshold) succeeded(instance, part, run.purpose);
+  else if (run.failures >= run.probe.failureThreshold) failed(instance, part, answer, now);
+  if (isHealthCheck(run.purpose, run.probe)) run.nextAt = now + periodOf(instance, part, run, now);
+}
+
+function succeeded(instance: Instance, part: Part, purpose: ProbePurpose): void {
+  const { hasStartedUp, ready } = entryOf(instance, part);
+  if (purpose === "startup" && !hasStartedUp) {
+    const isReady = probesFor(instance, part).readiness === undefined;
+    updateContainerEntry(instance, part, { hasStartedUp: true, ready: isReady });
+    setPartMessage(instance, part, undefined);
+  }
+  if (purpose === "readiness" && !ready) {
+    updateContainerEntry(instance, part, { ready: true });
+    setPartMessage(instance, part, undefined);
+  }
+}
+
+function failed(instance: Instance, part: Part, { purpose, detail }: Probed, now: Instant): void {
+  // Do not reword: agents of every release redact by this text (model/permissions/withheld.ts).
+  const cause = `${purpose} probe failed: ${detail}`;
+  const { ready, message } = entryOf(instance, part);
+  if (purpose !== "readiness") beginStop(part, cause, now);
+  // Keep the first message while the failure lasts. Details that change with each probe should not cause new
+  // reports.
+  else if (!ready && message !== undefined) return;
+  if (ready) updateContainerEntry(instance, part, { ready: false });
+  setPartMessage(instance, part, cause);
+}

@@ -1,0 +1,251 @@
+/** The supervisor's in-memory state of one promise. */
+import { defined } from "../../../model/assert.ts";
+import { pinFor, type Pin } from "../../../model/images/pin.ts";
+import type { Probe } from "../../../model/container/probe.ts";
+import type { InstancePhase } from "../../../model/promise.ts";
+import { containerIdAt, endpointIdOf } from "../containers/container-ids.ts";
+import type { ProblemReport } from "../../../model/reported-problems.ts";
+import type { Instant } from "../../machine.ts";
+import type { PromiseEntry, ContainerEntry, ObservedEndpoint } from "../protocol.ts";
+import type { Lease } from "./lease.ts";
+import { isSidecar, partsOf, type Lane, type Part, type StepInFlight } from "../containers/part.ts";
+
+export interface Instance {
+  /** The deadline of a job attempt's time limit. Set once a container runs. */
+  limitAt?: Instant;
+  /** The entry that is on disk or about to be written. */
+  entry: PromiseEntry;
+  /** True if the entry has changes that must be passed to `persist`. */
+  isDirty: boolean;
+  /** Identity of the replica slot on this node. */
+  readonly slot: string;
+  readonly endpointId: string;
+  /** The replica's containers, init containers first. */
+  readonly parts: readonly Part[];
+  endpoint: "none" | "unsure" | "ready";
+  networkNamespace: string | undefined;
+  /** The `attach` or `detach` step in flight. */
+  inFlight: StepInFlight | undefined;
+  /** Earliest time for the next `attach` or `detach`. */
+  retryAt: Instant | undefined;
+  networkFailures: number;
+  /** The lease that allows the instance to run. Undefined if it needs none. */
+  lease: Lease | undefined;
+  /** True if the instance is about to stop. It then reports not ready, regardless of its probes. */
+  isWithdrawn: boolean;
+  /** True if an input has affected the instance since the last pass. */
+  needsVisit: boolean;
+  /**
+   * For a one-off: the container that a client has attached to. Not persisted, because the attachment ends
+   * with the agent.
+   */
+  attendedId?: string;
+  /** True if the instance waits for other promises to free a lane or its slot. */
+  isQueued: boolean;
+  /**
+   * The only lane that the instance waits for. Undefined if it waits for something else, in which case every
+   * pass visits it.
+   */
+  queuedFor: Lane | undefined;
+  /** The time at which a pass must visit the instance. */
+  wakeAt: Instant | undefined;
+  /** The time at which a start that is still in progress is reported. */
+  startingReportAt: Instant | undefined;
+  /** A fingerprint of the latest report, used to detect changes. */
+  reported: string;
+  /** The last entry that was compared with `reported` and had no changes. */
+  reportedEntry: PromiseEntry | undefined;
+  ackedSeq: number;
+  resendAt: Instant | undefined;
+  resendDelayMs: number;
+  /** The time at which a stopped promise leaves the table, acked or not. */
+  forgetAt: Instant | undefined;
+}
+
+export function createInstance(entry: PromiseEntry, reported = ""): Instance {
+  return {
+    entry,
+    isDirty: false,
+    slot: `${entry.terms.deployment}/${entry.terms.replica}`,
+    endpointId: endpointIdOf(entry.terms),
+    parts: partsOf(entry.terms.template),
+    endpoint: "none",
+    networkNamespace: undefined,
+    inFlight: undefined,
+    retryAt: undefined,
+    networkFailures: 0,
+    lease: undefined,
+    isWithdrawn: false,
+    needsVisit: true,
+    isQueued: false,
+    queuedFor: undefined,
+    wakeAt: undefined,
+    startingReportAt: undefined,
+    reported,
+    reportedEntry: undefined,
+    ackedSeq: -1,
+    resendAt: undefined,
+    resendDelayMs: 0,
+    forgetAt: undefined,
+  };
+}
+
+/** Returns the container id of the current run, or of the next run if none exists. */
+export function runIdOf({ endpointId, entry }: Instance, { index, state }: Part): string {
+  const attempt = state.kind === "none" ? (entry.containers[index]?.attempt ?? 0) : state.attempt;
+  return containerIdAt(endpointId, index, attempt);
+}
+
+/** Returns the id of the exited container that the one being created replaces. */
+export function replacedIdOf({ endpointId }: Instance, { index, state }: Part): string | undefined {
+  if (state.kind !== "unsure" || state.replaces === undefined) return undefined;
+  return containerIdAt(endpointId, index, state.replaces);
+}
+
+/** Changes the entry in memory. The change reaches the disk with the next change that must be persisted. */
+export function updateEntry(instance: Instance, change: Partial<PromiseEntry>): void {
+  instance.entry = { ...instance.entry, ...change };
+}
+
+export function entryOf(instance: Instance, part: Part): ContainerEntry {
+  return defined(instance.entry.containers[part.index], "the container's entry in the promise table");
+}
+
+export function updateContainerEntry(instance: Instance, part: Part, change: Partial<ContainerEntry>): void {
+  replacePart(instance, part, { ...entryOf(instance, part), ...change });
+}
+
+function replacePart(instance: Instance, part: Part, entry: ContainerEntry): void {
+  updateEntry(instance, { containers: instance.entry.containers.with(part.index, entry) });
+}
+
+export function pinOf(instance: Instance, part: Part): Pin | undefined {
+  return entryOf(instance, part).pin ?? pinFor(instance.entry.terms.pins, part.template.image);
+}
+
+/**
+ * Records the pinned image. Unless the terms contain the pin, it is persisted before the container is
+ * created, because the next agent must know which image runs.
+ */
+export function setPin(instance: Instance, part: Part, pin: Pin): void {
+  if (pinOf(instance, part)?.digest !== pin.digest) instance.isDirty = true;
+  updateContainerEntry(instance, part, { pin });
+}
+
+/**
+ * Records the image's health check. It is persisted before the container is created, so that the next agent
+ * keeps probing.
+ */
+export function setImageProbe(instance: Instance, part: Part, probe: Probe | undefined): void {
+  const { imageProbe: before, ...entry } = entryOf(instance, part);
+  if (before === undefined && probe === undefined) return;
+  replacePart(instance, part, probe === undefined ? entry : { ...entry, imageProbe: probe });
+  instance.isDirty = true;
+}
+
+/** Sets the replica's status message for the next report. Undefined clears it. */
+export function setMessage(instance: Instance, message: string | undefined): void {
+  if (instance.entry.message === message) return;
+  const { message: _, ...entry } = instance.entry;
+  instance.entry = message === undefined ? entry : { ...entry, message };
+}
+
+/** Replaces the problems that the program reports. An id that stays keeps its `sinceMs`. */
+export function setProblems(instance: Instance, { problems, ttlMs }: ProblemReport, wallMs: number): void {
+  const { reported: before, ...entry } = instance.entry;
+  const dated = problems.map((problem) => ({
+    ...problem,
+    sinceMs: before?.problems.find(({ id }) => id === problem.id)?.sinceMs ?? wallMs,
+  }));
+  instance.entry = dated.length === 0 ? entry : { ...entry, reported: { problems: dated, ttlMs } };
+  instance.isDirty = true;
+  instance.needsVisit = true;
+}
+
+/**
+ * Records the endpoint's addresses and the host ports that the node chose. An empty port list is omitted. The
+ * known address families are kept, because they depend on the program and not on the endpoint.
+ */
+export function setEndpoint(
+  instance: Instance,
+  { chosenPorts = [], network }: Pick<ObservedEndpoint, "chosenPorts" | "network">,
+): void {
+  const { chosenPorts: _ports, network: before, ...entry } = instance.entry;
+  const known = before?.families === undefined ? {} : { families: before.families };
+  instance.entry = {
+    ...entry,
+    ...(chosenPorts.length === 0 ? {} : { chosenPorts }),
+    ...(network === undefined ? {} : { network: { ...known, ...network } }),
+  };
+}
+
+/** Sets one container's status message for the next report. Undefined clears it. */
+export function setPartMessage(
+  instance: Instance,
+  part: Part,
+  message: string | undefined,
+  needsChange = false,
+): void {
+  const { message: old, needsChange: _, ...entry } = entryOf(instance, part);
+  if (old === message) return;
+  if (message === undefined) replacePart(instance, part, entry);
+  else replacePart(instance, part, { ...entry, message, ...(needsChange ? { needsChange } : {}) });
+}
+
+/** Records how a container's last run exited. `exitCode` is undefined if it is unknown. */
+export function setExit(
+  instance: Instance,
+  part: Part,
+  end: { readonly exitCode: number | undefined; readonly oomKilled: boolean; readonly cause: string },
+): void {
+  const { exitCode: _code, oomKilled: _oom, limitHits: _hits, ...entry } = entryOf(instance, part);
+  replacePart(instance, part, {
+    ...entry,
+    lastEnd: end.cause,
+    ...(end.exitCode === undefined ? {} : { exitCode: end.exitCode }),
+    ...(end.oomKilled ? { oomKilled: true } : {}),
+  });
+  if (isSidecar(part) || (part.isInit && end.exitCode === 0)) return;
+  const { exitCode: _, ...whole } = instance.entry;
+  instance.entry = end.exitCode === undefined ? whole : { ...whole, exitCode: end.exitCode };
+}
+
+/** Returns true if the promise has no container, endpoint or step left on the node. */
+export function isGone(instance: Instance): boolean {
+  return (
+    instance.inFlight === undefined &&
+    instance.endpoint === "none" &&
+    instance.parts.every(({ inFlight, state }) => inFlight === undefined && state.kind === "none")
+  );
+}
+
+/**
+ * Returns true if an init container has failed and will not be retried. The other containers then never
+ * start.
+ */
+export function hasFailedInit(instance: Instance): boolean {
+  return instance.parts.some((part) => {
+    if (!part.isInit) return false;
+    const { isDone, exitCode } = entryOf(instance, part);
+    return isDone && exitCode !== 0;
+  });
+}
+
+/** Returns true if the restart policy will not start any more containers. */
+export function isCompleted(instance: Instance): boolean {
+  return (
+    instance.parts.every((part) => part.isInit || entryOf(instance, part).isDone) || hasFailedInit(instance)
+  );
+}
+
+export function phaseOf(instance: Instance): InstancePhase {
+  const { entry, parts } = instance;
+  if (entry.desired === "released") return isGone(instance) ? "stopped" : "stopping";
+  if (isCompleted(instance)) return "completed";
+  const isWaiting = ({ retryAt, state }: Part): boolean => retryAt !== undefined && state.kind !== "running";
+  if (instance.retryAt !== undefined || parts.some(isWaiting)) return "backoff";
+  const isUp = (part: Part): boolean =>
+    part.isInit || part.state.kind === "running" || entryOf(instance, part).isDone;
+  if (parts.every(isUp)) return "running";
+  return parts.some(({ isBegun }) => isBegun) || instance.inFlight !== undefined ? "starting" : "admitted";
+}

@@ -1,0 +1,82 @@
+import { describe, expect, test } from "bun:test";
+import { leaseMs } from "../../../model/lease.ts";
+import { singleContainer } from "../../../model/template.ts";
+import { supervisorDefaults } from "../options.ts";
+import { Harness } from "../testing/harness.ts";
+
+const {
+  leaseRenewMs: leaseAskMs,
+  leaseStopMarginMs: leaseEndMs,
+  leaseMessageDelayMs: leaseWordMs,
+} = supervisorDefaults;
+
+function exclusive(): Harness {
+  return new Harness(singleContainer({ image: "web" }), { guarantee: "exclusive" });
+}
+
+/** Returns a harness with a running instance whose lease starts at time 0. */
+function running(): Harness {
+  const harness = exclusive().settle().feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle();
+  expect(harness.requested).toEqual(["ensure-image main", "attach", "create main", "start main"]);
+  return harness;
+}
+
+describe("K12: an exclusive instance", () => {
+  test("pulls its image and creates its network without a lease, but needs one to start", () => {
+    const harness = exclusive().settle();
+    expect(harness.requested).toEqual(["ensure-image main", "attach"]);
+    harness.at(leaseWordMs);
+    expect(harness.report.message).toContain("waits for its lease");
+    // A lease counts from the time of the request, so this one has almost expired.
+    harness.at(leaseMs).feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs });
+    expect(harness.requested).toEqual([]);
+    harness.feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs + 1 }).settle();
+    expect(harness.requested).toEqual(["create main", "start main"]);
+    expect(harness.report.message).toBeUndefined();
+  });
+
+  test("keeps running while its lease is renewed", () => {
+    const harness = running();
+    for (let now = leaseAskMs; now < 10 * leaseMs; now += leaseAskMs) {
+      harness.at(now);
+      expect(harness.leaseRequests).toEqual([now]);
+      harness.feed({ kind: "leased", promise: "g/1", askedAt: now });
+    }
+    expect(harness.phases).toEqual(["main running ready"]);
+  });
+
+  test("is stopped before its lease expires, is killed at expiry, and restarts with the next lease", () => {
+    const harness = running();
+    harness.at(leaseMs - leaseEndMs - 1);
+    expect(harness.requested).toEqual([]);
+    harness.at(leaseMs - leaseEndMs).settle();
+    expect(harness.requested).toEqual(["stop main"]);
+    harness.at(leaseMs).settle();
+    expect(harness.requested).toEqual(["kill main"]);
+    harness.ended("main", 137);
+    expect(harness.report.message).toContain("its lease ended");
+    harness.at(3 * leaseMs).settle();
+    expect(harness.requested).toEqual([]);
+    harness.feed({ kind: "leased", promise: "g/1", askedAt: 3 * leaseMs }).settle();
+    expect(harness.requested).toEqual(["create main", "start main"]);
+  });
+
+  test("keeps running after an agent restart for as long as the previous agent's lease could last", () => {
+    const harness = running();
+    harness.at(1_000).restart([harness.observed("main", "running")]);
+    expect(harness.leaseRequests).toEqual([1_000]);
+    harness.at(1_000 + leaseMs - leaseEndMs - 1);
+    expect(harness.requested).toEqual([]);
+    harness.at(1_000 + leaseMs - leaseEndMs);
+    expect(harness.requested).toEqual(["stop main"]);
+  });
+
+  test("requests no lease after it has completed", () => {
+    const job = singleContainer({ image: "job" }, { restart: "never" });
+    const harness = new Harness(job, { guarantee: "exclusive" }).settle();
+    harness.feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle().ended("main", 0);
+    expect(harness.leaseRequests).toEqual([0]);
+    harness.at(leaseAskMs).at(leaseMs);
+    expect(harness.leaseRequests).toEqual([]);
+  });
+});

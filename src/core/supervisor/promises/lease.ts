@@ -1,0 +1,108 @@
+/**
+ * The lease of an exclusive deployment's instance, which the deployment's leader renews. No container starts
+ * without a lease, and running containers are stopped before it expires. A separate guard process kills any
+ * that remain at expiry, even if the agent has died.
+ */
+import { leaseMs } from "../../../model/lease.ts";
+import type { Instant } from "../../machine.ts";
+import { beginStop } from "../containers/exits.ts";
+import { isCompleted, setMessage, type Instance } from "./instance.ts";
+import type { SupervisorOptions } from "../options.ts";
+
+export interface Lease {
+  /** The expiry of the lease granted in this agent run. Undefined before the first grant. */
+  readonly until: Instant | undefined;
+  /**
+   * The time until which running containers may continue. It covers a lease that an earlier agent run may
+   * have been granted.
+   */
+  readonly endsAt: Instant;
+  readonly askAt: Instant;
+  /** The time of the first request since the last grant. */
+  readonly askingSince: Instant | undefined;
+}
+
+/** Returns an instance's initial lease state in this agent run, before any request. */
+export function initialLease(now: Instant): Lease {
+  return { until: undefined, endsAt: now + leaseMs, askAt: now, askingSince: undefined };
+}
+
+const cause = "its lease ended: no majority of its deployment's voters could be asked whether it may run on";
+
+/** Returns true if the instance needs no lease, or has enough of it left to start a container. */
+export function mayStart(
+  { lease }: Instance,
+  now: Instant,
+  { leaseStopMarginMs }: SupervisorOptions,
+): boolean {
+  return lease === undefined || (lease.until !== undefined && now < lease.until - leaseStopMarginMs);
+}
+
+/**
+ * Records a grant, which counts from the time of the request. A late response to an earlier request never
+ * shortens the lease.
+ */
+export function applyGrant(instance: Instance, askedAt: Instant, options: SupervisorOptions): void {
+  const { lease } = instance;
+  if (lease === undefined) return;
+  const until = Math.max(lease.until ?? 0, askedAt + leaseMs);
+  instance.lease = { until, endsAt: until, askAt: askedAt + options.leaseRenewMs, askingSince: undefined };
+}
+
+/** Returns true if a lease request is due, and schedules a retry in case the leader does not respond. */
+export function takeDueRequest(instance: Instance, now: Instant, options: SupervisorOptions): boolean {
+  const { lease } = instance;
+  if (lease === undefined || !isNeeded(instance) || now < lease.askAt) return false;
+  instance.lease = { ...lease, askAt: now + options.leaseRetryMs, askingSince: lease.askingSince ?? now };
+  return true;
+}
+
+/** Returns false if the instance has completed or stopped, and so needs no lease. */
+function isNeeded(instance: Instance): boolean {
+  if (instance.entry.phase === "stopped") return false;
+  return !isCompleted(instance) || instance.parts.some(({ state }) => state.kind === "running");
+}
+
+/** Returns the time of the next renewal, stop or expiry. Returns undefined if no lease is needed. */
+export function leaseDueAt(
+  instance: Instance,
+  now: Instant,
+  { leaseStopMarginMs }: SupervisorOptions,
+): Instant | undefined {
+  const { lease } = instance;
+  if (lease === undefined || !isNeeded(instance)) return undefined;
+  const ends = [lease.endsAt - leaseStopMarginMs, lease.endsAt].filter((at) => at > now);
+  return Math.min(lease.askAt, ...ends);
+}
+
+/**
+ * Stops running containers when the lease is about to expire, and caps their stop timeout at the expiry.
+ * Returns the cause if this call started a stop.
+ */
+export function stopIfLeaseExpiring(
+  instance: Instance,
+  now: Instant,
+  options: SupervisorOptions,
+): string | undefined {
+  const { lease } = instance;
+  if (lease === undefined || now < lease.endsAt - options.leaseStopMarginMs) return undefined;
+  let hasBegun = false;
+  for (const part of instance.parts) {
+    if (part.state.kind !== "running") continue;
+    if (part.ending === undefined && instance.entry.desired === "running") {
+      beginStop(part, cause, now);
+      hasBegun = true;
+    }
+    if (part.ending !== undefined && part.ending.until > lease.endsAt)
+      part.ending = { ...part.ending, until: lease.endsAt };
+  }
+  return hasBegun ? cause : undefined;
+}
+
+/** Sets a status message once the instance has waited for its lease for `leaseMessageDelayMs`. */
+export function noteWaiting(instance: Instance, now: Instant, options: SupervisorOptions): void {
+  const since = instance.lease?.askingSince;
+  const isLong = since !== undefined && now >= since + options.leaseMessageDelayMs;
+  if (isLong && !mayStart(instance, now, options) && instance.entry.desired === "running")
+    setMessage(instance, "waits for its lease: no majority of its deployment's voters has answered");
+}

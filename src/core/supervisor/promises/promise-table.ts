@@ -1,0 +1,390 @@
+/**
+ * The promise table of one node. Handles admission, release and removal of promises, and tracks the cohort
+ * that each one reports to.
+ */
+import { compareRanks } from "../../../model/charter.ts";
+import type { GroupId, PromiseId } from "../../../model/ids.ts";
+import { haltCause, moveCause, type CohortRef, type PromiseTerms } from "../../../model/promise.ts";
+import type { Instant } from "../../machine.ts";
+import type { Effects } from "../effects.ts";
+import {
+  updateEntry,
+  createInstance,
+  entryOf,
+  runIdOf,
+  setMessage,
+  setPartMessage,
+  type Instance,
+} from "./instance.ts";
+import {
+  sameCohort,
+  type PromiseEntry,
+  type PromiseTableRecord,
+  type HeldPromise,
+  type SupervisorInput,
+  type Tombstone,
+} from "../protocol.ts";
+import type { SupervisorOptions } from "../options.ts";
+import { initialLease } from "./lease.ts";
+import { freshEntries } from "../containers/part.ts";
+import { noteReported, resend, stoppedReport } from "./report.ts";
+import { Tombstones } from "./tombstones.ts";
+import { canOverlap, portNeedsOf, requestOf } from "../../../model/template.ts";
+import { newerCopiesFor, withCopies } from "../../../model/config.ts";
+
+export class PromiseTable {
+  readonly #options: SupervisorOptions;
+  /** In order of admission. */
+  readonly #instances = new Map<PromiseId, Instance>();
+  /** Promises of each slot, in order of admission. */
+  readonly #slots = new Map<string, Set<PromiseId>>();
+  readonly #tombstones: Tombstones;
+  /** Ids of all released promises that are still known, as table entries or as tombstones. */
+  readonly #released = new Set<PromiseId>();
+  /** The wall clock minus `now`, as of the last `setWallClock`. */
+  #wallOffsetMs = 0;
+  #nextOrder = 0;
+  #isLeaving = false;
+  #isHalting = false;
+  #isHeld: (terms: PromiseTerms) => boolean = () => false;
+
+  constructor(options: SupervisorOptions) {
+    this.#options = options;
+    this.#tombstones = new Tombstones(options);
+  }
+
+  get instances(): ReadonlyMap<PromiseId, Instance> {
+    return this.#instances;
+  }
+
+  setWallClock(wallMs: number, now: Instant): void {
+    this.#wallOffsetMs = wallMs - now;
+  }
+
+  wallMs(now: Instant): number {
+    return Math.round(this.#wallOffsetMs + now);
+  }
+
+  load(instances: readonly Instance[], tombstones: readonly Tombstone[], now: Instant): void {
+    this.#tombstones.load(tombstones);
+    for (const { promise } of tombstones) this.#released.add(promise);
+    for (const instance of instances) {
+      const { entry } = instance;
+      this.#add(instance, now);
+      updateEntry(instance, { seq: Math.max(entry.seq, this.#firstSeq(now)) });
+      if (entry.desired === "released") this.#released.add(entry.terms.id);
+      this.#nextOrder = Math.max(this.#nextOrder, entry.order + 1);
+      resend(instance, now);
+    }
+  }
+
+  /**
+   * Returns the lowest report sequence number for a new agent run: the Unix time in seconds, which grows
+   * faster than reports are sent. Otherwise a rolled-back disk would reuse numbers that the cohort has
+   * already seen, and its reports would be ignored.
+   */
+  #firstSeq(now: Instant): number {
+    return Math.floor(this.wallMs(now) / 1_000);
+  }
+
+  /**
+   * Raises all report sequence numbers and resends the reports. Adds a minute, because the other machine's
+   * clock may be ahead.
+   */
+  renumberReports(now: Instant): void {
+    for (const instance of this.#instances.values()) {
+      updateEntry(instance, { seq: Math.max(instance.entry.seq, this.#firstSeq(now)) + 60 });
+      instance.isDirty = true;
+      instance.needsVisit = true;
+      resend(instance, now);
+    }
+  }
+
+  admit(input: Extract<SupervisorInput, { readonly kind: "admit" }>, effects: Effects, now: Instant): void {
+    const admitted: PromiseId[] = [];
+    const refused: PromiseId[] = [];
+    for (const terms of input.terms) {
+      const known = this.#instances.get(terms.id);
+      if (
+        this.#isLeaving ||
+        this.#isHalting ||
+        this.#released.has(terms.id) ||
+        isReusedId(known?.entry.terms, terms)
+      ) {
+        refused.push(terms.id);
+        continue;
+      }
+      admitted.push(terms.id);
+      if (known !== undefined) {
+        // Write the entry again, so that this response also follows a commit that contains the promise.
+        known.isDirty = true;
+        known.needsVisit = true;
+        continue;
+      }
+      const instance = createInstance({
+        kind: "promise",
+        terms,
+        cohort: input.cohort,
+        order: this.#nextOrder++,
+        desired: "running",
+        containers: freshEntries(terms.template),
+        phase: "admitted",
+        ready: false,
+        seq: 1,
+        sinceMs: this.wallMs(now),
+      });
+      for (const part of instance.parts) part.isAttemptFresh = true;
+      noteReported(instance);
+      instance.isDirty = true;
+      // The response to the award counts as the first report.
+      instance.ackedSeq = 1;
+      this.#add(instance, now);
+      effects.event({ name: "admitted", promise: terms.id });
+    }
+    effects.afterPersist({ kind: "admission", admitted, refused });
+  }
+
+  release(
+    promise: PromiseId,
+    { reason, cohort }: { readonly reason: string; readonly cohort?: CohortRef },
+    effects: Effects,
+    now: Instant,
+  ): void {
+    const instance = this.#instances.get(promise);
+    this.#released.add(promise);
+    if (instance === undefined) {
+      if (!this.#tombstones.has(promise)) effects.record(this.#tombstones.add(promise, this.wallMs(now)));
+      if (cohort === undefined) return;
+      const report = stoppedReport(promise, this.wallMs(now));
+      effects.afterPersist({ kind: "report", report, cohort });
+      return;
+    }
+    if (instance.entry.desired === "released") {
+      // A repeated release means that the leader may have missed the `stopped` report.
+      if (instance.entry.phase === "stopped") resend(instance, now);
+      instance.needsVisit = true;
+      return;
+    }
+    updateEntry(instance, { desired: "released", releaseReason: reason });
+    setMessage(instance, undefined);
+    instance.isDirty = true;
+    instance.needsVisit = true;
+    instance.retryAt = undefined;
+    instance.networkFailures = 0;
+    for (const part of instance.parts) {
+      part.retryAt = undefined;
+      part.stepFailures = 0;
+      setPartMessage(instance, part, undefined);
+      if (part.state.kind === "running" && !entryOf(instance, part).ready)
+        effects.event({
+          name: "run-failed",
+          promise,
+          container: part.name,
+          containerId: runIdOf(instance, part),
+        });
+    }
+    effects.event({ name: "releasing", promise, reason });
+  }
+
+  /** Releases all promises and refuses new ones, because the node is leaving the fleet. */
+  releaseAll(reason: string, effects: Effects, now: Instant): void {
+    this.#isLeaving = true;
+    for (const { entry } of this.#instances.values()) {
+      const { terms, cohort, desired } = entry;
+      if (desired === "running") this.release(terms.id, { reason, cohort }, effects, now);
+    }
+  }
+
+  halt(): void {
+    this.#isHalting = true;
+    for (const instance of this.#instances.values()) instance.needsVisit = true;
+  }
+
+  hold(isHeld: (terms: PromiseTerms) => boolean): void {
+    this.#isHeld = isHeld;
+    for (const instance of this.#instances.values()) instance.needsVisit = true;
+  }
+
+  /** Returns the reason why the instance must not run, or undefined if it may. */
+  haltCauseOf({ entry }: Instance): string | undefined {
+    if (this.#isHalting) return haltCause;
+    return this.#isHeld(entry.terms) ? moveCause : undefined;
+  }
+
+  /** Returns the oldest promise of the same slot that has not stopped, unless that is this instance. */
+  blockerOf({ entry, slot }: Instance): PromiseId | undefined {
+    for (const promise of this.#slots.get(slot) ?? []) {
+      if (promise === entry.terms.id) return undefined;
+      if (this.#instances.get(promise)?.entry.phase !== "stopped") return promise;
+    }
+    return undefined;
+  }
+
+  /**
+   * Transfers the promises of lineages that have yielded to this cohort. Raft terms are not compared, because
+   * they are unrelated across lineages.
+   */
+  #takeOver(cohort: CohortRef, now: Instant): void {
+    for (const group of cohort.groupsBefore ?? [])
+      for (const instance of this.ofGroup(group)) {
+        const { terms, cohort: known } = instance.entry;
+        if (compareRanks(cohort, known) < 0) continue;
+        // A higher epoch in the promise table would reject this cohort's awards as stale.
+        const epoch = Math.min(terms.epoch, cohort.epoch);
+        updateEntry(instance, { cohort, terms: { ...terms, group: cohort.group, epoch } });
+        instance.isDirty = true;
+        instance.needsVisit = true;
+        resend(instance, now);
+      }
+  }
+
+  changeCohort(cohort: CohortRef, now: Instant): void {
+    this.#takeOver(cohort, now);
+    for (const instance of this.ofGroup(cohort.group)) {
+      const { cohort: known } = instance.entry;
+      if (cohort.epoch < known.epoch || (cohort.epoch === known.epoch && isOutdated(cohort, known))) continue;
+      const isSame = sameCohort(cohort, known);
+      updateEntry(instance, { cohort });
+      if (isSame) continue;
+      instance.isDirty = true;
+      instance.needsVisit = true;
+      resend(instance, now);
+    }
+  }
+
+  /** Stores reloaded configs, so that later runs of the promise's containers start with them. */
+  reloaded({ promise, copies }: Extract<SupervisorInput, { readonly kind: "reloaded" }>): void {
+    const instance = this.#instances.get(promise);
+    if (instance === undefined) return;
+    const { terms } = instance.entry;
+    updateEntry(instance, {
+      terms: { ...terms, template: withCopies(terms.template, newerCopiesFor(terms.template, copies)) },
+    });
+    instance.isDirty = true;
+  }
+
+  withdraw({ promises, reason }: Extract<SupervisorInput, { readonly kind: "withdraw" }>): void {
+    for (const [promise, instance] of this.#instances) {
+      if (instance.entry.desired === "released" || promises?.includes(promise) === false) continue;
+      instance.isWithdrawn = true;
+      instance.needsVisit = true;
+      setMessage(instance, reason);
+    }
+  }
+
+  inquired({ group, isAnew }: Extract<SupervisorInput, { readonly kind: "inquired" }>, now: Instant): void {
+    for (const instance of this.ofGroup(group)) {
+      if (isAnew) {
+        updateEntry(instance, { seq: instance.entry.seq + 1 });
+        instance.isDirty = true;
+      }
+      resend(instance, now);
+      instance.needsVisit = true;
+    }
+  }
+
+  ofGroup(group: GroupId): readonly Instance[] {
+    return [...this.#instances.values()].filter(({ entry }) => entry.terms.group === group);
+  }
+
+  ack(promise: PromiseId, seq: number): void {
+    const instance = this.#instances.get(promise);
+    if (instance === undefined || seq > instance.entry.seq) return;
+    instance.ackedSeq = Math.max(instance.ackedSeq, seq);
+    instance.needsVisit = true;
+  }
+
+  /**
+   * Replaces a stopped promise with a tombstone once its report is acked or has expired. Otherwise returns
+   * the time to check again.
+   */
+  forgetStopped(instance: Instance, effects: Effects, now: Instant): Instant | undefined {
+    instance.forgetAt ??= now + this.#options.forgetAfterMs;
+    const isAcked = instance.ackedSeq >= instance.entry.seq;
+    if (!isAcked && now < instance.forgetAt) return instance.forgetAt;
+    const promise = instance.entry.terms.id;
+    this.#instances.delete(promise);
+    this.#slots.get(instance.slot)?.delete(promise);
+    if (this.#slots.get(instance.slot)?.size === 0) this.#slots.delete(instance.slot);
+    instance.isDirty = false;
+    effects.record(this.#tombstones.add(promise, this.wallMs(now)));
+    const { deployment } = instance.entry.terms;
+    effects.event({ name: "forgotten", promise, deployment, endpointId: instance.endpointId, isAcked });
+    return undefined;
+  }
+
+  /** Adds all changed and removed records to `effects`. */
+  collectChanges(effects: Effects, now: Instant): void {
+    for (const instance of this.#instances.values()) {
+      if (!instance.isDirty) continue;
+      instance.isDirty = false;
+      effects.record(instance.entry);
+    }
+    const removed = this.#tombstones.prune(this.wallMs(now));
+    for (const promise of removed) this.#released.delete(promise);
+    effects.remove(removed);
+  }
+
+  #add(instance: Instance, now: Instant): void {
+    const { id, guarantee } = instance.entry.terms;
+    if (guarantee === "exclusive") instance.lease = initialLease(now);
+    this.#instances.set(id, instance);
+    const slot = this.#slots.get(instance.slot);
+    if (slot === undefined) this.#slots.set(instance.slot, new Set([id]));
+    else slot.add(id);
+  }
+
+  summary(): readonly HeldPromise[] {
+    const held: HeldPromise[] = [];
+    for (const { entry } of this.#instances.values())
+      if (entry.phase !== "stopped") held.push(heldPromise(entry));
+    return held;
+  }
+
+  /** A live view that changes with the promise table. */
+  get released(): ReadonlySet<PromiseId> {
+    return this.#released;
+  }
+}
+
+/** Returns true if `cohort` comes from a deposed leader, or if a later update has superseded it. */
+function isOutdated(cohort: CohortRef, known: CohortRef): boolean {
+  return cohort.term < known.term || (cohort.asOf ?? Infinity) < (known.asOf ?? 0);
+}
+
+/** Splits stored records into entries and tombstones. */
+export function splitRecords(records: readonly PromiseTableRecord[]): {
+  readonly entries: readonly PromiseEntry[];
+  readonly tombstones: readonly Tombstone[];
+} {
+  const entries: PromiseEntry[] = [];
+  const tombstones: Tombstone[] = [];
+  for (const record of records)
+    if (record.kind === "promise") entries.push(record);
+    else tombstones.push(record);
+  return { entries, tombstones };
+}
+
+function heldPromise({ terms, cohort, desired }: PromiseEntry): HeldPromise {
+  return {
+    promise: terms.id,
+    group: terms.group,
+    deployment: terms.deployment,
+    epoch: Math.max(terms.epoch, cohort.epoch),
+    replica: terms.replica,
+    holder: `${terms.namespace}/${terms.name}`,
+    resources: requestOf(terms.template),
+    ...(cohort.place === undefined ? {} : { place: cohort.place }),
+    ...(canOverlap(terms.template) ? {} : { isBound: true }),
+    ...(desired === "released" ? { isGoing: true } : {}),
+    ...portNeedsOf(terms.template),
+  };
+}
+
+/**
+ * Returns true if a known promise id arrives with different terms. A leader whose disk was rolled back reuses
+ * ids.
+ */
+function isReusedId(known: PromiseTerms | undefined, { replica, templateHash }: PromiseTerms): boolean {
+  return known !== undefined && (known.replica !== replica || known.templateHash !== templateHash);
+}

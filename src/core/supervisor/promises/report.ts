@@ -1,0 +1,205 @@
+/** Status reports of a promise: their content, and when the replica's node sends them. */
+import type { Instant } from "../../machine.ts";
+import type { PromiseId } from "../../../model/ids.ts";
+import { absentSeq, type ContainerReport, type InstanceReport } from "../../../model/promise.ts";
+import {
+  updateEntry,
+  updateContainerEntry,
+  entryOf,
+  phaseOf,
+  replacedIdOf,
+  runIdOf,
+  type Instance,
+} from "./instance.ts";
+import type { PromiseEntry, PromiseEntryView, ContainerEntry, HeldContainer } from "../protocol.ts";
+import type { SupervisorOptions } from "../options.ts";
+import { partPhaseOf } from "../containers/part.ts";
+
+export function reportOf(entry: PromiseEntry): InstanceReport {
+  const { chosenPorts, network, containers, phase, ready, reported, sinceMs } = entry;
+  const isStopping = phase === "stopping";
+  // Omit the exit code while stopping. The final report includes it.
+  const exitCode = isStopping ? undefined : entry.exitCode;
+  const message = entry.message ?? containerMessageOf(entry);
+  const imageDigest = containers[entry.terms.template.initContainers.length]?.imageDigest;
+  return {
+    promise: entry.terms.id,
+    seq: entry.seq,
+    phase,
+    ready,
+    restarts: containers.reduce((sum, { starts }) => sum + Math.max(0, starts - 1), 0),
+    ...(exitCode === undefined ? {} : { exitCode }),
+    ...(message === undefined ? {} : { message }),
+    sinceMs,
+    ...(imageDigest === undefined ? {} : { imageDigest }),
+    ...(chosenPorts === undefined ? {} : { chosenPorts }),
+    ...(network === undefined ? {} : { network }),
+    ...(reported === undefined || entry.desired === "released" ? {} : { problems: reported.problems }),
+    containers: isStopping || phase === "stopped" ? [] : containerReports(entry),
+  };
+}
+
+function namesOf({ terms: { template } }: PromiseEntry): readonly string[] {
+  return [...template.initContainers, ...template.containers].map(({ name }) => name);
+}
+
+function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
+  const names = namesOf(entry);
+  return entry.containers.map((container, index) => ({
+    name: names[index] ?? "",
+    isInit: index < entry.terms.template.initContainers.length,
+    phase: container.phase,
+    ready: container.ready,
+    restarts: Math.max(0, container.starts - 1),
+    ...(container.exitCode === undefined ? {} : { exitCode: container.exitCode }),
+    ...(container.oomKilled === undefined ? {} : { oomKilled: container.oomKilled }),
+    ...(container.limitHits === undefined ? {} : { limitHits: container.limitHits }),
+    ...(container.lastEnd === undefined ? {} : { lastEnd: container.lastEnd }),
+    ...(container.message === undefined ? {} : { message: container.message }),
+    ...(container.needsChange === undefined ? {} : { needsChange: container.needsChange }),
+    ...(container.imageDigest === undefined ? {} : { imageDigest: container.imageDigest }),
+    ...(container.pin === undefined ? {} : { pin: container.pin }),
+  }));
+}
+
+/**
+ * Returns the first relevant container message, prefixed with the container's name if the replica has
+ * several.
+ */
+function containerMessageOf(entry: PromiseEntry): string | undefined {
+  const names = namesOf(entry);
+  const isRelevant = ({ isDone, exitCode, message }: ContainerEntry): boolean =>
+    message !== undefined && (!isDone || exitCode !== 0 || entry.phase === "completed");
+  const index = entry.containers.findIndex(isRelevant);
+  const message = entry.containers[index]?.message;
+  return message === undefined || names.length === 1 ? message : `${names[index]}: ${message}`;
+}
+
+/** Serializes a report without its sequence number. Equal content needs no new report. */
+function contentOf(entry: PromiseEntry): string {
+  return JSON.stringify({ ...reportOf(entry), seq: 0 });
+}
+
+/**
+ * Returns the view of a promise. Between two runs, it shows the exited container, because that container has
+ * the logs.
+ */
+export function viewOf(instance: Instance): PromiseEntryView {
+  const { entry, parts } = instance;
+  const { terms, cohort, desired, releaseReason, reported } = entry;
+  const containers = parts.map((part): HeldContainer => {
+    const { imageDigest, hasStartedUp } = entryOf(instance, part);
+    const id = replacedIdOf(instance, part) ?? runIdOf(instance, part);
+    const view = {
+      name: part.name,
+      isInit: part.isInit,
+      id,
+      ...(part.state.kind === "running" && !hasStartedUp ? { isStartingUp: true as const } : {}),
+    };
+    return imageDigest === undefined ? view : { ...view, imageDigest };
+  });
+  const view = {
+    terms,
+    cohort,
+    desired,
+    containers,
+    report: reportOf(entry),
+    ...(reported === undefined ? {} : { reported }),
+  };
+  return releaseReason === undefined ? view : { ...view, releaseReason };
+}
+
+/** Marks the current state as reported. The response to an admission counts as a report. */
+export function noteReported(instance: Instance): void {
+  instance.reported = contentOf(instance.entry);
+}
+
+/** Returns the report for a promise that is not in the table and will never be admitted. */
+export function stoppedReport(promise: PromiseId, sinceMs: number): InstanceReport {
+  return {
+    promise,
+    seq: absentSeq,
+    phase: "stopped",
+    ready: false,
+    restarts: 0,
+    message: "not in this node's book",
+    sinceMs,
+    containers: [],
+  };
+}
+
+/** Schedules the current report to be resent until it is acked. */
+export function resend(instance: Instance, now: Instant): void {
+  instance.ackedSeq = -1;
+  instance.resendAt = now;
+  instance.resendDelayMs = 0;
+}
+
+/**
+ * Updates the entry's phase and readiness, and creates a new report if anything changed. The `starting` phase
+ * is reported only after a delay, because most starts finish before anyone could see it.
+ */
+export function updateReport(
+  instance: Instance,
+  now: Instant,
+  wallMs: number,
+  options: SupervisorOptions,
+): void {
+  const phase = phaseOf(instance);
+  if (phase !== instance.entry.phase) updateEntry(instance, { phase, sinceMs: wallMs });
+  for (const part of instance.parts) {
+    const entry = entryOf(instance, part);
+    const partPhase = partPhaseOf(part, entry, phase);
+    if (partPhase !== entry.phase) updateContainerEntry(instance, part, { phase: partPhase });
+  }
+  const ready = !instance.isWithdrawn && isReady(instance.entry);
+  if (ready !== instance.entry.ready) updateEntry(instance, { ready });
+  // Most passes change nothing. Entries are immutable, so an identity check is enough.
+  if (instance.entry === instance.reportedEntry) return;
+  const content = contentOf(instance.entry);
+  if (content === instance.reported) {
+    instance.reportedEntry = instance.entry;
+    instance.startingReportAt = undefined;
+    return;
+  }
+  if (phase === "starting") {
+    instance.startingReportAt ??= now + options.startingReportDelayMs;
+    // If a report is due anyway, it must carry the current state under a new sequence number.
+    if (now < instance.startingReportAt && !isReportDue(instance, now)) return;
+  }
+  instance.startingReportAt = undefined;
+  instance.reported = content;
+  updateEntry(instance, { seq: instance.entry.seq + 1 });
+  instance.reportedEntry = instance.entry;
+  instance.isDirty = true;
+  instance.resendAt = now;
+  instance.resendDelayMs = 0;
+}
+
+function isReady({ phase, containers, terms: { template } }: PromiseEntry): boolean {
+  const own = containers.slice(template.initContainers.length);
+  // A container that has failed permanently makes the replica not ready.
+  return phase === "running" && own.every(({ isDone, ready, exitCode }) => (isDone ? exitCode === 0 : ready));
+}
+
+function isReportDue({ ackedSeq, entry, resendAt }: Instance, now: Instant): boolean {
+  return ackedSeq < entry.seq && resendAt !== undefined && now >= resendAt;
+}
+
+/**
+ * Returns the report to send, if one is due. Schedules a retry with exponential backoff in case no ack
+ * arrives.
+ */
+export function takeDueReport(
+  instance: Instance,
+  now: Instant,
+  options: SupervisorOptions,
+): InstanceReport | undefined {
+  if (instance.ackedSeq >= instance.entry.seq) instance.resendAt = undefined;
+  if (!isReportDue(instance, now)) return undefined;
+  const { reportRetryMinMs, reportRetryMaxMs } = options;
+  const delayMs = Math.min(reportRetryMaxMs, Math.max(reportRetryMinMs, instance.resendDelayMs * 2));
+  instance.resendDelayMs = delayMs;
+  instance.resendAt = now + delayMs;
+  return reportOf(instance.entry);
+}

@@ -1,0 +1,159 @@
+/** Decides the next step for each container of a promise, and for its network. */
+import type { Instant } from "../../machine.ts";
+import { entryOf, isCompleted, type Instance } from "../promises/instance.ts";
+import type { StepName } from "../protocol.ts";
+import { startsBefore, type Lane, type Part } from "../containers/part.ts";
+import { awaitsClient } from "../containers/attach-wait.ts";
+
+export type Move =
+  | { readonly kind: "step"; readonly step: StepName }
+  | { readonly kind: "abort" }
+  /** A step is in flight, or there is nothing to do until the state changes. */
+  | { readonly kind: "rest" }
+  /** Nothing to do before `until`. */
+  | { readonly kind: "wait"; readonly until: Instant }
+  /** An earlier promise of the same slot is not gone yet. */
+  | { readonly kind: "blocked" };
+
+const idle: Move = { kind: "rest" };
+
+function step(name: StepName): Move {
+  return { kind: "step", step: name };
+}
+
+/**
+ * Returns a container's next move. `isBlocked` means that an earlier promise of the same slot is still on the
+ * node. `mayStart` means that the instance has a lease or needs none.
+ */
+export function partMove(
+  instance: Instance,
+  part: Part,
+  now: Instant,
+  { isBlocked, mayStart }: { readonly isBlocked: boolean; readonly mayStart: boolean },
+): Move {
+  const isReleased = instance.entry.desired === "released";
+  if (part.inFlight !== undefined) {
+    const isUseless = isReleased && part.inFlight.step === "ensure-image";
+    return isUseless && !part.isAborting ? { kind: "abort" } : idle;
+  }
+  if (part.retryAt !== undefined && now < part.retryAt) return { kind: "wait", until: part.retryAt };
+  if (isReleased) return releaseMove(instance, part, now);
+  if (part.state.kind === "running")
+    return part.ending === undefined ? idle : endingMove(instance, part, now);
+  // The container may still be running, so it must be removed even if it will not restart.
+  if (part.state.kind === "ended" && part.state.remains === "doubtful") return step("remove");
+  return isCompleted(instance) || entryOf(instance, part).isDone
+    ? idle
+    : startMove(instance, part, { isBlocked, mayStart });
+}
+
+function startMove(
+  instance: Instance,
+  part: Part,
+  { isBlocked, mayStart }: { readonly isBlocked: boolean; readonly mayStart: boolean },
+): Move {
+  const { state } = part;
+  if (state.kind === "unsure") return step("remove");
+  if (isBlocked) return { kind: "blocked" };
+  if (!part.hasImage && state.kind !== "created") return step("ensure-image");
+  if (instance.endpoint !== "ready" || instance.inFlight !== undefined) return idle;
+  if (!isTurnOf(instance, part) || !mayStart || awaitsClient(instance, part)) return idle;
+  return step(state.kind === "created" ? "start" : "create");
+}
+
+/**
+ * Returns true if it is this container's turn to start. Each init container must succeed before the next
+ * starts. Each other container waits until the previous one has started.
+ */
+export function isTurnOf(instance: Instance, part: Part): boolean {
+  return instance.parts.every((earlier) => {
+    if (!startsBefore(earlier, part)) return true;
+    if (earlier.isInit) return entryOf(instance, earlier).isDone;
+    return earlier.hasStarted || entryOf(instance, earlier).isDone;
+  });
+}
+
+/** Returns the next move of a released container. Containers stop one at a time, in reverse start order. */
+function releaseMove(instance: Instance, part: Part, now: Instant): Move {
+  const { kind } = part.state;
+  if (kind === "none") return idle;
+  if (kind === "ended" || kind === "created") return step("remove");
+  const isLast = instance.parts.every((later) => !startsBefore(part, later) || !mayRun(later));
+  if (!isLast) return idle;
+  return kind === "unsure" ? step("remove") : endingMove(instance, part, now);
+}
+
+export function mayRun({ inFlight, state }: Part): boolean {
+  if (state.kind === "ended") return state.remains === "doubtful";
+  return state.kind === "running" || state.kind === "unsure" || inFlight?.step === "start";
+}
+
+function endingMove(instance: Instance, { ending, template, isInit }: Part, now: Instant): Move {
+  const isPatient = instance.entry.terms.template.stopTimeoutMs > 0;
+  if (ending === undefined || ending.sent === "nothing") {
+    if (!isPatient) return step("kill");
+    return step(template.preStop !== undefined && !isInit ? "pre-stop" : "stop");
+  }
+  if (ending.sent === "hook") return step("stop");
+  if (now < ending.until) return { kind: "wait", until: ending.until };
+  return ending.sent === "stop" ? step("kill") : idle;
+}
+
+/**
+ * Returns the next move for the replica's network. It is created once all images are present, and removed
+ * once all containers are gone.
+ */
+export function networkMove(instance: Instance, now: Instant, isBlocked: boolean): Move {
+  const { endpoint, entry, inFlight, parts, retryAt } = instance;
+  if (inFlight !== undefined) return idle;
+  const wants = entry.desired === "released" ? wantsDetach(instance) : wantsAttach(instance);
+  if (!wants || (entry.desired === "running" && isBlocked)) return idle;
+  if (endpoint === (entry.desired === "released" ? "none" : "ready")) return idle;
+  if (parts.some((part) => part.inFlight !== undefined)) return idle;
+  if (retryAt !== undefined && now < retryAt) return { kind: "wait", until: retryAt };
+  return step(entry.desired === "released" ? "detach" : "attach");
+}
+
+function wantsDetach({ parts }: Instance): boolean {
+  return parts.every(({ state }) => state.kind === "none");
+}
+
+/** Returns true if the network should be created. Containers that joined a lost network must stop first. */
+function wantsAttach(instance: Instance): boolean {
+  if (isCompleted(instance)) return false;
+  return instance.parts.every((part) => {
+    const isIdle = part.state.kind === "none" || (part.state.kind === "ended" && !mayRun(part));
+    return isIdle && (part.hasImage || entryOf(instance, part).isDone);
+  });
+}
+
+/**
+ * Returns true if a container is waiting to start but the network is missing. The running containers must
+ * then restart in a new network.
+ */
+export function lacksNetwork(instance: Instance): boolean {
+  if (instance.endpoint === "ready" || isCompleted(instance)) return false;
+  return instance.parts.some((part) => {
+    const isIdle = part.state.kind === "none" || part.state.kind === "ended";
+    return isIdle && !part.isInit && part.retryAt === undefined && !entryOf(instance, part).isDone;
+  });
+}
+
+export function laneOf(instance: Instance, name: StepName): Lane {
+  switch (name) {
+    case "ensure-image":
+      return "image";
+    case "pre-stop":
+      return "hook";
+    case "stop":
+    case "kill":
+    case "detach":
+      return "stop";
+    case "attach":
+    case "create":
+    case "start":
+      return "start";
+    case "remove":
+      return instance.entry.desired === "released" ? "stop" : "start";
+  }
+}

@@ -1,0 +1,256 @@
+/**
+ * One reconciliation pass over the promise table, oldest promise first. It derives each promise's next steps
+ * from the current state, and skips promises that are unchanged and have no timer due.
+ */
+import { isPlannedEnd } from "../../../model/promise.ts";
+import type { Instant } from "../../machine.ts";
+import type { PromiseTable } from "../promises/promise-table.ts";
+import type { Effects } from "../effects.ts";
+import { beginStop, abandonUnkillable, renewAttempt, applyRestartPolicy } from "../containers/exits.ts";
+import { entryOf, pinOf, replacedIdOf, runIdOf, setMessage, type Instance } from "../promises/instance.ts";
+import { haltNext } from "../containers/halt.ts";
+import type { ContainerRun, SupervisorEffect } from "../protocol.ts";
+import { stopIfLeaseExpiring, leaseDueAt, mayStart, noteWaiting, takeDueRequest } from "../promises/lease.ts";
+import { lacksNetwork, laneOf, networkMove, partMove, type Move } from "./next-step.ts";
+import type { SupervisorOptions } from "../options.ts";
+import type { Lane, Part, StepInFlight } from "../containers/part.ts";
+import { activeProbes, probeBegun } from "../health/probes.ts";
+import { networkStepBegun, partStepBegun } from "./step-transitions.ts";
+import { updateReport, takeDueReport } from "../promises/report.ts";
+import { stopSidecars } from "../containers/sidecars.ts";
+import { enforceTimeLimit } from "../containers/time-limit.ts";
+
+export interface PassPorts {
+  readonly table: PromiseTable;
+  /** Returns the next value of the counter of step starts and completions. */
+  readonly nextSerial: () => number;
+}
+
+export class ReconcilePass {
+  readonly #ports: PassPorts;
+  readonly #options: SupervisorOptions;
+  /** The number of steps in flight in each lane. */
+  readonly #lanes: Record<Lane, number> = { image: 0, start: 0, stop: 0, hook: 0 };
+  /** The number of probes in flight, including probes of containers that are gone. */
+  #probes = 0;
+  #now: Instant = 0;
+
+  constructor(ports: PassPorts, options: SupervisorOptions) {
+    this.#ports = ports;
+    this.#options = options;
+  }
+
+  stepEnded(lane: Lane): void {
+    this.#lanes[lane]--;
+  }
+
+  probeEnded(): void {
+    this.#probes--;
+  }
+
+  /** Runs a pass. Returns the time at which the next pass is due if no input arrives. */
+  run(effects: Effects, now: Instant): Instant | undefined {
+    this.#now = now;
+    let next: Instant | undefined;
+    for (const instance of this.#ports.table.instances.values()) {
+      const isDue = instance.wakeAt !== undefined && instance.wakeAt <= now;
+      if (isDue || instance.needsVisit || this.#canProceed(instance)) this.#visit(instance, effects);
+      if (instance.wakeAt !== undefined && (next === undefined || instance.wakeAt < next))
+        next = instance.wakeAt;
+    }
+    return next;
+  }
+
+  /**
+   * Returns true if a queued instance may be able to proceed. Avoids visiting all instances on every input
+   * while they wait for the same full lane.
+   */
+  #canProceed({ isQueued, queuedFor }: Instance): boolean {
+    if (!isQueued) return false;
+    return queuedFor === undefined || this.#lanes[queuedFor] < this.#options.stepsMax;
+  }
+
+  #visit(instance: Instance, effects: Effects): void {
+    const { table } = this.#ports;
+    instance.needsVisit = false;
+    instance.isQueued = false;
+    instance.queuedFor = undefined;
+    instance.wakeAt = undefined;
+    this.#settle(instance, effects);
+    this.#lease(instance, effects);
+    wakeAt(instance, enforceTimeLimit(instance, this.#now, table.wallMs(this.#now)));
+    const halt = table.haltCauseOf(instance);
+    if (halt !== undefined) haltNext(instance, halt, this.#now);
+    const blocker = table.blockerOf(instance);
+    const pass = {
+      isBlocked: blocker !== undefined,
+      mayStart: halt === undefined && mayStart(instance, this.#now, this.#options),
+    };
+    for (const part of instance.parts) {
+      const move = partMove(instance, part, this.#now, pass);
+      this.#executeMove(instance, part, move, effects);
+      this.#probe(instance, part, effects);
+      if (move.kind === "blocked")
+        setMessage(instance, `waiting for the previous replica (${blocker}) to stop on this node`);
+    }
+    this.#executeMove(instance, undefined, networkMove(instance, this.#now, blocker !== undefined), effects);
+    this.#report(instance, effects);
+    if (instance.entry.phase === "stopped")
+      wakeAt(instance, table.forgetStopped(instance, effects, this.#now));
+  }
+
+  #lease(instance: Instance, effects: Effects): void {
+    if (instance.lease === undefined) return;
+    const now = this.#now;
+    const { terms, cohort } = instance.entry;
+    const cause = stopIfLeaseExpiring(instance, now, this.#options);
+    if (cause !== undefined)
+      for (const { name, ending } of instance.parts)
+        if (ending?.cause === cause)
+          effects.event({ name: "ending", promise: terms.id, container: name, cause });
+    if (takeDueRequest(instance, now, this.#options))
+      effects.beforePersist({ kind: "ask-lease", terms, cohort, askedAt: now });
+    noteWaiting(instance, now, this.#options);
+    wakeAt(instance, leaseDueAt(instance, now, this.#options));
+  }
+
+  /** Applies expired timers and pending exits. */
+  #settle(instance: Instance, effects: Effects): void {
+    const now = this.#now;
+    const promise = instance.entry.terms.id;
+    if (instance.retryAt !== undefined && now >= instance.retryAt) instance.retryAt = undefined;
+    for (const part of instance.parts) {
+      if (part.retryAt !== undefined && now >= part.retryAt) part.retryAt = undefined;
+      abandonUnkillable(instance, part, now);
+      const cause = applyRestartPolicy(instance, part, now, this.#options);
+      if (cause !== undefined) {
+        const { isDone, exitCode } = entryOf(instance, part);
+        const of = { promise, container: part.name };
+        effects.event({ name: "container-ended", ...of, cause });
+        if ((!isDone || exitCode !== 0) && !isPlannedEnd(cause))
+          effects.event({ name: "run-failed", ...of, containerId: runIdOf(instance, part) });
+      }
+      renewAttempt(instance, part);
+    }
+    stopSidecars(instance, now);
+    if (instance.entry.desired === "released" || !lacksNetwork(instance)) return;
+    for (const part of instance.parts) {
+      if (part.state.kind !== "running" || part.ending !== undefined) continue;
+      const cause = "the replica's network is gone";
+      beginStop(part, cause, now);
+      effects.event({ name: "ending", promise, container: part.name, cause });
+    }
+  }
+
+  /** Executes a move. If `part` is undefined, the move applies to the network. */
+  #executeMove(instance: Instance, part: Part | undefined, move: Move, effects: Effects): void {
+    switch (move.kind) {
+      case "rest":
+        return;
+      case "wait":
+        wakeAt(instance, move.until);
+        return;
+      case "blocked":
+        enqueue(instance, undefined);
+        return;
+      case "abort":
+        if (part === undefined) return;
+        part.isAborting = true;
+        effects.beforePersist({ kind: "abort", promise: instance.entry.terms.id, container: part.name });
+        return;
+      case "step": {
+        const lane = laneOf(instance, move.step);
+        if (this.#lanes[lane] >= this.#options.stepsMax) {
+          enqueue(instance, lane);
+          return;
+        }
+        this.#lanes[lane]++;
+        this.#begin(instance, part, { step: move.step, lane }, effects);
+      }
+    }
+  }
+
+  #begin(instance: Instance, part: Part | undefined, underWay: StepInFlight, effects: Effects): void {
+    if (part === undefined) networkStepBegun(instance, underWay);
+    else partStepBegun(instance, part, underWay, this.#now);
+    const serial = this.#ports.nextSerial();
+    if (part !== undefined) part.touched = serial;
+    const { entry, networkNamespace } = instance;
+    const effect: SupervisorEffect = {
+      kind: "step",
+      step: underWay.step,
+      promise: entry.terms.id,
+      terms: entry.terms,
+      endpointId: instance.endpointId,
+      ...(part === undefined ? {} : { container: runOf(instance, part) }),
+      ...(underWay.step === "create" && networkNamespace !== undefined ? { networkNamespace } : {}),
+    };
+    // A clean entry is already on disk, or will be before this effect is executed.
+    if (instance.isDirty) effects.afterPersist(effect);
+    else effects.beforePersist(effect);
+  }
+
+  #probe(instance: Instance, part: Part, effects: Effects): void {
+    for (const run of activeProbes(instance, part)) {
+      if (run.isInFlight) continue;
+      if (this.#now < run.nextAt) {
+        wakeAt(instance, run.nextAt);
+        continue;
+      }
+      if (this.#probes >= this.#options.probesMax) {
+        enqueue(instance, undefined);
+        return;
+      }
+      this.#probes++;
+      probeBegun(instance, part, run, this.#now);
+      effects.beforePersist({
+        kind: "probe",
+        promise: instance.entry.terms.id,
+        container: part.name,
+        containerId: runIdOf(instance, part),
+        endpointId: instance.endpointId,
+        purpose: run.purpose,
+        action: run.probe.action,
+        timeoutMs: run.probe.timeoutMs,
+      });
+    }
+  }
+
+  #report(instance: Instance, effects: Effects): void {
+    const now = this.#now;
+    updateReport(instance, now, this.#ports.table.wallMs(now), this.#options);
+    wakeAt(instance, instance.startingReportAt);
+    const report = takeDueReport(instance, now, this.#options);
+    wakeAt(instance, instance.resendAt);
+    if (report === undefined) return;
+    effects.afterPersist({ kind: "report", report, cohort: instance.entry.cohort });
+    if (instance.isDirty) effects.event({ name: "phase", report });
+  }
+}
+
+function runOf(instance: Instance, part: Part): ContainerRun {
+  const { state, template } = part;
+  const attempt = state.kind === "none" ? entryOf(instance, part).attempt : state.attempt;
+  const replaces = replacedIdOf(instance, part);
+  const pin = pinOf(instance, part);
+  const { imageDigest } = entryOf(instance, part);
+  return {
+    id: runIdOf(instance, part),
+    attempt,
+    template,
+    ...(pin === undefined ? {} : { pin }),
+    ...(imageDigest === undefined ? {} : { imageDigest }),
+    ...(replaces === undefined ? {} : { replaces }),
+  };
+}
+
+/** Marks an instance as waiting. If it waits for several different things, every pass visits it. */
+function enqueue(instance: Instance, lane: Lane | undefined): void {
+  instance.queuedFor = instance.isQueued && instance.queuedFor !== lane ? undefined : lane;
+  instance.isQueued = true;
+}
+
+function wakeAt(instance: Instance, when: Instant | undefined): void {
+  if (when === undefined) return;
+  if (instance.wakeAt === undefined || when < instance.wakeAt) instance.wakeAt = when;
+}
