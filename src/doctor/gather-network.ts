@@ -3,7 +3,7 @@
  * temporary namespace.
  */
 import type { MachineFacts, PortUse } from "./machine-facts.ts";
-import { blockingChains } from "./arriving-packets.ts";
+import { blockingChains } from "./inbound-firewall.ts";
 import { findProgram, tryProgram } from "./try-program.ts";
 import type { ProgramResult, ClosedPort } from "./machine-facts.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { blockingChains, type Arrival } from "./arriving-packets.ts";
+import { blockingChains, type Arrival } from "./inbound-firewall.ts";
 
 const tunnel: Arrival = { protocol: "udp", port: 7_441, isUntracked: true };
 const agents: Arrival = { protocol: "tcp", port: 7_440, isUntracked: false };
