@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
 import { isOver, type MoveRequest, type MoveView } from "../../src/model/move.ts";
 import { deploymentName, type DeploymentSpec, type Mount } from "../../src/model/spec.ts";
-import { incidentsOf } from "../../src/format/timeline/episodes.ts";
+import { incidentsOf } from "../../src/format/timeline/incidents.ts";
 import { singleContainer } from "../../src/model/template.ts";
 import { jobDefaults } from "../../src/model/jobs/job.ts";
 import { methods } from "../../src/wire/calls.ts";

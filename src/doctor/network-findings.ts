@@ -1,7 +1,7 @@
 /**
  * Checks for local problems that prevent this machine's replicas from reaching those on other machines. Pure.
  */
-import { formatConnectivityProblems } from "../format/broken-ways.ts";
+import { formatConnectivityProblems } from "../format/connectivity.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
 import type { MachineFacts } from "./machine-facts.ts";
 import { distributionIds, modulesAdvice } from "./packages.ts";

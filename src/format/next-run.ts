@@ -3,7 +3,7 @@
  */
 import type { JobSpec } from "../model/jobs/job.ts";
 import { nextDue } from "../model/jobs/calendar.ts";
-import { formatDueTime } from "./run-words.ts";
+import { formatDueTime } from "./job-status.ts";
 
 /** `next run 27 Dec 02:30 CET`; undefined without a schedule. */
 export function formatNextRun(job: JobSpec, nowMs = Date.now()): string | undefined {

@@ -1,6 +1,6 @@
 /**
  * Diagnoses a deployment's problems (`troubles` in the API). Tables, waits and metrics all use this one
- * diagnosis. A deployment is healthy if it has no problem. src/format/trouble-words.ts formats the problems
+ * diagnosis. A deployment is healthy if it has no problem. src/format/deployment-status.ts formats the problems
  * as text.
  */
 import type { Advice } from "./advice.ts";

@@ -1,9 +1,9 @@
 /** Derives the health of each node and deployment, worded as in the CLI and dashboards. No I/O. */
-import { details, formatPlainSymptom, formatProblem } from "../../format/trouble-words.ts";
+import { details, formatPlainSymptom, formatProblem } from "../../format/deployment-status.ts";
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/timeline/causes.ts";
-import { incidentsOf } from "../../format/timeline/episodes.ts";
+import { incidentsOf } from "../../format/timeline/incidents.ts";
 import { problemsOfWatched, type DeploymentProblem } from "../../model/trouble.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";

@@ -8,7 +8,7 @@ import { isKnown } from "../../model/listed-deployment.ts";
 import { noteUnknown } from "./status/incomplete-list-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { formatDueTime, formatRunResult } from "../../format/run-words.ts";
+import { formatDueTime, formatRunResult } from "../../format/job-status.ts";
 import { runFailure } from "../../client/waiting/job-progress.ts";
 import { waitUntilOver } from "../../client/waiting/run-wait.ts";
 import { parseDuration } from "../../manifest/quantity.ts";

@@ -1,7 +1,7 @@
 /** `muster namespace ...`: manages network isolation between namespaces, and their quotas. */
 import { formatDuration } from "../../format/duration.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
-import { resourceNames } from "../../format/quota-words.ts";
+import { resourceNames } from "../../format/quota.ts";
 import { quotaResources } from "../../model/quota/quota.ts";
 import { parseNameArgument } from "../terminal/target.ts";
 import { connect, show, type Program } from "../root.ts";

@@ -1,8 +1,8 @@
 import { formatHostPort } from "../../model/network/port-place.ts";
 import type { NetworkView, NodeNetworkView } from "../../model/network/network-views.ts";
 import { formatAge } from "../../format/duration.ts";
-import { formatConnectivityProblems } from "../../format/broken-ways.ts";
-import { formatSymptom } from "../../format/trouble-words.ts";
+import { formatConnectivityProblems } from "../../format/connectivity.ts";
+import { formatSymptom } from "../../format/deployment-status.ts";
 import { parsePacketPort, showTrace } from "./trace.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatMissing } from "../replicas/stats.ts";

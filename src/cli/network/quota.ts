@@ -4,7 +4,7 @@ import { formatDuration } from "../../format/duration.ts";
 import { parseHost } from "../../model/ingress/site-values.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { formatAmount, resourceNames } from "../../format/quota-words.ts";
+import { formatAmount, resourceNames } from "../../format/quota.ts";
 import {
   limitedResources,
   quotaResources,

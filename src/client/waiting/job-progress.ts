@@ -6,7 +6,7 @@ import type { JobView, Run } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
-import { formatRunResult } from "../../format/run-words.ts";
+import { formatRunResult } from "../../format/job-status.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 

@@ -5,7 +5,7 @@ import type { RunView } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { CommandFailure } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { formatRunResult } from "../../format/run-words.ts";
+import { formatRunResult } from "../../format/job-status.ts";
 import { poll, type WaitOptions } from "./wait.ts";
 
 /** Resolves with the finished run, whatever its result. */

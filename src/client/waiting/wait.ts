@@ -9,7 +9,7 @@ import type { MusterClient } from "../muster-client.ts";
 import { CommandFailure } from "../failures.ts";
 import { waitFailure, WriteProgress } from "./write-progress.ts";
 import { formatAge } from "../../format/duration.ts";
-import { formatSymptom } from "../../format/trouble-words.ts";
+import { formatSymptom } from "../../format/deployment-status.ts";
 
 export interface WaitOptions {
   readonly timeoutMs: number;

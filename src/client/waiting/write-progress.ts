@@ -13,7 +13,7 @@ import {
   formatWaitFailure,
   formatStatus,
   formatProblem,
-} from "../../format/trouble-words.ts";
+} from "../../format/deployment-status.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
 /**

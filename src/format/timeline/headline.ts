@@ -6,8 +6,8 @@ import { counted, joined } from "../counting.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { previousExit, formatExit, hasEndedBadly, isDeath, isRestart } from "./causes.ts";
-import type { Incident, Lane, NodeNames } from "./episode.ts";
-import type { EventGroup } from "./scenes.ts";
+import type { Incident, Lane, NodeNames } from "./incident.ts";
+import type { EventGroup } from "./event-groups.ts";
 import { formatStep } from "./steps.ts";
 import { formatCause } from "../event-cause.ts";
 

@@ -1,8 +1,8 @@
 /** Computes each replica's states over the course of an incident. */
 import { sanitize } from "../../model/unseen.ts";
 import { hasEndedBadly } from "./causes.ts";
-import type { Lane, NodeNames, Segment } from "./episode.ts";
-import { heardAfterMs, type TimedEvent } from "./scenes.ts";
+import type { Lane, NodeNames, Segment } from "./incident.ts";
+import { heardAfterMs, type TimedEvent } from "./event-groups.ts";
 import { moveCause } from "../../model/promise.ts";
 
 const states = new Map<string, Segment["state"]>([

@@ -2,8 +2,8 @@
 import type { HistoryEvent } from "../../model/event.ts";
 import { sanitize } from "../../model/unseen.ts";
 import { previousExit, formatExit, isDeath, causeDetail } from "./causes.ts";
-import type { NodeNames, Step } from "./episode.ts";
-import { heardAfterMs, type TimedEvent } from "./scenes.ts";
+import type { NodeNames, Step } from "./incident.ts";
+import { heardAfterMs, type TimedEvent } from "./event-groups.ts";
 import { moveCause } from "../../model/promise.ts";
 import { formatCause, formatKind } from "../event-cause.ts";
 

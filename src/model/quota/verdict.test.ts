@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { threadCpuMs } from "../../../test/cpu-time.ts";
 import type { ContainerResources } from "../spec.ts";
 import { containerDefaults, containerResourcesDefault, templateDefaults } from "../template.ts";
-import { formatAmount, overQuotaProblem } from "../../format/quota-words.ts";
+import { formatAmount, overQuotaProblem } from "../../format/quota.ts";
 import { limitsOf, quotaResources, sumOf, useOf, type DeploymentUse, type Quota } from "./quota.ts";
 import { breachesOf, orderOf } from "./verdict.ts";
 

@@ -4,7 +4,7 @@
  */
 import type { HistoryEvent } from "../../model/event.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
-import { incidentsOf } from "../../format/timeline/episodes.ts";
+import { incidentsOf } from "../../format/timeline/incidents.ts";
 
 interface Cohort {
   readonly charter: { readonly namespace: string; readonly name: string };

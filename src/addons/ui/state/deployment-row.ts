@@ -5,7 +5,12 @@
 import { formatAge } from "../../../format/duration.ts";
 import type { NameRow } from "../../../client/ingress/overview.ts";
 import type { IngressProblem } from "../../../client/ingress/problems.ts";
-import { details, formatPlainSymptom, formatStatus, formatProblem } from "../../../format/trouble-words.ts";
+import {
+  details,
+  formatPlainSymptom,
+  formatStatus,
+  formatProblem,
+} from "../../../format/deployment-status.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
 import {
@@ -20,7 +25,7 @@ import { sanitize } from "../../../model/unseen.ts";
 import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
 import type { NodeView, ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
-import { formatPublishedPorts } from "../../../format/published-words.ts";
+import { formatPublishedPorts } from "../../../format/published-ports.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
 import type { DashboardState } from "./dashboard-state.ts";
 import { formatReason } from "../../../format/event-cause.ts";

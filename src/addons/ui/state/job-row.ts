@@ -1,6 +1,6 @@
 /** The view model of a job, shared by both dashboards. All texts are sanitized. */
 import { formatAge } from "../../../format/duration.ts";
-import { formatRunResult } from "../../../format/run-words.ts";
+import { formatRunResult } from "../../../format/job-status.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
 import type { JobView, RunView } from "../../../model/jobs/job.ts";
 import { sanitize } from "../../../model/unseen.ts";

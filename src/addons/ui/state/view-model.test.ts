@@ -4,7 +4,7 @@ import { formatCpuPercent } from "../../../format/cpu.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
-import { formatStatus } from "../../../format/trouble-words.ts";
+import { formatStatus } from "../../../format/deployment-status.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import { problemsOf } from "../../../model/trouble.ts";
 import { eventsKeptMax, DashboardState } from "./dashboard-state.ts";

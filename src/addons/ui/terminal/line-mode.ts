@@ -5,7 +5,7 @@
 import { formatDay, formatTarget } from "../../../client/ingress/cells.ts";
 import type { NameRow } from "../../../client/ingress/overview.ts";
 import { formatElapsed } from "../../../format/duration.ts";
-import { formatRunResult } from "../../../format/run-words.ts";
+import { formatRunResult } from "../../../format/job-status.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
 import { sanitize } from "../../../model/unseen.ts";

@@ -1,7 +1,7 @@
 /** The state of the terminal dashboard. `frameOf` renders it and `step` applies a key. Both are pure. */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
-import type { Incident } from "../../../format/timeline/episode.ts";
+import type { Incident } from "../../../format/timeline/incident.ts";
 import type { DeploymentRow, ReplicaRow } from "../state/deployment-row.ts";
 import type { FleetViewModel } from "../state/view-model.ts";
 import { patternOf } from "./logs/log.ts";

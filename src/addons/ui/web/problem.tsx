@@ -3,7 +3,7 @@
  * copy.
  */
 import type { ComponentChildren } from "preact";
-import { formatHelp } from "../../../format/trouble-words.ts";
+import { formatHelp } from "../../../format/deployment-status.ts";
 import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
 import type { Advice } from "../../../model/advice.ts";
 import type { Help } from "../../../model/trouble.ts";

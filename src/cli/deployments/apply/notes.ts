@@ -4,7 +4,7 @@ import { stopsFirstWarning } from "../../../model/stop-first.ts";
 import type { Key, Write } from "../../../applying/kind.ts";
 import type { Note } from "../../../applying/note.ts";
 import { formatBlock } from "../../../client/ingress/blocked-names.ts";
-import { formatSymptom, formatProblem } from "../../../format/trouble-words.ts";
+import { formatSymptom, formatProblem } from "../../../format/deployment-status.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { commandOf } from "../../../model/advice-words.ts";
 

@@ -5,7 +5,7 @@ import { deploymentName } from "../../../model/spec.ts";
 import { problemsOf, type DeploymentProblem } from "../../../model/trouble.ts";
 import type { ReplicaView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { formatSymptom } from "../../../format/trouble-words.ts";
+import { formatSymptom } from "../../../format/deployment-status.ts";
 
 /** Problems that fail a one-off immediately. An ordinary deployment would wait for them to clear. */
 const fatalProblems: ReadonlySet<DeploymentProblem["kind"]> = new Set([

@@ -6,7 +6,7 @@ import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { keepsData } from "../../../model/template.ts";
 import { problemsOf } from "../../../model/trouble.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { formatSymptom } from "../../../format/trouble-words.ts";
+import { formatSymptom } from "../../../format/deployment-status.ts";
 import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";
 
 /** Resolves once the source's replica has started a container, or is not about to start one. */

@@ -7,7 +7,7 @@ import { waitFor } from "../../../../test/wait-for.ts";
 import { defined } from "../../../model/assert.ts";
 import { problemsOf } from "../../../model/trouble.ts";
 import type { DeploymentView } from "../../../model/views.ts";
-import { formatStatus } from "../../../format/trouble-words.ts";
+import { formatStatus } from "../../../format/deployment-status.ts";
 
 test("OOM kills and refused forks produce an event, a metric and a temporary status", async () => {
   const node = await createMemoryNode();

@@ -1,10 +1,10 @@
-import { formatPublishedPorts } from "../../../format/published-words.ts";
+import { formatPublishedPorts } from "../../../format/published-ports.ts";
 import { formatImages, portsOf } from "../../../model/template.ts";
 import { withProblems, type DiagnosedDeployment } from "../../../model/trouble.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { circumstancesOf } from "../../../client/queries/diagnosis-context.ts";
-import { formatStatus } from "../../../format/trouble-words.ts";
+import { formatStatus } from "../../../format/deployment-status.ts";
 import { connect, show, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { formatTable } from "../../terminal/table.ts";

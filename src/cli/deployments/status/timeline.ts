@@ -1,8 +1,8 @@
 /** `muster events --timeline`: groups the events of deployments into incidents. */
 import { formatOffset, formatElapsed } from "../../../format/duration.ts";
 import type { HistoryEvent } from "../../../model/event.ts";
-import type { Incident, NodeNames } from "../../../format/timeline/episode.ts";
-import { incidentsOf } from "../../../format/timeline/episodes.ts";
+import type { Incident, NodeNames } from "../../../format/timeline/incident.ts";
+import { incidentsOf } from "../../../format/timeline/incidents.ts";
 import { sanitize } from "../../../model/unseen.ts";
 
 /** Returns the incidents of all deployments in `events`, ordered by time. */

@@ -6,7 +6,7 @@ import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
-import { overQuotaProblem, unknownUseProblem } from "../../../format/quota-words.ts";
+import { overQuotaProblem, unknownUseProblem } from "../../../format/quota.ts";
 import {
   demandOf,
   type Demand,

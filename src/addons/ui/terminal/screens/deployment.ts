@@ -3,7 +3,7 @@ import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted, joined } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
-import type { Incident } from "../../../../format/timeline/episode.ts";
+import type { Incident } from "../../../../format/timeline/incident.ts";
 import type { Help } from "../../../../model/trouble.ts";
 import type { DeploymentRow, ProblemRow } from "../../state/deployment-row.ts";
 import type { JobRow } from "../../state/job-row.ts";

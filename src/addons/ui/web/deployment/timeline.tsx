@@ -2,8 +2,8 @@
 import { useEffect, useState } from "preact/hooks";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Problem } from "../../../../model/problem.ts";
-import type { Incident, Lane } from "../../../../format/timeline/episode.ts";
-import { incidentsOf } from "../../../../format/timeline/episodes.ts";
+import type { Incident, Lane } from "../../../../format/timeline/incident.ts";
+import { incidentsOf } from "../../../../format/timeline/incidents.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import type { DashboardState } from "../../state/dashboard-state.ts";
 import { callServer, problemOf } from "../connection.ts";

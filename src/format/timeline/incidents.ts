@@ -2,10 +2,10 @@
 import type { HistoryEvent } from "../../model/event.ts";
 import { sanitize } from "../../model/unseen.ts";
 import { isDeath } from "./causes.ts";
-import type { Incident, NodeNames } from "./episode.ts";
+import type { Incident, NodeNames } from "./incident.ts";
 import { headlineOf } from "./headline.ts";
 import { lanesOf, tookMsOf } from "./lanes.ts";
-import { groupEvents } from "./scenes.ts";
+import { groupEvents } from "./event-groups.ts";
 import { stepsOf, withTimes } from "./steps.ts";
 
 /**

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { singleContainer } from "../model/template.ts";
 import type { ContainerReport } from "../model/promise.ts";
 import type { DeploymentView, ReplicaView } from "../model/views.ts";
-import { waitsFor } from "./replica-words.ts";
+import { waitsFor } from "./replica-status.ts";
 
 const template = singleContainer({ image: "nginx:1.27" });
 

@@ -5,8 +5,8 @@ import { formatOffset, formatElapsed } from "../duration.ts";
 import { cpuMsOf } from "../../../test/cpu-time.ts";
 import { seeds } from "../../../test/rounds.ts";
 import { historyKinds, type HistoryEvent } from "../../model/event.ts";
-import type { Incident } from "./episode.ts";
-import { incidentsOf } from "./episodes.ts";
+import type { Incident } from "./incident.ts";
+import { incidentsOf } from "./incidents.ts";
 
 function transcript(name: string): readonly HistoryEvent[] {
   const text = readFileSync(new URL(`testdata/${name}.jsonl`, import.meta.url), "utf8");

@@ -6,7 +6,7 @@ import type { PortSpec } from "../model/spec.ts";
 import { singleContainer } from "../model/template.ts";
 import { problemsOf, type Circumstances } from "../model/trouble.ts";
 import type { ContainerView, DeploymentView, ReplicaView, RolloutView } from "../model/views.ts";
-import { formatStatus, formatProblem } from "./trouble-words.ts";
+import { formatStatus, formatProblem } from "./deployment-status.ts";
 
 const nowMs = 100_000_000;
 const data = { kind: "volume", volume: "data", target: "/data", readOnly: false } as const;
@@ -203,7 +203,7 @@ test("a firewall is reported only if it blocks the deployment's traffic", () => 
 });
 
 test("the status reference has a row for every kind of problem", async () => {
-  const source = await Bun.file(new URL("trouble-words.ts", import.meta.url)).text();
+  const source = await Bun.file(new URL("deployment-status.ts", import.meta.url)).text();
   const guide = await Bun.file(new URL("../../docs/reference/statuses.md", import.meta.url)).text();
   const cases = /export function symptomWords.*?\n}\n/s.exec(source)?.[0] ?? "";
   const kinds = [...cases.matchAll(/case "([a-z-]+)":/g)].map(([, kind]) => `\`${kind}\``);

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { formatConnectivityProblems } from "./broken-ways.ts";
+import { formatConnectivityProblems } from "./connectivity.ts";
 
 interface Silence {
   readonly of: number;

@@ -13,8 +13,8 @@ import type { Symptom, Help, DeploymentProblem } from "../model/trouble.ts";
 import type { DeploymentView } from "../model/views.ts";
 import { formatCycle } from "../model/order.ts";
 import { formatAge } from "./duration.ts";
-import { listed } from "./broken-ways.ts";
-import { formatJobStatus, formatActiveRun } from "./run-words.ts";
+import { listed } from "./connectivity.ts";
+import { formatJobStatus, formatActiveRun } from "./job-status.ts";
 import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
