@@ -12,7 +12,7 @@ import { chaosRound, singleVictims, victims, waitRestored, type ChaosRound, type
 import { parseLabName, placeOf } from "./cli.ts";
 import { reportLabErrors } from "./failure.ts";
 import { Lab } from "./lab.ts";
-import { DeploymentObserver } from "./witness.ts";
+import { DeploymentObserver } from "./deployment-observer.ts";
 
 const timeoutMsDefault = 60_000;
 const roundsMax = 10_000;

@@ -8,7 +8,7 @@ import type { Lab } from "./lab.ts";
 import { innerPid, isAlive, killProcess } from "./processes.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
 import { until } from "./until.ts";
-import { DeploymentObserver, type LiveContainer } from "./witness.ts";
+import { DeploymentObserver, type LiveContainer } from "./deployment-observer.ts";
 
 /**
  * `replica` kills a container's first process. `holder` cuts the power of a replica's node, and `steward`
