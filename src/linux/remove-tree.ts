@@ -4,7 +4,7 @@
  */
 import { constants } from "node:os";
 import { hasErrno } from "./libc.ts";
-import { type FileSyscalls, openFlags } from "./tree-calls.ts";
+import { type FileSyscalls, openFlags } from "./file-syscalls.ts";
 
 export function removeTree(libc: FileSyscalls, parent: number, name: string): void {
   const directory = libc.openAt(parent, name, openFlags.directoryOnly, 0);

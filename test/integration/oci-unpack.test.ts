@@ -13,7 +13,7 @@ import {
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { FileSyscalls, nodeTypes, openFlags } from "../../src/linux/tree-calls.ts";
+import { FileSyscalls, nodeTypes, openFlags } from "../../src/linux/file-syscalls.ts";
 import { isLong } from "../rounds.ts";
 import type { Image } from "../../src/model/images/image.ts";
 import { waitFor } from "../wait-for.ts";

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { runProgram } from "../../src/linux/run-program.ts";
-import { nodeTypes, FileSyscalls } from "../../src/linux/tree-calls.ts";
+import { nodeTypes, FileSyscalls } from "../../src/linux/file-syscalls.ts";
 import { FileCalls } from "../../src/adapters/volumes/passes/file-calls.ts";
 import { TreeSender } from "../../src/adapters/volumes/passes/tree-sender.ts";
 import { jsonLine } from "../../src/adapters/volumes/json-lines.ts";

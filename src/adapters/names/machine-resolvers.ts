@@ -3,7 +3,7 @@
  * to the file are noticed within a second.
  */
 import { readIfExists } from "../../linux/files.ts";
-import { Semaphore } from "../../linux/permits.ts";
+import { Semaphore } from "../../linux/semaphore.ts";
 import { nameserversOf } from "../../linux/resolv-conf.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
 import type { Clock } from "../../ports/clock.ts";

@@ -6,7 +6,7 @@ import { defined } from "../../../model/assert.ts";
 import type { PullProgress } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { Semaphore } from "../../../linux/permits.ts";
+import { Semaphore } from "../../../linux/semaphore.ts";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { DiskSpace } from "./disk-space.ts";

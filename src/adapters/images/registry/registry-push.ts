@@ -2,7 +2,7 @@
 import { defined } from "../../../model/assert.ts";
 import type { PullProgress } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
-import { Semaphore } from "../../../linux/permits.ts";
+import { Semaphore } from "../../../linux/semaphore.ts";
 import { type Descriptor, mediaTypeOf } from "../oci/manifest.ts";
 import type { ImageReference } from "../oci/reference.ts";
 import { requireSuccess } from "./registry-errors.ts";

@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { Semaphore } from "../../../linux/permits.ts";
+import { Semaphore } from "../../../linux/semaphore.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import type { LogLine } from "../../../model/container/log-line.ts";
 import type { LimitCounts } from "../../../model/limit-hits.ts";

@@ -2,7 +2,7 @@
 import { fdatasyncSync, openSync, statfsSync } from "node:fs";
 import { constants } from "node:os";
 import { openLibc, SystemCallError } from "../../../linux/libc.ts";
-import { openFlags } from "../../../linux/tree-calls.ts";
+import { openFlags } from "../../../linux/file-syscalls.ts";
 
 /** From the kernel's headers. */
 const statxNumber = process.arch === "arm64" ? 291 : 332;

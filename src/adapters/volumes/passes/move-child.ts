@@ -10,7 +10,7 @@
 import { openSync, readSync, writeSync } from "node:fs";
 import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
-import { FileSyscalls } from "../../../linux/tree-calls.ts";
+import { FileSyscalls } from "../../../linux/file-syscalls.ts";
 import { jsonLine } from "../json-lines.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { FileCalls } from "./file-calls.ts";

@@ -5,7 +5,7 @@
  */
 import { readSync, writeSync } from "node:fs";
 import * as v from "valibot";
-import { nodeTypes } from "../../../linux/tree-calls.ts";
+import { nodeTypes } from "../../../linux/file-syscalls.ts";
 import { countSchema } from "../../../wire/scalars.ts";
 
 /** The copy's directory within the receiving child's chroot. */

@@ -4,7 +4,7 @@
  */
 import { ftruncateSync, writeSync } from "node:fs";
 import { removeTree } from "../../../linux/remove-tree.ts";
-import { nodeTypes, openFlags, type FileSyscalls } from "../../../linux/tree-calls.ts";
+import { nodeTypes, openFlags, type FileSyscalls } from "../../../linux/file-syscalls.ts";
 import { failureAt } from "./failure-at.ts";
 import type { FileCalls } from "./file-calls.ts";
 import { depthMax, treeName, type PassRecord, type Traits } from "./records.ts";

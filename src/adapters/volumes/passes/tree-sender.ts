@@ -6,7 +6,7 @@
 import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
 import { hasErrno } from "../../../linux/libc.ts";
-import { nodeTypes, openFlags, type FileSyscalls } from "../../../linux/tree-calls.ts";
+import { nodeTypes, openFlags, type FileSyscalls } from "../../../linux/file-syscalls.ts";
 import type { PassCounts } from "../../../ports/volume-copier.ts";
 import { BlockSender, type SentBlocks } from "./block-sender.ts";
 import type { FileCalls, Status } from "./file-calls.ts";

@@ -1,6 +1,6 @@
 /** Copies an entry from a lower layer into the current one, like an overlayfs copy-up. */
 import { readSync } from "node:fs";
-import { nodeTypes, openFlags, type FileSyscalls } from "../../../../linux/tree-calls.ts";
+import { nodeTypes, openFlags, type FileSyscalls } from "../../../../linux/file-syscalls.ts";
 import type { LowerEntry } from "./lower-layers.ts";
 
 const chunkBytes = 256 * 1024;

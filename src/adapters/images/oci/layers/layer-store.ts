@@ -14,7 +14,7 @@ import { isErrno } from "../../../../linux/files.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
 import { defined } from "../../../../model/assert.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
-import { Semaphore } from "../../../../linux/permits.ts";
+import { Semaphore } from "../../../../linux/semaphore.ts";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
 import { parseJson } from "../../../../wire/json.ts";
 import { renameDurably } from "../../../../linux/durable-file.ts";

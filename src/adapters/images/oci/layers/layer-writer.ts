@@ -14,7 +14,7 @@ import { hasErrno } from "../../../../linux/libc.ts";
 import { toArchiveError } from "./syscall-errors.ts";
 import { type LayerPath, parseLayerPath, parseWhiteout } from "./layer-path.ts";
 import { copyUp } from "./copy-up.ts";
-import { type FileSyscalls, nodeTypes, openFlags } from "../../../../linux/tree-calls.ts";
+import { type FileSyscalls, nodeTypes, openFlags } from "../../../../linux/file-syscalls.ts";
 import { isWhiteout, type LowerLayers, opaqueAttribute, whiteoutsAttribute } from "./lower-layers.ts";
 import { resolveInLayer } from "./missing-parent.ts";
 import { removeTree } from "../../../../linux/remove-tree.ts";

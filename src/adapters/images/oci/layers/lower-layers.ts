@@ -6,7 +6,7 @@
 import { type BigIntStats, fstatSync } from "node:fs";
 import { constants } from "node:os";
 import { hasErrno } from "../../../../linux/libc.ts";
-import { type FileSyscalls, openFlags } from "../../../../linux/tree-calls.ts";
+import { type FileSyscalls, openFlags } from "../../../../linux/file-syscalls.ts";
 
 /** Thrown when unpacking cannot continue without the lower layers. */
 export class LowerLayersNeeded extends Error {

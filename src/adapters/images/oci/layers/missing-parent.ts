@@ -2,7 +2,7 @@
 import { fstatSync } from "node:fs";
 import { constants } from "node:os";
 import { hasErrno, SystemCallError } from "../../../../linux/libc.ts";
-import { type FileSyscalls, openFlags } from "../../../../linux/tree-calls.ts";
+import { type FileSyscalls, openFlags } from "../../../../linux/file-syscalls.ts";
 import { isWhiteout } from "./lower-layers.ts";
 
 /** Linux's limit on symlinks in one path. */

@@ -14,7 +14,7 @@ import { SystemCallError } from "../../../../linux/libc.ts";
 import { ArchiveError, displayName, TarReader } from "../../../../linux/tar-reader.ts";
 import { parseJson } from "../../../../wire/json.ts";
 import { LayerWriter } from "./layer-writer.ts";
-import { FileSyscalls, openFlags } from "../../../../linux/tree-calls.ts";
+import { FileSyscalls, openFlags } from "../../../../linux/file-syscalls.ts";
 import { LowerLayers, LowerLayersNeeded } from "./lower-layers.ts";
 import { magicByteCount, compressionOf } from "../../../../model/images/packing.ts";
 import { unpackRequestSchema, type UnpackReport, type UnpackRequest } from "./unpack-request.ts";
