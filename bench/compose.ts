@@ -21,8 +21,8 @@ import { parseAllDocuments } from "yaml";
 import { readCompose, type Composed } from "../src/manifest/compose/compose.ts";
 import { isComposeText } from "../src/manifest/compose/files/detect.ts";
 import { surroundingsOf } from "../src/manifest/compose/files/disk.ts";
-import type { ComposeHost } from "../src/manifest/compose/files/surroundings.ts";
-import type { Fault } from "../src/manifest/source.ts";
+import type { ComposeHost } from "../src/manifest/compose/files/compose-host.ts";
+import type { Fault } from "../src/manifest/yaml/source.ts";
 import { ok, type Outcome } from "../src/model/outcome.ts";
 
 const { values, positionals } = parseArgs({

@@ -9,7 +9,7 @@ import { isComposeText } from "../manifest/compose/files/detect.ts";
 import { isBelow, outsideMessage, surroundingsOf } from "../manifest/compose/files/disk.ts";
 import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
-import type { ComposeHost } from "../manifest/compose/files/surroundings.ts";
+import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";
 import { manifestProblem } from "../manifest/manifest.ts";
 import type { Declared } from "./declared.ts";
 import { OpenQuestion, usageError } from "./failures.ts";

@@ -8,7 +8,7 @@ import type { FilePlace } from "../model/problem.ts";
 import type { MusterClient } from "../client/muster-client.ts";
 import type { WaitOptions } from "../client/waiting/wait.ts";
 import type { Fields } from "../manifest/manifest-text.ts";
-import type { Fault, SourceDocument } from "../manifest/source.ts";
+import type { Fault, SourceDocument } from "../manifest/yaml/source.ts";
 import type { Declared } from "./declared.ts";
 import type { DeploymentChange } from "./deployments/plan.ts";
 import type { DeploymentWrite } from "./deployments/writes.ts";

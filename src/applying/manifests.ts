@@ -7,9 +7,9 @@ import type { Declaration, DeclarationKind } from "../model/declaration.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import type { FilePlace, Problem } from "../model/problem.ts";
 import { deploymentName } from "../model/spec.ts";
-import { parseName } from "../manifest/fields.ts";
+import { parseName } from "../manifest/values/fields.ts";
 import { formatPlace, manifestProblem } from "../manifest/manifest.ts";
-import { readSource, type Fault, type SourceDocument } from "../manifest/source.ts";
+import { readSource, type Fault, type SourceDocument } from "../manifest/yaml/source.ts";
 import { kinds } from "./kinds.ts";
 
 export interface ManifestFile {

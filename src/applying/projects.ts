@@ -10,7 +10,7 @@ import { deploymentName, type DeploymentSpec } from "../model/spec.ts";
 import { sharedVolumesOf } from "../model/template.ts";
 import { isComposeText } from "../manifest/compose/files/detect.ts";
 import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
-import type { ComposeHost } from "../manifest/compose/files/surroundings.ts";
+import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";
 import { formatPlace } from "../manifest/manifest.ts";
 import type { Declared } from "./declared.ts";
 import { usageError } from "./failures.ts";

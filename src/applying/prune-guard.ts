@@ -8,8 +8,8 @@ import { labelOf } from "../model/label.ts";
 import { deploymentName } from "../model/spec.ts";
 import { isBelow } from "../manifest/compose/files/disk.ts";
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
-import { readText } from "../manifest/plain-text.ts";
-import { readSource } from "../manifest/source.ts";
+import { readText } from "../manifest/yaml/decoding.ts";
+import { readSource } from "../manifest/yaml/source.ts";
 import { usageError } from "./failures.ts";
 import type { Key } from "./kind.ts";
 

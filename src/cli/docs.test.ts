@@ -24,11 +24,11 @@ import { backupBytesMax } from "../backup/backup-file.ts";
 import { settingNames, variableOf } from "./machine/agent/up-config.ts";
 import { commands } from "./program.ts";
 import { filledLengthMax } from "../manifest/compose/files/variables.ts";
-import { embeddedBytesMax } from "../manifest/compose/volumes/carried-texts.ts";
-import { contentLengthMax, pathLengthMax, pidsMax } from "../manifest/container-values.ts";
-import * as fields from "../manifest/fields.ts";
-import { logBytesMin, memoryBytesMin } from "../manifest/quantity.ts";
-import { sourceLengthMax } from "../manifest/yaml-documents.ts";
+import { embeddedBytesMax } from "../manifest/compose/volumes/embedded-files.ts";
+import { contentLengthMax, pathLengthMax, pidsMax } from "../manifest/values/container.ts";
+import * as fields from "../manifest/values/fields.ts";
+import { logBytesMin, memoryBytesMin } from "../manifest/values/quantity.ts";
+import { sourceLengthMax } from "../manifest/yaml/documents.ts";
 
 /** Returns the rows of all tables on a page, split into cells. The first cell has index 1. */
 function rowsOn(page: string): readonly (readonly string[])[] {

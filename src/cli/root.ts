@@ -7,7 +7,7 @@ import { namespaceDefault } from "../model/declaration.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { socketForUser } from "../client/connection/user-socket.ts";
-import { withEscapes } from "../manifest/plain-text.ts";
+import { withEscapes } from "../manifest/yaml/decoding.ts";
 import { withoutControlChars } from "../model/unseen.ts";
 import type { AgentFlags } from "./remote/destination.ts";
 import type { CliContext } from "./terminal/console.ts";

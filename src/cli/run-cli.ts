@@ -3,7 +3,7 @@ import { CommanderError } from "commander";
 import { withoutTokens } from "../model/permissions/token.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { withOwnSocket } from "../client/connection/user-socket.ts";
-import { withEscapes } from "../manifest/plain-text.ts";
+import { withEscapes } from "../manifest/yaml/decoding.ts";
 import type { ReportedProblem } from "../client/failures.ts";
 import { exitCodeOf, exitCodes, formatProblem, reportsOf, usageFailure } from "./terminal/failure.ts";
 import {

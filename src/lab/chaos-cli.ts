@@ -4,7 +4,7 @@ import type { CliContext } from "../cli/terminal/console.ts";
 import { usageFailure } from "../cli/terminal/failure.ts";
 import { CommandFailure } from "../client/failures.ts";
 import { flag, parseCount } from "../cli/terminal/flags.ts";
-import { parseDuration } from "../manifest/quantity.ts";
+import { parseDuration } from "../manifest/values/quantity.ts";
 import type { Program } from "../cli/root.ts";
 import { formatTable } from "../cli/terminal/table.ts";
 import { deploymentTarget } from "../cli/terminal/target.ts";

@@ -4,14 +4,14 @@ import { exactBytes } from "../format/bytes.ts";
 import { namespaceDefault } from "../model/declaration.ts";
 import type { DeploymentSpec, Mount } from "../model/spec.ts";
 import { mainContainerName } from "../model/template.ts";
-import { tmpfsSource } from "./container-values.ts";
+import { tmpfsSource } from "./values/container.ts";
 import { deploymentSchema } from "./schemas/deployment-schema.ts";
 import { hasOnlyMain } from "./differences.ts";
 import { everyField, manualOfSpec } from "./manual.ts";
 import { writtenMount } from "./schemas/mount-schema.ts";
 import { writtenSpec } from "./tables/spec-fields.ts";
 import type { Written } from "./schemas/text-schemas.ts";
-import { yamlText } from "./yaml-text.ts";
+import { yamlText } from "./yaml/writer.ts";
 
 export type Fields = { readonly [key: string]: Written | undefined };
 

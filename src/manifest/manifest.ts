@@ -3,10 +3,10 @@ import { refused, type Outcome } from "../model/outcome.ts";
 import type { FilePlace, Problem } from "../model/problem.ts";
 import type { DeploymentSpec } from "../model/spec.ts";
 import { deploymentSchema } from "./schemas/deployment-schema.ts";
-import { checkInPasses } from "./faults.ts";
-import { withoutInvalidFields } from "./mended.ts";
-import { specBytesMax } from "./fields.ts";
-import type { Fault, SourceDocument } from "./source.ts";
+import { checkInPasses } from "./validation/errors.ts";
+import { withoutInvalidFields } from "./validation/without-invalid-fields.ts";
+import { specBytesMax } from "./values/fields.ts";
+import type { Fault, SourceDocument } from "./yaml/source.ts";
 
 /** Maximum number of errors that a problem lists. Further errors are only counted. */
 const faultsShownMax = 50;

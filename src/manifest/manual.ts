@@ -2,8 +2,8 @@
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { containerEntries, longEntries, topEntries } from "./schemas/deployment-schema.ts";
-import { nearest } from "./nearest.ts";
-import { ourNameOf } from "./other-names.ts";
+import { nearest } from "./validation/nearest.ts";
+import { ourNameOf } from "./validation/foreign-names.ts";
 
 export interface FieldManual {
   /** The path from the root, without list indexes: `containers.resources.cpu`. */

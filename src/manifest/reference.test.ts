@@ -2,8 +2,8 @@ import { describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { parseManifests } from "../applying/manifests.ts";
 import { everyField, explain, manualOfSpec, type FieldManual } from "./manual.ts";
-import { notSupported } from "./not-supported.ts";
-import { otherNames } from "./other-names.ts";
+import { notSupported } from "./validation/not-supported.ts";
+import { otherNames } from "./validation/foreign-names.ts";
 import { withReference } from "./reference.ts";
 
 const pagePath = join(import.meta.dir, "../../docs/reference/manifest.md");

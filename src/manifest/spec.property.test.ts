@@ -41,8 +41,8 @@ import { settings, text } from "./testing/texts-harness.ts";
 import { manifestText, shortManifest } from "./manifest-text.ts";
 import { deploymentsIn } from "../model/declaration.ts";
 import { parseManifests } from "../applying/manifests.ts";
-import { prerequisitesOf } from "./order.ts";
-import { parseCpu, parseMemory, parseDuration } from "./quantity.ts";
+import { prerequisitesOf } from "./schemas/after-schema.ts";
+import { parseCpu, parseMemory, parseDuration } from "./values/quantity.ts";
 import { canonicalSpec, canonicalTemplate, writtenSpec } from "./tables/spec-fields.ts";
 import { equivalentManifest } from "./testing/other-notation-harness.ts";
 

@@ -1,6 +1,6 @@
 /** Schemas for the primitive values in request bodies. */
 import * as v from "valibot";
-import { listLengthMax } from "../manifest/fields.ts";
+import { listLengthMax } from "../manifest/values/fields.ts";
 import { expected, textOf } from "../manifest/schemas/text-schemas.ts";
 
 export function integerInRange(min: number, max: number) {

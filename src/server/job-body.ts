@@ -10,7 +10,7 @@ import {
   type JobSpec,
 } from "../model/jobs/job.ts";
 import type { FieldsOf } from "../wire/template.ts";
-import { closedObject } from "../manifest/check.ts";
+import { closedObject } from "../manifest/validation/check.ts";
 import { formatPath } from "../manifest/field-path.ts";
 import {
   jobConflicts,

@@ -8,7 +8,7 @@ import type { Route } from "../model/route.ts";
 import { watchFleet } from "../client/streams/watch-fleet.ts";
 import { deploymentSchema } from "../manifest/schemas/deployment-schema.ts";
 import { manifestText, shortManifest } from "../manifest/manifest-text.ts";
-import { readSource } from "../manifest/source.ts";
+import { readSource } from "../manifest/yaml/source.ts";
 
 const node = await createMemoryNode({ images: ["app"] });
 const root = userAt(node, rootCaller);

@@ -8,13 +8,13 @@ import * as v from "valibot";
 import type { Outcome } from "../model/outcome.ts";
 import { anyPort } from "../model/spec.ts";
 import { portOf, templateOf, type TemplateRules } from "../wire/template.ts";
-import { closedObject, describe } from "../manifest/check.ts";
-import { conflictsOf } from "../manifest/conflicts.ts";
-import * as values from "../manifest/container-values.ts";
-import * as fields from "../manifest/fields.ts";
-import { logBytesMin, memoryBytesMin, sizeBytesMin } from "../manifest/quantity.ts";
-import { parseExtraHost, parseSysctl } from "../manifest/replica-values.ts";
-import { parseDomain, parseResolver, parseResolverOption } from "../manifest/resolver-values.ts";
+import { closedObject, describe } from "../manifest/validation/check.ts";
+import { conflictsOf } from "../manifest/validation/conflicts.ts";
+import * as values from "../manifest/values/container.ts";
+import * as fields from "../manifest/values/fields.ts";
+import { logBytesMin, memoryBytesMin, sizeBytesMin } from "../manifest/values/quantity.ts";
+import { parseExtraHost, parseSysctl } from "../manifest/values/replica.ts";
+import { parseDomain, parseResolver, parseResolverOption } from "../manifest/values/dns.ts";
 import { canonicalTemplate } from "../manifest/tables/spec-fields.ts";
 import {
   choice,

@@ -1,7 +1,7 @@
 /** Checks that the API and the nodes accept exactly the same image references. */
 import { expect, test } from "bun:test";
 import { parseReference } from "../../src/adapters/images/oci/reference.ts";
-import { parseImage } from "../../src/manifest/fields.ts";
+import { parseImage } from "../../src/manifest/values/fields.ts";
 
 const hosts = [
   "",

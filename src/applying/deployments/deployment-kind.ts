@@ -5,7 +5,7 @@ import { deploymentsIn } from "../../model/declaration.ts";
 import { ok } from "../../model/outcome.ts";
 import { shortManifest } from "../../manifest/manifest-text.ts";
 import { specOf } from "../../manifest/manifest.ts";
-import { orderFaults } from "../../manifest/order.ts";
+import { orderFaults } from "../../manifest/schemas/after-schema.ts";
 import type { Key, Kind } from "../kind.ts";
 import { planDeployments, type DeploymentChange } from "./plan.ts";
 import { workOfDeployments } from "./work.ts";

@@ -5,7 +5,7 @@ import { boundPathsOf, sharedVolumesOf } from "../../model/template.ts";
 import { allKnown, isKnown } from "../../model/listed-deployment.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { MissingPath } from "../../manifest/compose/volumes/brought-files.ts";
+import type { MissingPath } from "../../manifest/compose/volumes/inline-files.ts";
 
 /** The current specs, by deployment name. */
 export type ExistingSpecs = ReadonlyMap<DeploymentName, DeploymentSpec>;

@@ -3,7 +3,7 @@ import { chmod, mkdir, rmdir, unlink, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { ProblemError, type ProblemCode } from "../../model/problem.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
-import type { MissingPath } from "../../manifest/compose/volumes/brought-files.ts";
+import type { MissingPath } from "../../manifest/compose/volumes/inline-files.ts";
 
 /** Error codes after which the write may still have taken effect. */
 const unsureCodes: ReadonlySet<ProblemCode> = new Set([

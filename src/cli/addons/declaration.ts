@@ -10,7 +10,7 @@ import { isKnown } from "../../model/listed-deployment.ts";
 import type { InstallContext, Instance, Addon, Values } from "../../addons/addon.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { nearest } from "../../manifest/nearest.ts";
+import { nearest } from "../../manifest/validation/nearest.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { withLimits } from "./add-on-limits.ts";
 import { addOnNames, displayName, findAddOn } from "./add-on-names.ts";

@@ -9,7 +9,7 @@ import type { Instance } from "../../addons/addon.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import { waitWithProgress } from "../deployments/wait-with-progress.ts";
 import { waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, show, type Program } from "../root.ts";

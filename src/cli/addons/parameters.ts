@@ -1,7 +1,7 @@
 /** Parsing and validation of the `KEY=VALUE` arguments of `muster add`. */
 import type { Parameter, Addon, Values } from "../../addons/addon.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
-import { nearest } from "../../manifest/nearest.ts";
+import { nearest } from "../../manifest/validation/nearest.ts";
 import { onlyLineOf } from "../configs/read-content.ts";
 import type { Console } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

@@ -6,7 +6,7 @@ import { readAll } from "../../client/queries/known-views.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { waitUntilGone } from "../../client/waiting/wait.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import { waitWithProgress } from "../deployments/wait-with-progress.ts";
 import { deletionLine, waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, givenNamespace, show, type Program } from "../root.ts";

@@ -5,7 +5,7 @@ import { bareLine, configBytesMax, type ConfigKind } from "../../model/config.ts
 import { contentOfBytes } from "../../model/container/file-content.ts";
 import { readAtMost, untilInterrupted } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
-import { readText } from "../../manifest/plain-text.ts";
+import { readText } from "../../manifest/yaml/decoding.ts";
 import type { Console, ConsoleTerminal } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 

@@ -1,7 +1,7 @@
 import { deploymentName } from "../../model/spec.ts";
 import { deletion } from "../../applying/deployments/writes.ts";
 import { writeEach } from "../../applying/batch-writes.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";

@@ -1,7 +1,7 @@
 import type { CliContext } from "../terminal/console.ts";
 import { connect, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import { flag } from "../terminal/flags.ts";
 import { showWrites, waitTimeoutMsDefault } from "./writes.ts";
 

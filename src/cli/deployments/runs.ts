@@ -11,7 +11,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { formatDueTime, formatRunResult } from "../../format/job-status.ts";
 import { runFailure } from "../../client/waiting/job-progress.ts";
 import { waitUntilOver } from "../../client/waiting/run-wait.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";

@@ -1,5 +1,5 @@
-import { parseReplicas } from "../../manifest/fields.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseReplicas } from "../../manifest/values/fields.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { connect, type Program } from "../root.ts";

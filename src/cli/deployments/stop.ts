@@ -1,7 +1,7 @@
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import { writeEach } from "../../applying/batch-writes.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { connect, show, type Program } from "../root.ts";

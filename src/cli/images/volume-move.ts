@@ -11,7 +11,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { moveData, MoveAborted, type Moved } from "../../client/waiting/volume-move.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import { connect, show } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

@@ -11,7 +11,7 @@ import { hasNamespace, roles, type Role } from "../../model/permissions/caller.t
 import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/permissions/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { formatAge, formatDuration } from "../../format/duration.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

@@ -1,7 +1,7 @@
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { InvitesView } from "../../model/views.ts";
 import { inviteTtlMsMax, inviteTtlMsMin, parseInvite } from "../../node/identity/invite.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatAge, formatDuration } from "../../format/duration.ts";
 import { flag } from "../terminal/flags.ts";

@@ -13,7 +13,7 @@ import {
   type Quota,
   type QuotaResource,
 } from "../../model/quota/quota.ts";
-import { parseCpu, parseMemory } from "../../manifest/quantity.ts";
+import { parseCpu, parseMemory } from "../../manifest/values/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

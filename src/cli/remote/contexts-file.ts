@@ -18,7 +18,7 @@ import {
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, YAMLMap, type Document } from "yaml";
 import { CommandFailure } from "../../client/failures.ts";
-import { readText } from "../../manifest/plain-text.ts";
+import { readText } from "../../manifest/yaml/decoding.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

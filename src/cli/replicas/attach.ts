@@ -1,5 +1,5 @@
 import { mainContainer } from "../../model/template.ts";
-import { parseName } from "../../manifest/fields.ts";
+import { parseName } from "../../manifest/values/fields.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";

@@ -1,7 +1,7 @@
 import type { ContainerChoice } from "../../api/containers.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
-import { parseName } from "../../manifest/fields.ts";
+import { parseName } from "../../manifest/values/fields.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { parseCopyEndpoint, type CopyEndpoint } from "./copy-endpoint.ts";

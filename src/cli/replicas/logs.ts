@@ -4,7 +4,7 @@ import { withoutControlChars } from "../../model/unseen.ts";
 import { ProblemError, withNext } from "../../model/problem.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { followLogsOfAll, readLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
-import { parseVersion } from "../../manifest/fields.ts";
+import { parseVersion } from "../../manifest/values/fields.ts";
 import { allOf, allOption, nameUnlessAll } from "../deployments/all-flag.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures, usageFailure } from "../terminal/failure.ts";

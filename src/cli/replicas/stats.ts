@@ -1,5 +1,5 @@
 import { formatBytes } from "../../format/bytes.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { readRates, redraw } from "./usage-samples.ts";

@@ -15,7 +15,7 @@ import {
 import { withoutControlChars } from "../../model/unseen.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
-import { namePattern } from "../../manifest/fields.ts";
+import { namePattern } from "../../manifest/values/fields.ts";
 import { formatSize } from "../images/image-format.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";

@@ -4,7 +4,7 @@
 import { InvalidArgumentError } from "commander";
 import { accessKinds, type AccessKind } from "../../model/node-policy.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import { parseDuration } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/values/quantity.ts";
 
 /** Adapts a parser that returns an `Outcome` to Commander's interface. */
 export function flag<T>(parse: (text: string) => Outcome<T, string>): (text: string) => T {

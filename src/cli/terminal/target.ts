@@ -2,7 +2,7 @@
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { labelOf } from "../../model/label.ts";
-import { namePattern, parseName } from "../../manifest/fields.ts";
+import { namePattern, parseName } from "../../manifest/values/fields.ts";
 import { usageFailure } from "./failure.ts";
 
 export interface Target {

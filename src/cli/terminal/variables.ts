@@ -1,6 +1,6 @@
 /** Parses environment variables from flags and env files, in the syntax of `docker run`. */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { envNamePattern } from "../../manifest/fields.ts";
+import { envNamePattern } from "../../manifest/values/fields.ts";
 
 export type Variable = readonly [name: string, value: string];
 

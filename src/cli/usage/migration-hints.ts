@@ -2,7 +2,7 @@
  * Hints for users who type the commands and options of Docker, Kubernetes and similar tools. They appear only
  * in error messages and are not aliases.
  */
-import { refusedFlags } from "../../manifest/not-supported.ts";
+import { refusedFlags } from "../../manifest/validation/not-supported.ts";
 import { allRows } from "../../manifest/tables/spec-fields.ts";
 
 /** Maps another tool's command or subcommand to the Muster equivalent. */

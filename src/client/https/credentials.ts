@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
 import { errorMessage } from "../../model/error-message.ts";
 import { tokenBytes, tokenPattern, tokenPrefix } from "../../model/permissions/token.ts";
-import { readText } from "../../manifest/plain-text.ts";
+import { readText } from "../../manifest/yaml/decoding.ts";
 import { CommandFailure } from "../failures.ts";
 
 type Env = Readonly<Record<string, string | undefined>>;

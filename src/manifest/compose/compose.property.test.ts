@@ -8,7 +8,7 @@ import { refused } from "../../model/outcome.ts";
 import { splitArguments } from "./amounts.ts";
 import { readCompose } from "./compose.ts";
 import { parseEnvLines } from "./files/env-lines.ts";
-import { notedKeys, refusedKeys } from "../not-supported.ts";
+import { notedKeys, refusedKeys } from "../validation/not-supported.ts";
 import { ignoredKeys, supportedKeys } from "./services/service-keys.ts";
 import { interpolate } from "./files/variables.ts";
 

@@ -15,7 +15,7 @@ import { formatPlace } from "../manifest.ts";
 import { manifestText, shortManifest } from "../manifest-text.ts";
 import { readCompose, type Composed } from "./compose.ts";
 import { isComposeText } from "./files/detect.ts";
-import type { ComposeHost } from "./files/surroundings.ts";
+import type { ComposeHost } from "./files/compose-host.ts";
 
 const folder = "/srv/shop";
 

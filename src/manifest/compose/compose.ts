@@ -9,25 +9,25 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { FilePlace } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { specOf } from "../manifest.ts";
-import { orderFaults } from "../order.ts";
-import type { Fault } from "../source.ts";
-import type { MissingPath } from "./volumes/brought-files.ts";
+import { orderFaults } from "../schemas/after-schema.ts";
+import type { Fault } from "../yaml/source.ts";
+import type { MissingPath } from "./volumes/inline-files.ts";
 import { needsOf, type Need } from "./services/dependencies.ts";
 import { labelOf } from "../../model/label.ts";
 import { checkNetworks } from "./networks/network-rules.ts";
-import { aliasesOf } from "./networks/other-names.ts";
+import { aliasesOf } from "./networks/aliases.ts";
 import { readProject, type ComposeFile, type Project, type ProjectOptions } from "./files/project.ts";
-import { checkPublished } from "./networks/published-twice.ts";
+import { checkPublished } from "./networks/port-conflicts.ts";
 import { Report } from "./files/report.ts";
 import { hostsOfServices, declaresHosts } from "./services/hosts.ts";
 import { draftOf } from "./services/service.ts";
 import { reachOfServices } from "./networks/shared-networks.ts";
 import type { ServiceContext } from "./services/service-context.ts";
-import { withStartFirst } from "./services/update.ts";
-import type { ComposeHost } from "./files/surroundings.ts";
+import { withStartFirst } from "./services/deploy/update.ts";
+import type { ComposeHost } from "./files/compose-host.ts";
 import { memberOf, placeOf, textOf, type MapTree } from "./files/tree.ts";
 import { checkVolumes } from "./volumes/volume-rules.ts";
-import { awaitedJobOf } from "./services/awaited-job.ts";
+import { awaitedJobOf } from "./services/deploy/awaited-job.ts";
 
 export interface ComposeOptions extends ProjectOptions {
   /** Overrides the project's name as the namespace. */

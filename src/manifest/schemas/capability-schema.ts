@@ -2,8 +2,8 @@
 import * as v from "valibot";
 import type { Capabilities } from "../../model/spec.ts";
 import { uniqueSorted } from "../canonical.ts";
-import { closedObject } from "../check.ts";
-import { parseCapabilityName } from "../container-values.ts";
+import { closedObject } from "../validation/check.ts";
+import { parseCapabilityName } from "../values/container.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { field, listOf, parsedText } from "./text-schemas.ts";
 

@@ -5,13 +5,13 @@
 import * as v from "valibot";
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
 import { containerDefaults, mainContainerName } from "../../model/template.ts";
-import { closedObject } from "../check.ts";
-import { conflictsOf, type Conflict } from "../conflicts.ts";
-import { containersMax, parseName } from "../fields.ts";
+import { closedObject } from "../validation/check.ts";
+import { conflictsOf, type Conflict } from "../validation/conflicts.ts";
+import { containersMax, parseName } from "../values/fields.ts";
 import { hostConflicts } from "./hosts-schema.ts";
 import { jobConflicts, restartWithJobError, withRestartOfJob } from "./job-schema.ts";
-import { orderConflicts } from "../order.ts";
-import { placeConflict } from "../place.ts";
+import { orderConflicts } from "./after-schema.ts";
+import { placeConflict } from "./place-schema.ts";
 import { containerFields } from "../tables/container-fields.ts";
 import { deploymentFields } from "../tables/deployment-fields.ts";
 import { entriesOf, readFields } from "../tables/field.ts";

@@ -14,10 +14,10 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { parseSchedule } from "../../model/jobs/schedule.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
 import { isTimeZone } from "../../model/jobs/calendar.ts";
-import { closedObject } from "../check.ts";
-import type { Conflict } from "../conflicts.ts";
-import { nearest } from "../nearest.ts";
-import { parseDuration } from "../quantity.ts";
+import { closedObject } from "../validation/check.ts";
+import type { Conflict } from "../validation/conflicts.ts";
+import { nearest } from "../validation/nearest.ts";
+import { parseDuration } from "../values/quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 

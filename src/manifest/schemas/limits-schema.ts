@@ -4,10 +4,10 @@ import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import type { ContainerResources, LogLimits } from "../../model/spec.ts";
 import { pidsDefault } from "../../model/template.ts";
-import { closedObject } from "../check.ts";
-import { parsePids, parseUlimit } from "../container-values.ts";
-import { logFilesMax, parseLogFiles } from "../fields.ts";
-import { logBytesMin, parseCpu, parseLogBytes, parseMemory } from "../quantity.ts";
+import { closedObject } from "../validation/check.ts";
+import { parsePids, parseUlimit } from "../values/container.ts";
+import { logFilesMax, parseLogFiles } from "../values/fields.ts";
+import { logBytesMin, parseCpu, parseLogBytes, parseMemory } from "../values/quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { field, parsedText, type NamedTexts } from "./text-schemas.ts";
 

@@ -5,7 +5,7 @@ import { ok } from "../../model/outcome.ts";
 import { visibleContent } from "../../model/container/secret-file.ts";
 import type { FileSpec, Mount } from "../../model/spec.ts";
 import { order } from "../canonical.ts";
-import { closedObject } from "../check.ts";
+import { closedObject } from "../validation/check.ts";
 import {
   contentLengthMax,
   parseFlag,
@@ -19,8 +19,8 @@ import {
   parseUser,
   parseVolumeName,
   tmpfsSource,
-} from "../container-values.ts";
-import { parseSize } from "../quantity.ts";
+} from "../values/container.ts";
+import { parseSize } from "../values/quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { field, listOf, parsedText, shortOrLong, textOf, type Written } from "./text-schemas.ts";
 import { configName } from "./variable-schema.ts";

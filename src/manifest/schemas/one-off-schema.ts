@@ -1,9 +1,9 @@
 /** Schema and conflict checks for `oneOff`. */
 import * as v from "valibot";
 import type { OneOff, ReplicaTemplate } from "../../model/spec.ts";
-import { closedObject } from "../check.ts";
-import type { Conflict } from "../conflicts.ts";
-import { parseName, parseReplicas } from "../fields.ts";
+import { closedObject } from "../validation/check.ts";
+import type { Conflict } from "../validation/conflicts.ts";
+import { parseName, parseReplicas } from "../values/fields.ts";
 import type { Form } from "../tables/field.ts";
 import { field, parsedText } from "./text-schemas.ts";
 

@@ -2,9 +2,15 @@
 import * as v from "valibot";
 import { protocols, type PortSpec } from "../../model/spec.ts";
 import { order } from "../canonical.ts";
-import { closedObject } from "../check.ts";
-import { parseFlag } from "../container-values.ts";
-import { parseAddress, parsePort, parsePortNumber, parsePublishedPort, writtenPort } from "../fields.ts";
+import { closedObject } from "../validation/check.ts";
+import { parseFlag } from "../values/container.ts";
+import {
+  parseAddress,
+  parsePort,
+  parsePortNumber,
+  parsePublishedPort,
+  writtenPort,
+} from "../values/fields.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { choice, field, listOf, parsedText, shortOrLong, type Written } from "./text-schemas.ts";
 

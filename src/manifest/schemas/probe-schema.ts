@@ -3,10 +3,10 @@ import * as v from "valibot";
 import { formatDuration } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Probe, ProbeAction, Probes, StopHook } from "../../model/container/probe.ts";
-import { closedObject } from "../check.ts";
-import { parseHttpTarget, parseThreshold } from "../container-values.ts";
-import { headerNamePattern, httpPathPattern, parsePortNumber, spanMsMax } from "../fields.ts";
-import { parseDuration } from "../quantity.ts";
+import { closedObject } from "../validation/check.ts";
+import { parseHttpTarget, parseThreshold } from "../values/container.ts";
+import { headerNamePattern, httpPathPattern, parsePortNumber, spanMsMax } from "../values/fields.ts";
+import { parseDuration } from "../values/quantity.ts";
 import {
   choice,
   expected,

@@ -4,10 +4,10 @@ import { programName, programsBytesMax, programsDepthMax, programsMax } from "..
 import type { Json, Programs } from "../../model/programs.ts";
 import { isJson } from "../../wire/programs.ts";
 import { order } from "../canonical.ts";
-import { describe } from "../check.ts";
+import { describe } from "../validation/check.ts";
 import { reservedKeys } from "../field-path.ts";
-import { invalidTextReason } from "../fields.ts";
-import { fullNamePattern } from "../order.ts";
+import { invalidTextReason } from "../values/fields.ts";
+import { fullNamePattern } from "./after-schema.ts";
 import type { Form } from "../tables/field.ts";
 import { issuePath, type Written } from "./text-schemas.ts";
 

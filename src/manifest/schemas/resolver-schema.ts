@@ -1,8 +1,8 @@
 /** Schema and flags for `dns`, the resolver settings of a replica. */
 import * as v from "valibot";
 import type { Resolvers } from "../../model/spec.ts";
-import { closedObject } from "../check.ts";
-import { parseDomain, parseResolver, parseResolverOption } from "../resolver-values.ts";
+import { closedObject } from "../validation/check.ts";
+import { parseDomain, parseResolver, parseResolverOption } from "../values/dns.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { field, listOf, parsedText } from "./text-schemas.ts";
 

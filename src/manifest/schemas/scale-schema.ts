@@ -2,8 +2,8 @@
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { cpuPercentMax, type Scale } from "../../model/scale.ts";
-import { closedObject } from "../check.ts";
-import { parseReplicas } from "../fields.ts";
+import { closedObject } from "../validation/check.ts";
+import { parseReplicas } from "../values/fields.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { field, parsedText } from "./text-schemas.ts";
 

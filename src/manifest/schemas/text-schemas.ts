@@ -1,8 +1,8 @@
 /** Schema building blocks for values that arrive as strings, and the documentation attached to fields. */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { describe } from "../check.ts";
-import { envNamePattern, listLengthMax, textLengthMax, invalidTextReason } from "../fields.ts";
+import { describe } from "../validation/check.ts";
+import { envNamePattern, listLengthMax, textLengthMax, invalidTextReason } from "../values/fields.ts";
 
 /** A manifest value: a string, list or map. An undefined member is omitted. */
 export type Written = string | readonly Written[] | { readonly [key: string]: Written | undefined };

@@ -5,9 +5,9 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { replicasMax, type DeploymentSpec, type ReplicaTemplate } from "../../model/spec.ts";
 import { canUpdateBeside } from "../../model/template.ts";
 import { failureActions, readyWithinMsDefault, updateOrders, type UpdatePolicy } from "../../model/update.ts";
-import { closedObject } from "../check.ts";
-import { spanMsMax } from "../fields.ts";
-import { parseDuration } from "../quantity.ts";
+import { closedObject } from "../validation/check.ts";
+import { spanMsMax } from "../values/fields.ts";
+import { parseDuration } from "../values/quantity.ts";
 import type { Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 

@@ -4,7 +4,7 @@
  */
 import type { ContainerTemplate } from "../../model/spec.ts";
 import { attachmentFields } from "./container/attachment-fields.ts";
-import { confinementFields } from "./container/confinement-fields.ts";
+import { confinementFields } from "./container/security-and-limit-fields.ts";
 import { lifecycleFields } from "./container/lifecycle-fields.ts";
 import { programFields } from "./container/program-fields.ts";
 import type { Table } from "./field.ts";

@@ -4,7 +4,7 @@
 import * as v from "valibot";
 import type { Checked } from "../../wire/template.ts";
 import { sortedByKey, uniqueSorted } from "../canonical.ts";
-import { parseFlag } from "../container-values.ts";
+import { parseFlag } from "../values/container.ts";
 import { listOf, namedTexts, parsedText, textOf, type NamedTexts } from "../schemas/text-schemas.ts";
 import type { Form } from "./field.ts";
 

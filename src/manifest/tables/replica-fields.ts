@@ -11,16 +11,16 @@ import {
 } from "../../model/spec.ts";
 import { apiScopes } from "../../model/permissions/program.ts";
 import { sharedMemoryBytesDefault, stopTimeoutMsDefault } from "../../model/template.ts";
-import { parseHostname, parseRuntime, parseThreshold } from "../container-values.ts";
-import { deploymentLabelPattern, stopTimeoutMsMax } from "../fields.ts";
-import { parseSharedMemory, parseDuration } from "../quantity.ts";
+import { parseHostname, parseRuntime, parseThreshold } from "../values/container.ts";
+import { deploymentLabelPattern, stopTimeoutMsMax } from "../values/fields.ts";
+import { parseSharedMemory, parseDuration } from "../values/quantity.ts";
 import {
   parseExtraHost,
   parseLabelLine,
   parseStopTimeout,
   parseSysctlLine,
   sysctlNames,
-} from "../replica-values.ts";
+} from "../values/replica.ts";
 import { resolverFlags, resolversForm } from "../schemas/resolver-schema.ts";
 import { choice, expected, listOf, parsedText } from "../schemas/text-schemas.ts";
 import type { Table } from "./field.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { ignoredKeys, supportedKeys } from "../compose/services/service-keys.ts";
-import { notedKeys, refusedFlags, refusedKeys } from "../not-supported.ts";
+import { notedKeys, refusedFlags, refusedKeys } from "../validation/not-supported.ts";
 import { allRows } from "./spec-fields.ts";
 
 const twice = (names: readonly string[]): readonly string[] =>

@@ -1,8 +1,8 @@
 /** Operations on a whole spec, built from the deployment, replica and container tables. */
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../model/spec.ts";
-import { prerequisitesOf, writtenPrerequisites } from "../order.ts";
+import { prerequisitesOf, writtenPrerequisites } from "../schemas/after-schema.ts";
 import { extractHosts, hostsInPrograms } from "../schemas/hosts-schema.ts";
-import { canonicalPlace } from "../place.ts";
+import { canonicalPlace } from "../schemas/place-schema.ts";
 import { containerFields } from "./container-fields.ts";
 import { deploymentFields, type DeploymentFields } from "./deployment-fields.ts";
 import { canonicalFields, inOrder, rowsOf, writtenFields, type Row, type WrittenFields } from "./field.ts";

@@ -1,7 +1,7 @@
 /** Test helpers that make randomly generated templates valid. */
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
 import { scaleConflict, type Scale } from "../../model/scale.ts";
-import { conflictsOf } from "../conflicts.ts";
+import { conflictsOf } from "../validation/conflicts.ts";
 
 /** Removes conflicting settings one at a time until the template is valid. */
 export function withoutConflicts(generated: ReplicaTemplate): ReplicaTemplate {

@@ -5,7 +5,7 @@ import { formatDuration } from "../../format/duration.ts";
 import { isAutoscaled } from "../../model/scale.ts";
 import { anyPort, type ContainerTemplate, type DeploymentSpec, type Mount } from "../../model/spec.ts";
 import { reservationOf } from "../../model/template.ts";
-import { writtenPort } from "../fields.ts";
+import { writtenPort } from "../values/fields.ts";
 import { writtenMount } from "../schemas/mount-schema.ts";
 import { writtenSpec } from "../tables/spec-fields.ts";
 import type { Written } from "../schemas/text-schemas.ts";

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { roles } from "../../model/permissions/caller.ts";
 import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/permissions/token.ts";
-import { closedObject } from "../../manifest/check.ts";
+import { closedObject } from "../../manifest/validation/check.ts";
 import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
 import { nameSchema } from "../bodies.ts";
 import { text, integerInRange } from "../body-values.ts";

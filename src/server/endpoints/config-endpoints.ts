@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import type { ConfigKind } from "../../model/config.ts";
 import { configNameSchema } from "../../wire/template.ts";
-import { closedObject } from "../../manifest/check.ts";
+import { closedObject } from "../../manifest/validation/check.ts";
 import { integerInRange } from "../body-values.ts";
 import { body, endpoint, json, noInput, query } from "../endpoint.ts";
 import { writeOptions } from "../idempotent.ts";

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { lockHolderPattern, lockNamePattern, lockNameRule } from "../../model/lock.ts";
 import { ProblemError } from "../../model/problem.ts";
-import { closedObject } from "../../manifest/check.ts";
+import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { queryFlag } from "../bodies.ts";
 import { endpoint, json, lines, query } from "../endpoint.ts";

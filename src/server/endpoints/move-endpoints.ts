@@ -6,7 +6,7 @@ import { byField } from "../../model/event.ts";
 import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
 import { replicasMax } from "../../model/spec.ts";
 import { nameSchema, nodeText } from "../bodies.ts";
-import { closedObject } from "../../manifest/check.ts";
+import { closedObject } from "../../manifest/validation/check.ts";
 import { integerInRange } from "../body-values.ts";
 import { body, endpoint, json, query } from "../endpoint.ts";
 import { valueOf } from "../requests.ts";

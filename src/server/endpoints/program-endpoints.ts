@@ -11,7 +11,7 @@ import {
   reservedGaugeLabels,
   type Gauge,
 } from "../../model/usage/program-gauge.ts";
-import { closedObject } from "../../manifest/check.ts";
+import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { integerInRange } from "../body-values.ts";
 import { body, endpoint, json } from "../endpoint.ts";

@@ -12,7 +12,7 @@ import {
   type ValueConditions,
   type ValueWritten,
 } from "../../model/store.ts";
-import { closedObject } from "../../manifest/check.ts";
+import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { checked, queryFlag, nameSchema } from "../bodies.ts";
 import {

@@ -1,7 +1,7 @@
 import { apply } from "../../../applying/apply.ts";
 import type { AreRunning } from "../../../applying/kind.ts";
 import { waitForAll, type Missed } from "../../../applying/waiting.ts";
-import { parseDuration } from "../../../manifest/quantity.ts";
+import { parseDuration } from "../../../manifest/values/quantity.ts";
 import { connect, givenNamespace, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { flag } from "../../terminal/flags.ts";

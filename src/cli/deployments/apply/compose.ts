@@ -4,7 +4,7 @@
  */
 import { deploymentsIn } from "../../../model/declaration.ts";
 import { imagesOf, mainContainer, pidsDefault } from "../../../model/template.ts";
-import { pidsLimitNote } from "../../../manifest/compose/services/deploy.ts";
+import { pidsLimitNote } from "../../../manifest/compose/services/deploy/deploy.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { showManifests } from "./manifest.ts";
 import { envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";

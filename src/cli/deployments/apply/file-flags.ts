@@ -3,7 +3,7 @@ import { Option } from "@commander-js/extra-typings";
 import { asApplication, type Declared } from "../../../applying/declared.ts";
 import { readDeclarations, defaultComposeFiles } from "../../../applying/files.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { parseName } from "../../../manifest/fields.ts";
+import { parseName } from "../../../manifest/values/fields.ts";
 import { formatPlace } from "../../../manifest/manifest.ts";
 import { withoutControlChars } from "../../../model/unseen.ts";
 import type { CliContext } from "../../terminal/console.ts";

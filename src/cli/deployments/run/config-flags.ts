@@ -1,6 +1,6 @@
 /** Parsers for the flags of `muster run` that reference a config or secret. */
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import { parseFilePlace, parseStopSignal } from "../../../manifest/container-values.ts";
+import { parseFilePlace, parseStopSignal } from "../../../manifest/values/container.ts";
 import { writtenMode } from "../../../manifest/schemas/mount-schema.ts";
 import { variableNames, type Written } from "../../../manifest/schemas/text-schemas.ts";
 import { parseConfigName } from "../../../manifest/schemas/variable-schema.ts";

@@ -4,11 +4,11 @@
  */
 import * as v from "valibot";
 import { contentOfBytes } from "../../../model/container/file-content.ts";
-import { readText } from "../../../manifest/plain-text.ts";
+import { readText } from "../../../manifest/yaml/decoding.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
-import { contentLengthMax, parseFilePlace } from "../../../manifest/container-values.ts";
+import { contentLengthMax, parseFilePlace } from "../../../manifest/values/container.ts";
 import { formatPath, type PathKey } from "../../../manifest/field-path.ts";
-import { namePattern, textLengthMax, invalidTextReason } from "../../../manifest/fields.ts";
+import { namePattern, textLengthMax, invalidTextReason } from "../../../manifest/values/fields.ts";
 import { specOf } from "../../../manifest/manifest.ts";
 import { writtenMode } from "../../../manifest/schemas/mount-schema.ts";
 import { serversMax } from "../../../manifest/schemas/resolver-schema.ts";

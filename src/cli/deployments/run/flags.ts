@@ -3,9 +3,9 @@
  */
 import { Option } from "@commander-js/extra-typings";
 import { restartPolicies } from "../../../model/spec.ts";
-import { parseFilePlace, parseRestart } from "../../../manifest/container-values.ts";
-import { parseName } from "../../../manifest/fields.ts";
-import { parseDuration } from "../../../manifest/quantity.ts";
+import { parseFilePlace, parseRestart } from "../../../manifest/values/container.ts";
+import { parseName } from "../../../manifest/values/fields.ts";
+import { parseDuration } from "../../../manifest/values/quantity.ts";
 import { inOrder, type Flag } from "../../../manifest/tables/field.ts";
 import { allRows } from "../../../manifest/tables/spec-fields.ts";
 import type { Program } from "../../root.ts";

@@ -8,7 +8,7 @@ import { connect, show, type Program } from "../../root.ts";
 import { explicitlyTypedIn, runCommand, typedIn } from "./flags.ts";
 import { specOfRun } from "./flags-to-spec.ts";
 import { showWrites } from "../writes.ts";
-import { parseImage } from "../../../manifest/fields.ts";
+import { parseImage } from "../../../manifest/values/fields.ts";
 import { RunFailure, usageFailure } from "../../terminal/failure.ts";
 import { runOneOff } from "../one-off/runner.ts";
 import { oneOffOf } from "../one-off/spec.ts";

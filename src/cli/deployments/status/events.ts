@@ -6,7 +6,7 @@ import type { Incident } from "../../../format/timeline/incident.ts";
 import { problemsOf } from "../../../model/trouble.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { problemFacts } from "../../../format/deployment-status.ts";
-import { withEscapes } from "../../../manifest/plain-text.ts";
+import { withEscapes } from "../../../manifest/yaml/decoding.ts";
 import { controlCharPattern, withoutControlChars } from "../../../model/unseen.ts";
 import { withPlaceholders } from "../../../model/listed-deployment.ts";
 import type { CliContext } from "../../terminal/console.ts";

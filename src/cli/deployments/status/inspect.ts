@@ -9,7 +9,7 @@ import { formatUpdatePolicy } from "../../../model/update.ts";
 import { formatPlace } from "../../../model/place.ts";
 import { withProblems, type DiagnosedDeployment } from "../../../model/trouble.ts";
 import type { ContainerView, DeploymentView, ReplicaView } from "../../../model/views.ts";
-import { writtenPort } from "../../../manifest/fields.ts";
+import { writtenPort } from "../../../manifest/values/fields.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { formatFailedVersionOutput } from "./crash-output.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";

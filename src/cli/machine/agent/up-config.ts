@@ -7,13 +7,13 @@ import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { noUsersDirectory, usersDirectoryDefault } from "../../../api/socket-names.ts";
-import { closedObject } from "../../../manifest/check.ts";
-import { checkDocument } from "../../../manifest/faults.ts";
+import { closedObject } from "../../../manifest/validation/check.ts";
+import { checkDocument } from "../../../manifest/validation/errors.ts";
 import { listOf, parsedText } from "../../../manifest/schemas/text-schemas.ts";
-import { nearest } from "../../../manifest/nearest.ts";
-import { parseName, parsePortNumber } from "../../../manifest/fields.ts";
-import { parseCpu, parseMemory } from "../../../manifest/quantity.ts";
-import type { Fault } from "../../../manifest/source.ts";
+import { nearest } from "../../../manifest/validation/nearest.ts";
+import { parseName, parsePortNumber } from "../../../manifest/values/fields.ts";
+import { parseCpu, parseMemory } from "../../../manifest/values/quantity.ts";
+import type { Fault } from "../../../manifest/yaml/source.ts";
 import {
   defaultPort,
   encryptionUses,

@@ -4,9 +4,9 @@
  */
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
-import { checkDocument } from "../../../manifest/faults.ts";
+import { checkDocument } from "../../../manifest/validation/errors.ts";
 import { manifestProblem } from "../../../manifest/manifest.ts";
-import { readSource, type Fault } from "../../../manifest/source.ts";
+import { readSource, type Fault } from "../../../manifest/yaml/source.ts";
 import { configSchema, type UpConfig } from "./up-config.ts";
 
 export function parseUpConfig(text: string | Uint8Array, file: string): Outcome<UpConfig, Problem> {

@@ -1,7 +1,7 @@
 /** Detects a Compose file by its top-level keys. */
 import { isMap, isScalar } from "yaml";
-import { readText } from "../../plain-text.ts";
-import { parseDocuments } from "../../yaml-documents.ts";
+import { readText } from "../../yaml/decoding.ts";
+import { parseDocuments } from "../../yaml/documents.ts";
 
 /** Top-level keys of Muster and Kubernetes manifests, which a Compose file never has. */
 const foreignKeys = ["image", "containers", "apiVersion", "kind"];

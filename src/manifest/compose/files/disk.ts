@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { ok, refused } from "../../../model/outcome.ts";
-import type { ComposeHost } from "./surroundings.ts";
+import type { ComposeHost } from "./compose-host.ts";
 
 /** Far above the size of any valid file. */
 const fileBytesMax = 8 * 1024 * 1024;

@@ -1,9 +1,9 @@
 /** Reads env files: the project's `.env` and those listed in `env_file`. */
 import { basename, dirname, join } from "node:path";
-import { readText } from "../../plain-text.ts";
+import { readText } from "../../yaml/decoding.ts";
 import { parseEnvLines, parseRawLines } from "./env-lines.ts";
 import type { Report } from "./report.ts";
-import type { ComposeHost } from "./surroundings.ts";
+import type { ComposeHost } from "./compose-host.ts";
 import type { Lookup, Origin } from "./tree.ts";
 import { shownPath } from "./shown-path.ts";
 

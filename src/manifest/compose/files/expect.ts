@@ -1,9 +1,9 @@
 /** Type checks for Compose values. Each reports an error and returns an empty result if the type is wrong. */
-import { describe } from "../../check.ts";
-import { nearest } from "../../nearest.ts";
+import { describe } from "../../validation/check.ts";
+import { nearest } from "../../validation/nearest.ts";
 import { extensionMeantBy } from "./extension-keys.ts";
 import { keysOf, namedValues } from "./merge.ts";
-import { meantBy } from "../services/other-words.ts";
+import { meantBy } from "../services/key-suggestions.ts";
 import type { Report } from "./report.ts";
 import { isExtension, formatKind, writtenText, type MapTree, type TextTree, type Tree } from "./tree.ts";
 

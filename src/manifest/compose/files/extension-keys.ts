@@ -1,6 +1,6 @@
 /** Muster's own keys in a Compose file. Docker ignores every key that begins with `x-`, so a misspelt one gets a note here. */
-import { describe } from "../../check.ts";
-import { nearest } from "../../nearest.ts";
+import { describe } from "../../validation/check.ts";
+import { nearest } from "../../validation/nearest.ts";
 import { writtenOf } from "../services/programs.ts";
 import type { Report } from "./report.ts";
 import { isExtension, memberOf, withMember, type MapTree, type Tree } from "./tree.ts";

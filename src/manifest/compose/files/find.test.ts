@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { ok, refused } from "../../../model/outcome.ts";
 import { findFiles } from "./find.ts";
-import type { ComposeHost } from "./surroundings.ts";
+import type { ComposeHost } from "./compose-host.ts";
 
 function found(
   folder: string,

@@ -2,7 +2,7 @@
 import { dirname, join, relative, resolve } from "node:path";
 import { envOfFiles } from "./env-files.ts";
 import { Report } from "./report.ts";
-import type { ComposeHost } from "./surroundings.ts";
+import type { ComposeHost } from "./compose-host.ts";
 
 export const composeNames = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 export const overrideNames = [

@@ -1,12 +1,12 @@
 /** Merges Compose files into one tree, with variables interpolated and `extends` and `include` resolved. */
 import { dirname, resolve } from "node:path";
 import { envOfFiles } from "./env-files.ts";
-import { interpolateTree } from "./fill.ts";
+import { interpolateTree } from "./interpolate-tree.ts";
 import { merged, mergedMaps } from "./merge.ts";
 import { readTrees, type Budget } from "./read-tree.ts";
 import type { Report } from "./report.ts";
 import { shownPath } from "./shown-path.ts";
-import type { ComposeHost } from "./surroundings.ts";
+import type { ComposeHost } from "./compose-host.ts";
 import {
   formatKind,
   mapOf,

@@ -1,6 +1,6 @@
 /** Reads a Compose project: its merged files, its name and its enabled services. */
 import { basename, dirname, resolve } from "node:path";
-import { describe } from "../../check.ts";
+import { describe } from "../../validation/check.ts";
 import { envOfFiles } from "./env-files.ts";
 import { expectTexts } from "./expect.ts";
 import { noteIgnoredExtensions, withShortKeys } from "./extension-keys.ts";
@@ -9,7 +9,7 @@ import { withoutResets } from "./merge.ts";
 import { budgetOfProject, readTrees } from "./read-tree.ts";
 import { formatUnset, type Report } from "./report.ts";
 import { checkKeys } from "./section-keys.ts";
-import type { ComposeHost } from "./surroundings.ts";
+import type { ComposeHost } from "./compose-host.ts";
 import { memberOf, textOf, type Entry, type Lookup, type MapTree, type Tree } from "./tree.ts";
 import { interpolate } from "./variables.ts";
 

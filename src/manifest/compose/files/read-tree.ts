@@ -22,7 +22,7 @@ import {
   syntaxMessage,
   tagOf,
   unknownAnchor,
-} from "../../yaml-documents.ts";
+} from "../../yaml/documents.ts";
 import type { Report } from "./report.ts";
 import type { Entry, MapTree, MergeTag, Origin, SourceFile, Tree } from "./tree.ts";
 

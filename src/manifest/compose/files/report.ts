@@ -1,7 +1,7 @@
 /** Collects errors and warnings for Compose files, each with its position. */
 import type { FilePlace } from "../../../model/problem.ts";
-import { describe } from "../../check.ts";
-import type { Fault } from "../../source.ts";
+import { describe } from "../../validation/check.ts";
+import type { Fault } from "../../yaml/source.ts";
 import { placeOf, type Origin, type TextTree } from "./tree.ts";
 
 /** Maximum number of errors, and of notes, to collect. */

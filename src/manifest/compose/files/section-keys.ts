@@ -1,7 +1,7 @@
 /** The top-level sections of a Compose file, and the keys allowed in their entries. */
 import { expectMap, withKnownKeys } from "./expect.ts";
 import type { Report } from "./report.ts";
-import { notedKeys, refusedKeys } from "../../not-supported.ts";
+import { notedKeys, refusedKeys } from "../../validation/not-supported.ts";
 import { ignoredKeys, supportedKeys } from "../services/service-keys.ts";
 import { memberOf, type MapTree } from "./tree.ts";
 

@@ -4,7 +4,7 @@ import { checkAddresses } from "./fixed-addresses.ts";
 import { sectionKeys } from "../files/section-keys.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
-import { noteIgnoredLabels } from "../services/other-labels.ts";
+import { noteIgnoredLabels } from "../services/ignored-labels.ts";
 import { memberOf, type Tree } from "../files/tree.ts";
 
 const membershipKeys = [

@@ -1,6 +1,6 @@
 /** Translates the `ports` of a service to manifest form. */
-import { listLengthMax } from "../../fields.ts";
-import { describe } from "../../check.ts";
+import { listLengthMax } from "../../values/fields.ts";
+import { describe } from "../../validation/check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import type { DraftValue } from "../services/draft.ts";
 import { expectList, expectMap, expectText } from "../files/expect.ts";

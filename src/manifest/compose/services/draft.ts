@@ -1,6 +1,6 @@
 /** A manifest under construction that records the Compose source of each field. */
 import type { PathKey } from "../../field-path.ts";
-import type { Fault, SourceDocument } from "../../source.ts";
+import type { Fault, SourceDocument } from "../../yaml/source.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import type { Report } from "../files/report.ts";
 import { placeOf, type Tree } from "../files/tree.ts";

@@ -3,7 +3,7 @@
  * restarted, as in Docker.
  */
 import { probeOf } from "../../../model/container/health-check.ts";
-import { describe } from "../../check.ts";
+import { describe } from "../../validation/check.ts";
 import { writtenProbe } from "../../schemas/probe-schema.ts";
 import { durationMsOf } from "../amounts.ts";
 import type { DraftValue } from "./draft.ts";

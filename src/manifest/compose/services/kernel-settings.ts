@@ -1,5 +1,5 @@
 /** Translates `shm_size`, `extra_hosts`, `ulimits` and `devices`. */
-import { describe } from "../../check.ts";
+import { describe } from "../../validation/check.ts";
 import { writtenSize } from "../amounts.ts";
 import type { Draft, DraftValue } from "./draft.ts";
 import { expectList, expectMap, expectText, expectTexts } from "../files/expect.ts";

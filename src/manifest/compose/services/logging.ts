@@ -2,7 +2,7 @@
  * Translates `logging`. The `json-file` and `local` drivers keep log files as Muster does; other drivers send
  * logs elsewhere.
  */
-import { describe } from "../../check.ts";
+import { describe } from "../../validation/check.ts";
 import { writtenSize } from "../amounts.ts";
 import type { Draft, DraftValue } from "./draft.ts";
 import { expectMap, expectNamed, expectText } from "../files/expect.ts";

@@ -1,5 +1,5 @@
 /** Checks a service's `platform`. Each node pulls the image for its own architecture. */
-import { describe } from "../../check.ts";
+import { describe } from "../../validation/check.ts";
 import { expectText } from "../files/expect.ts";
 import type { ServiceContext } from "./service-context.ts";
 import { writtenText, type Tree } from "../files/tree.ts";

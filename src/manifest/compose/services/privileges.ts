@@ -1,5 +1,5 @@
 /** Translates a service's capabilities and security options. */
-import { describe } from "../../check.ts";
+import { describe } from "../../validation/check.ts";
 import type { Draft, DraftValue } from "./draft.ts";
 import { expectFlag, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";

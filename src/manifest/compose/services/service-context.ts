@@ -1,8 +1,8 @@
 /** The context for translating a service. */
-import type { MissingPath } from "../volumes/brought-files.ts";
+import type { MissingPath } from "../volumes/inline-files.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
-import type { ComposeHost } from "../files/surroundings.ts";
+import type { ComposeHost } from "../files/compose-host.ts";
 
 export interface ServiceContext {
   readonly project: Project;

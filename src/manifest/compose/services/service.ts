@@ -1,30 +1,30 @@
 /** Translates one Compose service into a deployment manifest. */
 import { ofRegistry } from "../../../model/images/own-image.ts";
-import { describe } from "../../check.ts";
-import { notedKeys, refusedKeys } from "../../not-supported.ts";
+import { describe } from "../../validation/check.ts";
+import { notedKeys, refusedKeys } from "../../validation/not-supported.ts";
 import { writtenDuration } from "../amounts.ts";
-import { imageOf } from "./build-advice.ts";
-import { labelsOf, restartOf, setDeploy, setRestart } from "./deploy.ts";
+import { imageOf } from "./image.ts";
+import { labelsOf, restartOf, setDeploy, setRestart } from "./deploy/deploy.ts";
 import { Draft } from "./draft.ts";
 import { expectText } from "../files/expect.ts";
 import { readinessOf } from "./health.ts";
-import { isJob, setJob } from "./job.ts";
+import { isJob, setJob } from "./deploy/job.ts";
 import { setKernel } from "./kernel-settings.ts";
 import { setLogs } from "./logging.ts";
 import { mountsOf } from "../volumes/mount-lists.ts";
 import { checkPlatform } from "./platform.ts";
 import { setPlainKeys } from "./plain-keys.ts";
 import { setNetwork } from "../networks/network-mode.ts";
-import { setHostname } from "../networks/own-name.ts";
+import { setHostname } from "../networks/hostname.ts";
 import { setPrivileges } from "./privileges.ts";
-import { setProgram } from "./program.ts";
+import { setProgram } from "./command.ts";
 import type { Report } from "../files/report.ts";
 import type { ServiceContext } from "./service-context.ts";
-import { setSharing } from "../networks/sharing.ts";
-import { storedFilesOf } from "../volumes/stored-files.ts";
+import { setSharing } from "../networks/pid-ipc-dns.ts";
+import { storedFilesOf } from "../volumes/configs-and-secrets.ts";
 import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
-import { anonymousVolumes } from "../volumes/unnamed-data.ts";
-import { variablesOf } from "./variables-of-service.ts";
+import { anonymousVolumes } from "../volumes/anonymous-volumes.ts";
+import { variablesOf } from "./environment.ts";
 
 /** Returns the manifest draft. `name` is the deployment's name. */
 export function draftOf(name: string, service: MapTree, context: ServiceContext): Draft {

@@ -1,19 +1,19 @@
 /** Translates a service's `volumes` and `tmpfs` into manifest mounts and files. */
 
 import { posix } from "node:path";
-import { describe } from "../../check.ts";
+import { describe } from "../../validation/check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import { writtenSize } from "../amounts.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
-import { inlineFileOf, inlineKeys, withFile, type InlineFile } from "./brought-files.ts";
-import { bytesOf, embeddedBytesMax, embeddedFiles, type EmbeddedFile } from "./carried-texts.ts";
+import { inlineFileOf, inlineKeys, withFile, type InlineFile } from "./inline-files.ts";
+import { bytesOf, embeddedBytesMax, embeddedFiles, type EmbeddedFile } from "./embedded-files.ts";
 import type { DraftValue } from "../services/draft.ts";
 import { expectFlag, expectList, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
-import { noteIgnoredLabels } from "../services/other-labels.ts";
+import { noteIgnoredLabels } from "../services/ignored-labels.ts";
 import { noteTemplate } from "../services/swarm-templates.ts";
 import type { ServiceContext } from "../services/service-context.ts";
-import type { ComposeHost } from "../files/surroundings.ts";
+import type { ComposeHost } from "../files/compose-host.ts";
 import { memberOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 
 const mountKeys = [

@@ -1,7 +1,7 @@
 /** Validates the top-level volumes of a Compose project, which its services share. */
-import { describe } from "../../check.ts";
-import { nearest } from "../../nearest.ts";
-import { noteIgnoredLabels } from "../services/other-labels.ts";
+import { describe } from "../../validation/check.ts";
+import { nearest } from "../../validation/nearest.ts";
+import { noteIgnoredLabels } from "../services/ignored-labels.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
 import { expectFlag, expectMap, expectText } from "../files/expect.ts";
 import { isPath, volumeNameOf } from "./mount-lists.ts";

@@ -1,7 +1,7 @@
 /** Container fields for probes, standard input and shutdown. */
 import * as v from "valibot";
 import type { ContainerTemplate } from "../../../model/spec.ts";
-import { parseStopSignal } from "../../container-values.ts";
+import { parseStopSignal } from "../../values/container.ts";
 import { probesSchema, stopHookSchema, writtenAction, writtenProbes } from "../../schemas/probe-schema.ts";
 import { parsedText } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";

@@ -2,8 +2,8 @@
 import { imageAsWritten } from "../../../model/images/own-image.ts";
 import { ok } from "../../../model/outcome.ts";
 import { pullPolicies, type ContainerTemplate } from "../../../model/spec.ts";
-import { parseGroup, parsePath, parseUser } from "../../container-values.ts";
-import { parseImage } from "../../fields.ts";
+import { parseGroup, parsePath, parseUser } from "../../values/container.ts";
+import { parseImage } from "../../values/fields.ts";
 import { choice, listOf, parsedText } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";
 import { defaulted, optional, required, textSet, argumentsForm } from "../forms.ts";

@@ -1,0 +1,94 @@
+/** Translates Swarm's `update_config` into the rolling update policy. */
+import { formatDuration } from "../../../../format/duration.ts";
+import { replicasMax, type DeploymentSpec } from "../../../../model/spec.ts";
+import { allVolumeMountsOf } from "../../../../model/template.ts";
+import { describe } from "../../../validation/check.ts";
+import { canonicalUpdate, orderConflict } from "../../../schemas/update-schema.ts";
+import { durationMsOf } from "../../amounts.ts";
+import type { Draft, DraftValue } from "../draft.ts";
+import { expectMap, expectText } from "../../files/expect.ts";
+import type { Report } from "../../files/report.ts";
+import { memberOf, type MapTree, type TextTree } from "../../files/tree.ts";
+
+const keys = ["parallelism", "delay", "failure_action", "monitor", "max_failure_ratio", "order"];
+
+export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Report): void {
+  const back = deploy?.entries.get("rollback_config");
+  expectMap(memberOf(deploy, "rollback_config"), keys, report);
+  if (back !== undefined)
+    report.note(back.key, "rollback_config is ignored: a rollback uses the parallelism of update_config");
+  const config = expectMap(memberOf(deploy, "update_config"), keys, report);
+  const made = new Map<string, DraftValue>();
+  const parallelism = expectText(memberOf(config, "parallelism"), "a whole number", report);
+  // A parallelism of 0 means all replicas at once.
+  if (parallelism !== undefined)
+    made.set("parallel", {
+      value: parallelism.value === "0" ? `${replicasMax}` : parallelism.value,
+      from: parallelism,
+    });
+  // Both `delay` and `monitor` map to `watch`, so the longer one is used.
+  const spans = [
+    spanOf(expectText(memberOf(config, "delay"), "a duration", report), report),
+    spanOf(expectText(memberOf(config, "monitor"), "a duration", report), report),
+  ].flatMap((span) => span ?? []);
+  const [longest] = spans.toSorted((a, b) => b.spanMs - a.spanMs);
+  if (longest !== undefined && longest.spanMs > 0)
+    made.set("watch", { value: formatDuration(longest.spanMs), from: longest.from });
+  setOrder(expectText(memberOf(config, "order"), "an order", report), made, report);
+  setFailureAction(expectText(memberOf(config, "failure_action"), "an action", report), made, report);
+  const ratio = config?.entries.get("max_failure_ratio");
+  if (ratio !== undefined)
+    report.note(
+      ratio.key,
+      "max_failure_ratio is ignored: a version fails as soon as one of its replicas fails",
+    );
+  draft.setMap("update", made);
+}
+
+function spanOf(
+  text: TextTree | undefined,
+  report: Report,
+): { readonly spanMs: number; readonly from: TextTree } | undefined {
+  if (text === undefined) return undefined;
+  const span = durationMsOf(text.value);
+  if (span.ok) return { spanMs: span.value, from: text };
+  report.refuse(text.at, `${describe(text.value)} ${span.error}`);
+  return undefined;
+}
+
+function setOrder(order: TextTree | undefined, made: Map<string, DraftValue>, report: Report): void {
+  if (order === undefined) return;
+  if (order.value === "stop-first") made.set("order", { value: order.value, from: order });
+  // `withStartFirst` handles start-first, because it needs the whole spec.
+  else if (order.value !== "start-first") report.refuse(order.at, "expected start-first or stop-first");
+}
+
+function setFailureAction(action: TextTree | undefined, made: Map<string, DraftValue>, report: Report): void {
+  if (action === undefined || action.value === "rollback") return;
+  if (action.value === "pause") made.set("onFailure", { value: action.value, from: action });
+  else if (action.value === "continue")
+    report.note(action.at, "continue is treated as rollback: a failed version is not rolled out further");
+  else report.refuse(action.at, "expected rollback, pause or continue");
+}
+
+/**
+ * Applies `order: start-first` if the service requests it and it is safe. Otherwise adds a note with the
+ * reason.
+ *
+ * `docker compose` ignores the order, so files often set it for all services. That must not cause two
+ * instances of a database to run on the same data.
+ */
+export function withStartFirst(spec: DeploymentSpec, service: MapTree, report: Report): DeploymentSpec {
+  const order = memberOf(memberOf(memberOf(service, "deploy"), "update_config"), "order");
+  if (order?.kind !== "text" || order.value !== "start-first" || spec.job !== undefined) return spec;
+  const asked = { ...spec, ...canonicalUpdate({ ...spec.update, order: order.value }) };
+  const written = allVolumeMountsOf(spec.template).find(({ readOnly }) => !readOnly);
+  const why =
+    orderConflict(asked, spec.template) ??
+    (written === undefined || spec.replicas > 1
+      ? undefined
+      : `cannot be start-first: it is the only writer of ${written.volume}, like a database; if two writers are safe, set replicas: 2, or use a manifest with this order`);
+  if (why === undefined) return asked;
+  report.note(order.at, `the old replica of ${spec.name} stops first, because its order ${why}`);
+  return spec;
+}

@@ -1,0 +1,151 @@
+/** Parses and validates `after`, and detects dependencies that can never be satisfied. */
+import type { DeploymentName } from "../../model/ids.ts";
+import {
+  cycleThrough,
+  formatCycle,
+  milestones,
+  type Milestone,
+  type Prerequisites,
+} from "../../model/order.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import type { FilePlace } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { describe } from "../validation/check.ts";
+import { namePattern } from "../values/fields.ts";
+import type { Fault } from "../yaml/source.ts";
+import type { NamedTexts } from "./text-schemas.ts";
+
+const label = namePattern.source.slice(1, -1);
+export const fullNamePattern = new RegExp(`^${label}/${label}$`);
+
+export const prerequisiteNames: NamedTexts = {
+  what: "deployment",
+  pattern: new RegExp(`^(?:${label}/)?${label}$`),
+  parse: (_name, value) => parseMilestone(value),
+};
+
+function parseMilestone(text: string): Outcome<Milestone, string> {
+  const known = milestones.find((one) => one === text);
+  return known === undefined
+    ? refused(`expected running, ready or ended, found ${describe(text)}`)
+    : ok(known);
+}
+
+/** Parses `db=ready` or `shop/db=ready`. */
+export function parsePrerequisite(text: string): Outcome<readonly [string, Milestone], string> {
+  const [name = "", word = "", ...more] = text.split("=");
+  const milestone = parseMilestone(word);
+  return more.length === 0 && prerequisiteNames.pattern.test(name) && milestone.ok
+    ? ok([name, milestone.value])
+    : refused("is not of the form NAME=running, NAME=ready or NAME=ended, such as db=ready");
+}
+
+/** Converts `after` to its spec form. Unqualified names get the deployment's namespace. */
+export function prerequisitesOf(
+  written: Readonly<Record<string, string>>,
+  namespace: string,
+): Pick<DeploymentSpec, "after"> {
+  const pairs = Object.entries(written).flatMap(([name, word]): [DeploymentName, Milestone][] => {
+    const milestone = parseMilestone(word);
+    return milestone.ok ? [[fullNameOf(name, namespace), milestone.value]] : [];
+  });
+  return canonicalPrerequisites(Object.fromEntries(pairs));
+}
+
+function canonicalPrerequisites(after: Prerequisites): Pick<DeploymentSpec, "after"> {
+  const pairs = Object.entries(after).sort(([a], [b]) => (a < b ? -1 : 1));
+  return pairs.length === 0 ? {} : { after: Object.fromEntries(pairs) };
+}
+
+/** Converts `after` to its manifest form, omitting the deployment's own namespace from names. */
+export function writtenPrerequisites({ namespace, after }: DeploymentSpec): Prerequisites | undefined {
+  if (after === undefined) return undefined;
+  const own = `${namespace}/`;
+  return Object.fromEntries(
+    Object.entries(after).map(([name, milestone]) => [
+      name.startsWith(own) ? name.slice(own.length) : name,
+      milestone,
+    ]),
+  );
+}
+
+/** Returns errors for self-references and duplicates in `after`. */
+export function orderConflicts(
+  written: Readonly<Record<string, string>>,
+  own: { readonly namespace: string; readonly name: string },
+): readonly { readonly name: string; readonly message: string }[] {
+  const seen = new Set<DeploymentName>();
+  return Object.keys(written).flatMap((name) => {
+    const full = fullNameOf(name, own.namespace);
+    if (full === deploymentName(own)) return [{ name, message: "a deployment cannot wait for itself" }];
+    if (seen.has(full)) return [{ name, message: `${full} is listed twice` }];
+    seen.add(full);
+    return [];
+  });
+}
+
+function fullNameOf(name: string, namespace: string): DeploymentName {
+  return name.includes("/") ? name : `${namespace}/${name}`;
+}
+
+/**
+ * Returns errors for unsatisfiable dependencies among deployments applied together. Each cycle is reported
+ * once.
+ */
+export function orderFaults(
+  specs: readonly DeploymentSpec[],
+  placeOf: (waiting: DeploymentName, awaited: DeploymentName) => FilePlace,
+): readonly Fault[] {
+  const known = new Map(specs.map((spec) => [deploymentName(spec), spec]));
+  const awaitedBy = (name: DeploymentName): readonly DeploymentName[] =>
+    Object.keys(known.get(name)?.after ?? {});
+  const begun = acyclicNames([...known.keys()], awaitedBy);
+  const faults: Fault[] = [];
+  const reported = new Set<DeploymentName>();
+  for (const [name, { after = {} }] of known) {
+    for (const [other, milestone] of Object.entries(after))
+      if (milestone === "ended" && known.get(other)?.template.restart === "always")
+        faults.push({
+          ...placeOf(name, other),
+          message: `${other} never ends, because it has restart: always; set its restart to on-failure or never`,
+        });
+    const circle = reported.has(name) || begun.has(name) ? undefined : cycleThrough(name, awaitedBy);
+    if (circle === undefined) continue;
+    for (const member of circle) reported.add(member);
+    faults.push({
+      ...placeOf(name, circle[1] ?? name),
+      message: `dependency cycle: ${formatCycle(circle)}`,
+    });
+  }
+  return faults;
+}
+
+/**
+ * Returns the deployments that do not depend on a cycle. One topological pass avoids a separate cycle search
+ * for each.
+ */
+function acyclicNames(
+  names: readonly DeploymentName[],
+  awaitedBy: (name: DeploymentName) => readonly DeploymentName[],
+): ReadonlySet<DeploymentName> {
+  const waitingFor = new Map<DeploymentName, DeploymentName[]>();
+  const known = new Set(names);
+  const open = new Map<DeploymentName, number>();
+  for (const name of names) {
+    const awaited = awaitedBy(name).filter((other) => known.has(other));
+    open.set(name, awaited.length);
+    for (const other of awaited) {
+      const others = waitingFor.get(other);
+      if (others === undefined) waitingFor.set(other, [name]);
+      else others.push(name);
+    }
+  }
+  const begun = new Set(names.filter((name) => open.get(name) === 0));
+  for (const name of begun)
+    for (const waiting of waitingFor.get(name) ?? []) {
+      const left = (open.get(waiting) ?? 0) - 1;
+      open.set(waiting, left);
+      if (left === 0) begun.add(waiting);
+    }
+  return begun;
+}

@@ -1,0 +1,84 @@
+/** Validates fields that conflict with `network`, `pid` or `ipc` modes. */
+import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
+import { machineNamespacesOf, needsImages } from "../../model/template.ts";
+import type { Conflict } from "./conflicts.ts";
+
+export function sharingConflicts(template: ReplicaTemplate): readonly Conflict[] {
+  const { networkMode, ipc, sharedMemoryBytes, sysctls = {}, resolvers } = template;
+  const conflicts: Conflict[] = [];
+  const refuse = (path: Conflict["path"], message: string): void => void conflicts.push({ path, message });
+  if (networkMode === "none" && !needsImages(template))
+    refuse(["network"], "the process runtime does not support network: none");
+  if (networkMode === "none" && resolvers !== undefined)
+    refuse(["dns"], "cannot be combined with network: none");
+  if (networkMode === "internal" && resolvers?.servers !== undefined)
+    refuse(
+      ["dns", "servers"],
+      "cannot be combined with network: internal, which blocks external DNS servers",
+    );
+  if (ipc === "host" && sharedMemoryBytes !== undefined)
+    refuse(["sharedMemory"], "cannot be combined with ipc: host, which uses the host's /dev/shm");
+  for (const name of Object.keys(sysctls)) {
+    const isOfNetwork = name.startsWith("net.");
+    if (isOfNetwork ? networkMode === "host" : ipc === "host")
+      refuse(
+        ["sysctls", name],
+        `${name} is a host setting with ${isOfNetwork ? "network" : "ipc"}: host; set it on the nodes`,
+      );
+  }
+  return conflicts;
+}
+
+/** Returns the conflicts of one container, with paths relative to the container. */
+export function containerSharingConflicts(
+  container: ContainerTemplate,
+  template: ReplicaTemplate,
+): readonly Conflict[] {
+  const [shared] = machineNamespacesOf(template);
+  const conflicts: Conflict[] = [];
+  if (container.userNamespace && shared !== undefined)
+    conflicts.push({
+      path: ["userNamespace"],
+      message: `cannot be combined with ${shared}: host, because the host's root user owns that namespace`,
+    });
+  if (container.init === true && template.pid === "host")
+    conflicts.push({
+      path: ["init"],
+      message: "cannot be combined with pid: host, where the host's init is PID 1",
+    });
+  if (template.networkMode === "host") conflicts.push(...portConflicts(container));
+  if (template.networkMode === "none") conflicts.push(...networkNeeds(container));
+  return conflicts;
+}
+
+/** With `network: host` the process binds the host port itself, so ports cannot be remapped. */
+function portConflicts({ ports }: ContainerTemplate): readonly Conflict[] {
+  return ports.flatMap(({ published, container, local, address }, index) => {
+    if (published === undefined) return [];
+    const path = ["ports", index];
+    if (published !== container)
+      return {
+        path,
+        message: `cannot be published on a different port with network: host; write ${container}`,
+      };
+    return local === undefined && address === undefined
+      ? []
+      : {
+          path,
+          message: "cannot have an address with network: host, where the process chooses its listen address",
+        };
+  });
+}
+
+function networkNeeds({ ports, probes, preStop }: ContainerTemplate): readonly Conflict[] {
+  const message = "needs a network, but the deployment has network: none";
+  const { startup, readiness, liveness } = probes;
+  const asking = Object.entries({ startup, readiness, liveness }).filter(
+    ([, probe]) => probe !== undefined && probe.action.kind !== "exec",
+  );
+  return [
+    ...ports.map((_port, index) => ({ path: ["ports", index], message })),
+    ...asking.map(([name]) => ({ path: ["probes", name], message })),
+    ...(preStop === undefined || preStop.kind === "exec" ? [] : [{ path: ["preStop"], message }]),
+  ];
+}

@@ -1,0 +1,208 @@
+/** Parses text into YAML or JSON documents. This is the first step for both manifests and Compose files. */
+import {
+  isAlias,
+  isMap,
+  isNode,
+  isPair,
+  isScalar,
+  isSeq,
+  LineCounter,
+  parseAllDocuments,
+  type Alias,
+  type Document,
+  type Node,
+  type Scalar,
+  type YAMLError,
+} from "yaml";
+import type { FilePlace } from "../../model/problem.ts";
+import { readText } from "./decoding.ts";
+
+/** Maximum length of the input, in UTF-16 units. */
+export const sourceLengthMax = 1024 * 1024;
+
+/**
+ * Returns the parsed documents, each with its syntax errors, or the reason why the input cannot be parsed.
+ */
+export function parseDocuments(
+  source: string | Uint8Array,
+  file: string | undefined,
+): {
+  readonly parsed: readonly Document[];
+  readonly placeAt: (offset: number) => FilePlace;
+  readonly unreadable: (FilePlace & { readonly message: string }) | undefined;
+} {
+  const lines = new LineCounter();
+  const placeAt = (offset: number): FilePlace => {
+    const { line, col } = lines.linePos(offset);
+    // The line counter has no lines for an empty text.
+    return { ...(file === undefined ? {} : { file }), line: Math.max(1, line), column: Math.max(1, col) };
+  };
+  const nothing = (offset: number, message: string) => ({
+    ...{ parsed: [], placeAt },
+    unreadable: { ...placeAt(offset), message },
+  });
+  if (source.length > sourceLengthMax) return nothing(0, "the file is larger than 1 MiB");
+  const { text: written, unreadable } = readText(source);
+  const text = withPlainLines(written);
+  if (unreadable !== undefined) {
+    // The parser normally counts the lines, but it does not run on unreadable input.
+    lines.addNewLine(0);
+    for (const { index } of text.matchAll(/\n/g)) lines.addNewLine(index + 1);
+    return nothing(unreadable.offset, unreadable.message);
+  }
+  try {
+    const parsed = parseAllDocuments(text, {
+      schema: "failsafe",
+      lineCounter: lines,
+      prettyErrors: false,
+      // The parser's duplicate check is quadratic, so callers detect duplicate keys instead.
+      uniqueKeys: false,
+      logLevel: "silent",
+    });
+    for (const document of parsed) {
+      for (const error of document.errors) nameOddSpace(error, text);
+      document.errors = withBareSchedulesNamed(document.errors, text);
+    }
+    return { parsed: [...parsed], placeAt, unreadable: undefined };
+  } catch (error) {
+    // The parser is recursive, so very deep nesting overflows the stack.
+    if (!(error instanceof RangeError)) throw error;
+    return nothing(0, "the file is nested too deeply");
+  }
+}
+
+/**
+ * Improves the error for Unicode spaces, which come from text pasted from web pages and which YAML treats as
+ * letters.
+ */
+function nameOddSpace(error: YAMLError, text: string): void {
+  const start = text.lastIndexOf("\n", error.pos[0] - 1) + 1;
+  if (/^[^#"'\n]*[\u00a0\u2000-\u200b\u202f\u3000]/.test(text.slice(start, start + 1_000)))
+    error.message =
+      "this line contains a no-break or wide space, which YAML does not treat as a space: retype it";
+}
+
+/**
+ * Improves the error for unquoted cron schedules, where YAML treats `*` as an alias and `@` as reserved.
+ * Keeps one error per line.
+ */
+function withBareSchedulesNamed(errors: readonly YAMLError[], text: string): YAMLError[] {
+  const named = new Set<number>();
+  return errors.filter((error) => {
+    const start = text.lastIndexOf("\n", error.pos[0] - 1) + 1;
+    if (!/^[^#\n]*\bschedule: +[*@]/.test(text.slice(start, start + 1_000))) return true;
+    if (named.has(start)) return false;
+    named.add(start);
+    error.message = 'a schedule that begins with * or @ needs quotes: schedule: "*/10 * * * *"';
+    return true;
+  });
+}
+
+/**
+ * Normalizes bare CR line endings (YAML 1.2, 5.4) and per-document byte-order marks (5.2), which the parser
+ * does not support.
+ */
+function withPlainLines(text: string): string {
+  return text.replaceAll(/\r(?!\n)/g, "\n").replaceAll(/^\ufeff/gm, "");
+}
+
+export function isEmpty(node: Node): boolean {
+  return isScalar(node) && node.type === "PLAIN" && node.source === "";
+}
+
+/** Returns true for `null`, `~` or an empty scalar, unless a tag says otherwise. */
+export function isNull({ tag, type, source = "" }: Scalar): boolean {
+  if (tag?.startsWith("tag:yaml.org,2002:") === true) return tag === "tag:yaml.org,2002:null";
+  return type === "PLAIN" && /^(|~|null|Null|NULL)$/.test(source);
+}
+
+/** Splits a document's errors into fatal ones and unresolved tags. */
+export function partitionedFaults(document: Document): readonly [readonly YAMLError[], readonly YAMLError[]] {
+  const all = faultsOfSyntax(document);
+  const isTag = ({ code }: YAMLError): boolean => code === "TAG_RESOLVE_FAILED";
+  return [all.filter((error) => !isTag(error)), all.filter(isTag)];
+}
+
+/**
+ * Returns the syntax errors. After a stack overflow the parser reports one per nesting level, so only the
+ * first is kept.
+ */
+function faultsOfSyntax({ errors, warnings }: Document): readonly YAMLError[] {
+  const exhausted = errors.find(({ code }) => code === "RESOURCE_EXHAUSTION");
+  return exhausted === undefined ? [...errors, ...warnings] : [exhausted];
+}
+
+/** The message omits the alias name, because it may be a password that starts with `*`. */
+export const unknownAnchor = "undefined YAML alias; a string that starts with * needs quotes";
+
+export function syntaxMessage({ code, message }: YAMLError): string {
+  switch (code) {
+    case "RESOURCE_EXHAUSTION":
+      return "the file is nested too deeply";
+    case "TAB_AS_INDENT":
+      return "a tab cannot indent; use spaces";
+    default:
+      if (message.startsWith("All mapping items must"))
+        return "this key is indented differently from the other keys of its map";
+      if (message.startsWith("Nested mappings are not allowed in compact"))
+        return "a string that contains a colon followed by a space needs quotes";
+      if (/^Implicit (map )?keys need/.test(message))
+        return "a key must be followed by a colon and a space, as in NAME: value";
+      // Drop the quoted input, because it may be a password.
+      return (message.split("\n", 1)[0] ?? message).replace(/(?<=extra characters): .*/, "");
+  }
+}
+
+/**
+ * Returns the target of each alias, which is the closest preceding anchor of its name, and the anchors that
+ * no alias uses.
+ */
+export function anchorsOf(document: Document): {
+  readonly targets: ReadonlyMap<Alias, Node>;
+  readonly unused: ReadonlySet<Node>;
+} {
+  const anchors = new Map<string, Anchored>();
+  const targets = new Map<Alias, Node>();
+  const unused = new Set<Anchored>();
+  // Walks the nodes in source order. The parser's own visitor is quadratic in the nesting depth.
+  const rest: unknown[] = [document.contents];
+  while (rest.length > 0) {
+    const node = rest.pop();
+    if (isAlias(node)) {
+      const target = anchors.get(node.source);
+      if (target === undefined) continue;
+      targets.set(node, target);
+      unused.delete(target);
+      continue;
+    }
+    if (isAnchored(node)) {
+      anchors.set(node.anchor, node);
+      unused.add(node);
+    }
+    if (isPair(node)) rest.push(node.value, node.key);
+    else if (isMap(node) || isSeq(node)) for (const item of node.items.toReversed()) rest.push(item);
+  }
+  return { targets, unused };
+}
+
+type Anchored = Node & { readonly anchor: string };
+
+function isAnchored(node: unknown): node is Anchored {
+  return isNode(node) && "anchor" in node && typeof node.anchor === "string";
+}
+
+/**
+ * Returns the scalar's source text, because the parser converts `!!merge` and `!!timestamp` to other types.
+ */
+export function scalarText({ tag, source, value }: Scalar): string {
+  return tag === "tag:yaml.org,2002:binary" ? String(value) : (source ?? String(value));
+}
+
+export function tagOf(node: unknown): string | undefined {
+  return isScalar(node) || isMap(node) || isSeq(node) ? node.tag : undefined;
+}
+
+export function offsetOf(node: unknown): number | undefined {
+  if (!isScalar(node) && !isMap(node) && !isSeq(node) && !isAlias(node)) return undefined;
+  return node.range?.[0];
+}
