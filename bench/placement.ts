@@ -17,8 +17,8 @@ import { createSpreadPolicy } from "../src/core/placement/policy.ts";
 import { quote } from "../src/core/placement/quote.ts";
 import { createRng, shuffled } from "../src/core/rng.ts";
 import { defined } from "../src/model/assert.ts";
-import type { Offer, PlacementRequest } from "../src/model/placement.ts";
-import type { Resources } from "../src/model/spec.ts";
+import type { Offer, PlacementRequest } from "../src/model/scheduling/offers.ts";
+import type { Resources } from "../src/model/deployment/spec.ts";
 
 const mebibyte = 1024 * 1024;
 const seed = 1;

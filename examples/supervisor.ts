@@ -22,8 +22,8 @@ import type {
 } from "../src/core/supervisor/protocol.ts";
 import { supervisorDefaults } from "../src/core/supervisor/options.ts";
 import { replicaAddress } from "../src/model/network/address.ts";
-import type { CohortRef, InstanceReport, PromiseTerms } from "../src/model/promise.ts";
-import { portsOf, requestOf, singleContainer } from "../src/model/template.ts";
+import type { CohortRef, InstanceReport, PromiseTerms } from "../src/model/cohort/promise.ts";
+import { portsOf, requestOf, singleContainer } from "../src/model/deployment/template.ts";
 
 const clock = new SystemClock();
 

@@ -1,6 +1,6 @@
 /** A reader for tests that replace `find`, which serves the API's reads, and change the views that it returns. */
 import type { DeploymentsApi } from "../src/api/deployments.ts";
-import { isKnown, unknownProblem } from "../src/model/listed-deployment.ts";
+import { isKnown, unknownProblem } from "../src/model/deployment/listed-deployment.ts";
 import { ok, refused } from "../src/model/outcome.ts";
 
 /** Returns an `inspect` bound to the current `find`, unaffected by a later replacement of `find`. */

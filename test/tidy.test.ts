@@ -306,7 +306,7 @@ test("only one file of the agent names CLI commands", () => {
   // These are labels for key derivation and signatures, not commands.
   const marks = /"muster (invite|join) \d"|`muster (secret file|datagram) \d |"muster memory images\\n"/;
   const named = linesWith(below, /^(?!\s*(\/\/|\/?\*)).*\bmuster (?!=)/).filter((line) => !marks.test(line));
-  expect(named.filter((line) => !line.startsWith("src/model/advice-words.ts:"))).toEqual([]);
+  expect(named.filter((line) => !line.startsWith("src/model/problems/advice-text.ts:"))).toEqual([]);
 });
 
 test("cores have no asynchronous code", () => {

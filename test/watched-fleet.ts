@@ -8,7 +8,7 @@
 import { gunzipSync, gzipSync } from "node:zlib";
 import { MusterClient } from "../src/client/muster-client.ts";
 import { watchFleet } from "../src/client/streams/watch-fleet.ts";
-import type { WatchLine, WatchRequest } from "../src/model/watch.ts";
+import type { WatchLine, WatchRequest } from "../src/model/watch/stream.ts";
 import { createMemoryNode, type MemoryNode } from "./memory-node.ts";
 import { isLong } from "./rounds.ts";
 

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import type { Lab } from "../../src/lab/lab.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { processesNaming, until } from "./measure.ts";
 
 /** Number of concurrent requests. */

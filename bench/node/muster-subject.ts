@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { MusterClient } from "../../src/client/muster-client.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { processesNaming, run, until, volumeOf } from "./measure.ts";
 

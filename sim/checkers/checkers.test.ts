@@ -4,7 +4,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import type { Charter } from "../../src/model/charter.ts";
+import type { Charter } from "../../src/model/cohort/charter.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import type { Overlay, OverlayService } from "../../src/ports/overlay.ts";
 import type { Store } from "../../src/ports/store.ts";

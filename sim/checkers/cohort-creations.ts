@@ -2,7 +2,7 @@
  * Tracks whether a cohort, when it was created, could have known of another cohort of the same deployment.
  */
 import type { GroupId, NodeId } from "../../src/model/ids.ts";
-import type { Charter } from "../../src/model/charter.ts";
+import type { Charter } from "../../src/model/cohort/charter.ts";
 import type { NodeView } from "../../src/model/views.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 

@@ -1,17 +1,17 @@
 /** Convergence checks: conditions that must become true after the faults end. */
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isWaiting } from "../../src/core/cohort/dependencies.ts";
-import { isReached } from "../../src/model/order.ts";
+import { isReached } from "../../src/model/deployment/start-order.ts";
 import { isWantedSlot } from "../../src/core/cohort/slots.ts";
 import { freeOf, type PromiseTableSummary } from "../../src/core/placement/promise-table.ts";
 import { isSpent } from "../../src/core/cohort/run-once.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../../src/core/cohort/state.ts";
 import type { World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
-import type { NodeMarks } from "../../src/model/node-marks.ts";
-import { rankOf, type Place } from "../../src/model/place.ts";
-import type { Resources } from "../../src/model/spec.ts";
-import { canOverlap, needsOf } from "../../src/model/template.ts";
+import type { NodeMarks } from "../../src/model/fleet/labels-and-taints.ts";
+import { rankOf, type Place } from "../../src/model/scheduling/constraints.ts";
+import type { Resources } from "../../src/model/deployment/spec.ts";
+import { canOverlap, needsOf } from "../../src/model/deployment/template.ts";
 
 /** Returns how the fleet differs from its users' declarations, or undefined if it matches. */
 export function difference(world: World, ledger: WriteLedger, names: readonly string[]): string | undefined {

@@ -6,8 +6,8 @@
  * The checker declares these deployments itself, and no simulated user changes them.
  */
 import { defined } from "../../src/model/assert.ts";
-import type { DeploymentSpec } from "../../src/model/spec.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { World } from "../world/world.ts";
 
 const template = singleContainer({ image: "web" });

@@ -6,9 +6,9 @@
  *   node has exactly the deployment's ready replicas and its allow list. A service with a published port or
  *   an alias exists on every node. All nodes agree on the open namespaces and the private deployments.
  */
-import { callersOf } from "../../src/model/programs.ts";
+import { callersOf } from "../../src/model/deployment/programs.ts";
 import { isRunning, type CohortState } from "../../src/core/cohort/state.ts";
-import { deploymentName } from "../../src/model/spec.ts";
+import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";

@@ -1,5 +1,5 @@
 /** Checks that acknowledged writes to write-once keys are still in the store later. */
-import type { ValueView } from "../../src/model/store.ts";
+import type { ValueView } from "../../src/model/storage/store.ts";
 
 export class ValueChecker {
   readonly violations: string[] = [];

@@ -2,8 +2,8 @@
  * Checks for data loss in volumes. Each running replica writes rows, and must find all rows ever written to
  * its volumes, on whichever node it runs.
  */
-import { deploymentName, type DeploymentSpec } from "../../src/model/spec.ts";
-import { allVolumeMountsOf, volumeName, type VolumeMount } from "../../src/model/template.ts";
+import { deploymentName, type DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { allVolumeMountsOf, volumeName, type VolumeMount } from "../../src/model/deployment/template.ts";
 import { deploymentIdOf, volumeIdOf } from "../../src/wire/digest.ts";
 import type { World } from "../world/world.ts";
 

@@ -7,9 +7,9 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { lineageIn, parseVersion } from "../../src/core/watch/position.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { HistoryEvent } from "../../src/model/event.ts";
-import { deploymentName } from "../../src/model/spec.ts";
-import { watchSilenceMs, type WatchedDeployment, type WatchLine } from "../../src/model/watch.ts";
+import type { HistoryEvent } from "../../src/model/cohort/event.ts";
+import { deploymentName } from "../../src/model/deployment/spec.ts";
+import { watchSilenceMs, type WatchedDeployment, type WatchLine } from "../../src/model/watch/stream.ts";
 import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 

@@ -1,9 +1,9 @@
 /** Checks that the fleet keeps every write that it acknowledged. */
 import { charterWithDeclaration } from "../../src/core/cohort/charter.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
-import { compareCharters, creationEpochOf, type Charter } from "../../src/model/charter.ts";
+import { compareCharters, creationEpochOf, type Charter } from "../../src/model/cohort/charter.ts";
 import type { GroupId } from "../../src/model/ids.ts";
-import { deploymentName } from "../../src/model/spec.ts";
+import { deploymentName } from "../../src/model/deployment/spec.ts";
 import { CohortCreations } from "./cohort-creations.ts";
 import type { World } from "../world/world.ts";
 

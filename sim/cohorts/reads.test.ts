@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { lanLink, World } from "../world/world.ts";

@@ -4,8 +4,8 @@
  */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
-import type { HistoryEvent } from "../../src/model/event.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import type { HistoryEvent } from "../../src/model/cohort/event.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { DeploymentView } from "../../src/model/views.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { rounds } from "../../test/rounds.ts";

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { lanLink, World } from "../world/world.ts";
-import { containerResourcesDefault, singleContainer } from "../../src/model/template.ts";
+import { containerResourcesDefault, singleContainer } from "../../src/model/deployment/template.ts";
 
 const key = { namespace: "default", name: "web" };
 const template = singleContainer({

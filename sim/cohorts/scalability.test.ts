@@ -4,7 +4,7 @@
  */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { threadCpuMs } from "../../test/cpu-time.ts";
 import { isLong } from "../../test/rounds.ts";

@@ -4,7 +4,7 @@
  */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
-import type { Prerequisites } from "../../src/model/order.ts";
+import type { Prerequisites } from "../../src/model/deployment/start-order.ts";
 import type { DeploymentView } from "../../src/model/views.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import { leaseMs, leaseWaitMs } from "../../src/model/lease.ts";
+import { leaseMs, leaseWaitMs } from "../../src/model/cohort/lease.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { ExclusiveChecker } from "../checkers/exclusive.ts";

@@ -7,9 +7,9 @@ import { waitingProgram, type MemoryProgram } from "../../src/adapters/runtimes/
 import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { jobDefaults } from "../../src/model/jobs/job.ts";
-import type { DeploymentSpec } from "../../src/model/spec.ts";
-import { singleContainer } from "../../src/model/template.ts";
-import type { AwaitedVersions } from "../../src/model/version-order.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import type { AwaitedVersions } from "../../src/model/deployment/update-order.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";

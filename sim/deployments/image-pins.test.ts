@@ -4,7 +4,7 @@
  */
 import { afterEach, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { DeploymentSpec, ReplicaTemplate } from "../../src/model/spec.ts";
+import type { DeploymentSpec, ReplicaTemplate } from "../../src/model/deployment/spec.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pushBuild } from "../workloads/moving-tags.ts";
 import { templateOf } from "../workloads/profile.ts";

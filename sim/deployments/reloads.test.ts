@@ -4,7 +4,7 @@ import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
 import { probeOf } from "../../src/core/supervisor/testing/simulated-terms.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { Probes } from "../../src/model/container/probe.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { lanLink, World } from "../world/world.ts";
 

@@ -4,7 +4,7 @@
  */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { ReplicaTemplate } from "../../src/model/spec.ts";
+import type { ReplicaTemplate } from "../../src/model/deployment/spec.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { failingTemplate, templateOf } from "../workloads/profile.ts";
 import { lanLink, World } from "../world/world.ts";

@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { createRng } from "../../src/core/rng.ts";
 import { assert, defined } from "../../src/model/assert.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { markOf } from "../../src/wire/key-chain.ts";
 import { rounds } from "../../test/rounds.ts";

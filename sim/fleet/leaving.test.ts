@@ -1,7 +1,7 @@
 /** No deployment is lost when a node leaves gracefully. */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import { ProblemError } from "../../src/model/problem.ts";
+import { ProblemError } from "../../src/model/problems/problem.ts";
 import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";

@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { nextVersions, simulateNewHostnameField } from "../../src/core/cohort/testing/next-version.ts";
 import { assert, defined } from "../../src/model/assert.ts";
-import { protocolVersions } from "../../src/model/protocol.ts";
+import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import type { Quota } from "../../src/model/quota/quota.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { templateOf } from "../workloads/profile.ts";

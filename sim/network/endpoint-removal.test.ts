@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { deploymentLabel, replicaLabel } from "../../src/core/supervisor/containers/container-ids.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import type { ReplicaEndpoint } from "../../src/model/network/endpoints.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { deploymentIdOf } from "../../src/wire/digest.ts";
 import { seeds } from "../../test/rounds.ts";

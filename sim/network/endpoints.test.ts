@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
 import { membershipDefaults } from "../../src/core/membership/options.ts";
-import type { PortSpec } from "../../src/model/spec.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import type { PortSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { deploymentIdOf } from "../../src/wire/digest.ts";
 import { seeds } from "../../test/rounds.ts";

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { deploymentLabel, replicaLabel } from "../../src/core/supervisor/containers/container-ids.ts";
 import { assert, defined } from "../../src/model/assert.ts";
-import type { Programs } from "../../src/model/programs.ts";
-import type { Route } from "../../src/model/route.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import type { Programs } from "../../src/model/deployment/programs.ts";
+import type { Route } from "../../src/model/watch/route.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { rounds, seeds } from "../../test/rounds.ts";

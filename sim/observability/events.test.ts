@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { HistoryEvent } from "../../src/model/event.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import type { HistoryEvent } from "../../src/model/cohort/event.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { lanLink, World } from "../world/world.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { pastSeries, type PastUsageQuery } from "../../src/model/usage/past-usage.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { lanLink, World } from "../world/world.ts";
 

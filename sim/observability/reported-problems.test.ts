@@ -1,8 +1,8 @@
 /** Problems that programs report, in a fleet whose agents restart and whose machines fail. */
 import { afterEach, expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
-import type { ProgramProblem } from "../../src/model/reported-problems.ts";
-import { problemsOf } from "../../src/model/trouble.ts";
+import type { ProgramProblem } from "../../src/model/problems/reported-problems.ts";
+import { problemsOf } from "../../src/model/problems/diagnosis.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";

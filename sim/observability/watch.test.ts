@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { DeploymentSpec } from "../../src/model/spec.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { readersMax } from "../../src/node/watch/watching.ts";
 import { seeds } from "../../test/rounds.ts";

@@ -2,10 +2,10 @@
 import { expect, test } from "bun:test";
 import { probeOf } from "../../src/core/supervisor/testing/simulated-terms.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { DeploymentSpec } from "../../src/model/spec.ts";
-import { parseVersionTag, versionTag } from "../../src/model/spec-version.ts";
-import { reservedCpuOf } from "../../src/model/scale.ts";
-import { containerResourcesDefault, singleContainer } from "../../src/model/template.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { parseVersionTag, versionTag } from "../../src/model/deployment/spec-version.ts";
+import { reservedCpuOf } from "../../src/model/deployment/autoscaling.ts";
+import { containerResourcesDefault, singleContainer } from "../../src/model/deployment/template.ts";
 import { jobDefaults, restartOfJob } from "../../src/model/jobs/job.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { lanLink, World, type Doubles } from "../world/world.ts";

@@ -1,7 +1,7 @@
 /** Placement rules hold, also when two deployments are created concurrently and when node labels change. */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { Place } from "../../src/model/place.ts";
+import type { Place } from "../../src/model/scheduling/constraints.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { SafetyChecker } from "../checkers/safety.ts";

@@ -4,8 +4,8 @@
  */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { Priority } from "../../src/model/place.ts";
-import type { DeploymentSpec } from "../../src/model/spec.ts";
+import type { Priority } from "../../src/model/scheduling/constraints.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { SafetyChecker } from "../checkers/safety.ts";

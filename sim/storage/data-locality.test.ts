@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import type { WriteResponse } from "../../src/api/writes.ts";
 import { assert, defined } from "../../src/model/assert.ts";
-import type { DeploymentSpec } from "../../src/model/spec.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 

@@ -4,8 +4,8 @@
  */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import { leaseMs, leaseWaitMs } from "../../src/model/lease.ts";
-import { lockConfirmMs } from "../../src/model/lock.ts";
+import { leaseMs, leaseWaitMs } from "../../src/model/cohort/lease.ts";
+import { lockConfirmMs } from "../../src/model/storage/lock.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { StoreChecker } from "../checkers/stores.ts";

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
-import type { DeploymentSpec } from "../../src/model/spec.ts";
-import { singleContainer } from "../../src/model/template.ts";
-import { isKnown } from "../../src/model/listed-deployment.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import { isKnown } from "../../src/model/deployment/listed-deployment.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { rounds, seeds } from "../../test/rounds.ts";
 import { copiesOfSharedVolumes } from "../checkers/shared-volumes.ts";

@@ -5,8 +5,8 @@
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
-import type { Problem } from "../../src/model/problem.ts";
-import { isStore, storesMax, type ValueConditions } from "../../src/model/store.ts";
+import type { Problem } from "../../src/model/problems/problem.ts";
+import { isStore, storesMax, type ValueConditions } from "../../src/model/storage/store.ts";
 import { indexRefOf, recordsOf } from "../../src/node/fleet/charter-records.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { StoreRoute } from "../../src/node/stores/store-route.ts";

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
-import { isOver, type MoveRequest, type MoveView } from "../../src/model/move.ts";
-import { deploymentName, type DeploymentSpec, type Mount } from "../../src/model/spec.ts";
+import { isOver, type MoveRequest, type MoveView } from "../../src/model/storage/volume-move.ts";
+import { deploymentName, type DeploymentSpec, type Mount } from "../../src/model/deployment/spec.ts";
 import { incidentsOf } from "../../src/format/timeline/incidents.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { jobDefaults } from "../../src/model/jobs/job.ts";
 import { methods } from "../../src/wire/calls.ts";
 import type { Agent } from "../../src/node/agent.ts";

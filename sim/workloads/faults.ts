@@ -1,6 +1,6 @@
 /** Fault injection for nodes, networks and disks. */
 import type { Rng } from "../../src/core/rng.ts";
-import { availabilities } from "../../src/model/member.ts";
+import { availabilities } from "../../src/model/fleet/member.ts";
 import type { WriteLedger } from "../checkers/writes.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { Profile, Weights } from "./profile.ts";

@@ -4,7 +4,7 @@
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import type { Pin } from "../../src/model/images/pin.ts";
-import { ProblemError } from "../../src/model/problem.ts";
+import { ProblemError } from "../../src/model/problems/problem.ts";
 import type { World } from "../world/world.ts";
 
 const tags = ["web", "job"] as const;

@@ -1,15 +1,15 @@
 /** Storm profiles: the fleet size, deployments and fault mix that a seed selects. */
-import type { Prerequisites } from "../../src/model/order.ts";
-import type { Place } from "../../src/model/place.ts";
+import type { Prerequisites } from "../../src/model/deployment/start-order.ts";
+import type { Place } from "../../src/model/scheduling/constraints.ts";
 import type { Probe } from "../../src/model/container/probe.ts";
 import type { Rng } from "../../src/core/rng.ts";
-import type { ContainerTemplate, PortSpec, ReplicaTemplate } from "../../src/model/spec.ts";
+import type { ContainerTemplate, PortSpec, ReplicaTemplate } from "../../src/model/deployment/spec.ts";
 import {
   containerDefaults,
   containerResourcesDefault,
   singleContainer,
   templateDefaults,
-} from "../../src/model/template.ts";
+} from "../../src/model/deployment/template.ts";
 import type { LogOptions } from "../../src/node/log-options.ts";
 
 /** The probability of each action per step, in percent. In the remaining steps nothing happens. */

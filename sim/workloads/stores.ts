@@ -3,8 +3,8 @@
  * `exclusive.ts`.
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
-import type { Holding } from "../../src/model/lock.ts";
-import { ProblemError } from "../../src/model/problem.ts";
+import type { Holding } from "../../src/model/storage/lock.ts";
+import { ProblemError } from "../../src/model/problems/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";

@@ -2,7 +2,7 @@
 import type { WriteResponse } from "../../src/api/writes.ts";
 import type { Rng } from "../../src/core/rng.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
-import { ProblemError, type Problem } from "../../src/model/problem.ts";
+import { ProblemError, type Problem } from "../../src/model/problems/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import type { WriteLedger } from "../checkers/writes.ts";
 import type { SimulatedNode, World } from "../world/world.ts";

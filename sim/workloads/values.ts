@@ -3,7 +3,7 @@
  * long storm, with locks.
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
-import { ProblemError } from "../../src/model/problem.ts";
+import { ProblemError } from "../../src/model/problems/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";

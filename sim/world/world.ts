@@ -28,8 +28,8 @@ import { containerLabel, promiseLabel } from "../../src/core/supervisor/containe
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { Ipv4Range } from "../../src/model/network/ipv4-range.ts";
-import { protocolVersions } from "../../src/model/protocol.ts";
-import { ProblemError } from "../../src/model/problem.ts";
+import { protocolVersions } from "../../src/model/fleet/protocol.ts";
+import { ProblemError } from "../../src/model/problems/problem.ts";
 import type { NodeId, PromiseId } from "../../src/model/ids.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Entropy } from "../../src/ports/entropy.ts";
@@ -45,7 +45,7 @@ import type { Store } from "../../src/ports/store.ts";
 import type { Transport } from "../../src/ports/transport.ts";
 import { FileSeal } from "../../src/node/identity/file-seal.ts";
 import { Keyring } from "../../src/node/identity/keyring.ts";
-import type { KeyChain } from "../../src/model/key-chain.ts";
+import type { KeyChain } from "../../src/model/fleet/key-chain.ts";
 import { guardedTransport } from "./guarded-transport.ts";
 import { echoSession } from "./echo.ts";
 import {

@@ -1,6 +1,6 @@
 /** The API for access grants. */
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import type { AccessChange, Grant, GrantRequest } from "../model/permissions/access.ts";
 
 export interface AccessApi {

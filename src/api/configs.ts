@@ -1,10 +1,10 @@
 /** The API for configs and secrets. */
-import type { ConfigWriteResponse, ConfigKind, ConfigVersion, ConfigView } from "../model/config.ts";
+import type { ConfigWriteResponse, ConfigKind, ConfigVersion, ConfigView } from "../model/storage/config.ts";
 import type { FileContent } from "../model/container/file-content.ts";
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
-import type { DiscardOption } from "../model/unnamed-data.ts";
+import type { DiscardOption } from "../model/storage/unnamed-data.ts";
 import type { WriteOptions } from "./writes.ts";
 
 export type ConfigResult<T> = Promise<Outcome<T, Problem>>;

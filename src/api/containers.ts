@@ -2,7 +2,7 @@
 import type { ExecRequest, ExecSession, TerminalSize } from "../model/container/exec.ts";
 import type { LogLine } from "../model/container/log-line.ts";
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
 import type { PastUsageQuery, PastUsageView } from "../model/usage/past-usage.ts";
 import type { UsageView } from "../model/usage/usage.ts";

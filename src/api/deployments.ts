@@ -1,14 +1,14 @@
 /** The API for deployments and jobs. */
-import type { HistoryEvent } from "../model/event.ts";
+import type { HistoryEvent } from "../model/cohort/event.ts";
 import type { Pin, ResolvedTag } from "../model/images/pin.ts";
 import type { RunsView, RunChange } from "../model/jobs/job.ts";
-import type { ListedDeployment } from "../model/listed-deployment.ts";
+import type { ListedDeployment } from "../model/deployment/listed-deployment.ts";
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
-import type { SpecVersion } from "../model/spec-version.ts";
-import type { DeploymentSpec } from "../model/spec.ts";
-import type { DeclaredOrder } from "../model/version-order.ts";
+import type { SpecVersion } from "../model/deployment/spec-version.ts";
+import type { DeploymentSpec } from "../model/deployment/spec.ts";
+import type { DeclaredOrder } from "../model/deployment/update-order.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
 import type { WriteResponse, WriteOptions } from "./writes.ts";
 

@@ -1,8 +1,8 @@
 /** The API for nodes and invites. */
-import type { Availability } from "../model/member.ts";
-import type { MarksChange, NodeMarks } from "../model/node-marks.ts";
+import type { Availability } from "../model/fleet/member.ts";
+import type { MarksChange, NodeMarks } from "../model/fleet/labels-and-taints.ts";
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
 import type { TargetGroup } from "../model/usage/scrape-target.ts";
 import type { InvitesView, NodeView, PromiseView, StatusView } from "../model/views.ts";

@@ -1,6 +1,6 @@
 /** The API for the images of one node. */
 import type { Image, ImageDetails, PruneReport, PullProgress, StoredImage } from "../model/images/image.ts";
-import type { PullPolicy } from "../model/spec.ts";
+import type { PullPolicy } from "../model/deployment/spec.ts";
 
 /** An event of a long-running image operation: a progress report, or a finished image. */
 export type ImageEvent =

@@ -1,7 +1,7 @@
 /** The API for namespaces and their quotas. */
 import type { NamespaceChange, NamespaceView } from "../model/network/network-views.ts";
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import type { Intent, Quota } from "../model/quota/quota.ts";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
 

@@ -1,7 +1,7 @@
 /** The API for network status, name lookups and packet traces. */
 import type { NameView, NetworkView, TraceView, PacketPort } from "../model/network/network-views.ts";
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 
 /** A packet to trace. `from` and `to` are `web/1`, `shop/web/1`, `web`, or a node name. */
 export interface TraceRequest {

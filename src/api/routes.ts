@@ -2,15 +2,15 @@
  * The request and response types of every route. The client's calls are checked against this table, and so are the server's
  * endpoints (`server/routes.ts`).
  */
-import type { ConfigVersion, ConfigView, ConfigWriteResponse } from "../model/config.ts";
+import type { ConfigVersion, ConfigView, ConfigWriteResponse } from "../model/storage/config.ts";
 import type { FileContent } from "../model/container/file-content.ts";
-import type { HistoryEvent } from "../model/event.ts";
+import type { HistoryEvent } from "../model/cohort/event.ts";
 import type { StoredImage, ImageDetails, PruneReport } from "../model/images/image.ts";
 import type { ResolvedTag } from "../model/images/pin.ts";
 import type { RunsView } from "../model/jobs/job.ts";
-import type { LockLine } from "../model/lock.ts";
-import type { Availability } from "../model/member.ts";
-import type { MoveRequest, MoveView, MovesView } from "../model/move.ts";
+import type { LockLine } from "../model/storage/lock.ts";
+import type { Availability } from "../model/fleet/member.ts";
+import type { MoveRequest, MoveView, MovesView } from "../model/storage/volume-move.ts";
 import type {
   NamespaceView,
   NamespaceChange,
@@ -18,13 +18,13 @@ import type {
   NameView,
   TraceView,
 } from "../model/network/network-views.ts";
-import type { MarksChange } from "../model/node-marks.ts";
+import type { MarksChange } from "../model/fleet/labels-and-taints.ts";
 import type { Quota, Intent } from "../model/quota/quota.ts";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
-import type { ProblemReport, ProblemReceipt } from "../model/reported-problems.ts";
+import type { ProblemReport, ProblemReceipt } from "../model/problems/reported-problems.ts";
 import type { AccessView, AccessChange } from "../model/permissions/access.ts";
 import type { Role, SelfView } from "../model/permissions/caller.ts";
-import type { Protocol, PullPolicy, DeploymentSpec } from "../model/spec.ts";
+import type { Protocol, PullPolicy, DeploymentSpec } from "../model/deployment/spec.ts";
 import type {
   ValuesView,
   ReadValue,
@@ -32,9 +32,9 @@ import type {
   StoreView,
   RecoveryConsent,
   SavedStore,
-} from "../model/store.ts";
-import type { DiagnosedDeployment } from "../model/trouble.ts";
-import type { DiscardOption } from "../model/unnamed-data.ts";
+} from "../model/storage/store.ts";
+import type { DiagnosedDeployment } from "../model/problems/diagnosis.ts";
+import type { DiscardOption } from "../model/storage/unnamed-data.ts";
 import type { PastUsageView, PastUsageQuery } from "../model/usage/past-usage.ts";
 import type { Gauge } from "../model/usage/program-gauge.ts";
 import type { UsageView } from "../model/usage/usage.ts";
@@ -46,7 +46,7 @@ import type {
   InvitesView,
   VolumesView,
 } from "../model/views.ts";
-import type { WatchRequest, WatchLine } from "../model/watch.ts";
+import type { WatchRequest, WatchLine } from "../model/watch/stream.ts";
 import type { LogQuery, ReplicaLogLine, ContainerChoice } from "./containers.ts";
 import type { RolloutChange } from "./deployments.ts";
 import type { NodeAvailability, MarkedNode, ForgottenView, FleetApi } from "./fleet.ts";

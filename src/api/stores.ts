@@ -1,7 +1,7 @@
 /** The API for stores: values and locks. */
-import type { Holding, LockLine } from "../model/lock.ts";
+import type { Holding, LockLine } from "../model/storage/lock.ts";
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import type {
   RecoveryConsent,
   ReadValue,
@@ -11,7 +11,7 @@ import type {
   ValueConditions,
   ValuesView,
   ValueWritten,
-} from "../model/store.ts";
+} from "../model/storage/store.ts";
 import type { WriteOptions } from "./writes.ts";
 
 export interface StoreReadOptions {

@@ -1,8 +1,8 @@
 /** The API for volumes, and for moving them between nodes. */
 import type { NodeId } from "../model/ids.ts";
-import type { MoveRequest, MovesView, MoveView } from "../model/move.ts";
+import type { MoveRequest, MovesView, MoveView } from "../model/storage/volume-move.ts";
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
 import type { VolumesView, VolumeView } from "../model/views.ts";
 

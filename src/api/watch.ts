@@ -1,7 +1,7 @@
 /** The API for watch streams. */
 import type { Outcome } from "../model/outcome.ts";
-import type { Problem } from "../model/problem.ts";
-import type { Versions, WatchKind, WatchLine, WatchRequest } from "../model/watch.ts";
+import type { Problem } from "../model/problems/problem.ts";
+import type { Versions, WatchKind, WatchLine, WatchRequest } from "../model/watch/stream.ts";
 
 export interface RoutesQuery {
   /** `NAMESPACE/NAME`. */

@@ -1,5 +1,5 @@
 /** Options and response that the API's writes share. */
-import type { Advice } from "../model/advice.ts";
+import type { Advice } from "../model/problems/advice.ts";
 import type { DeploymentId } from "../model/ids.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
 

@@ -9,7 +9,7 @@ import { kinds } from "./kinds.ts";
 import { joined, nothingWritten, writeEach, type SeveralWrites } from "./batch-writes.ts";
 import { refuseUnreadPrune } from "./prune-guard.ts";
 import { waitForAll } from "./waiting.ts";
-import { deploymentName } from "../model/spec.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
 
 const pruneWaitMs = 60_000;
 

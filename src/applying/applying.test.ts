@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, renameSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 import { tagsPerRequestMax } from "../model/images/pin.ts";
-import { deploymentName } from "../model/spec.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { apply } from "./apply.ts";
 import { asApplication, type Declared } from "./declared.ts";

@@ -1,6 +1,6 @@
 /** Performs one write for each of several declarations, and collects the results. */
-import { ProblemError } from "../model/problem.ts";
-import { deploymentName } from "../model/spec.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
 import type { Key, Write } from "./kind.ts";
 
 /** A pending write. */

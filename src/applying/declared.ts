@@ -1,6 +1,6 @@
 /** The input of one apply: the declarations, and the applications that they define completely. */
-import type { Declaration } from "../model/declaration.ts";
-import { deploymentName } from "../model/spec.ts";
+import type { Declaration } from "../model/deployment/declaration.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
 import type { Composed } from "../manifest/compose/compose.ts";
 import { OpenQuestion, usageError } from "./failures.ts";
 import type { Key } from "./kind.ts";

@@ -1,8 +1,8 @@
 /** Reads and validates manifests, directories of manifests and Compose files. */
 import { readdir, realpath, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { namespaceDefault } from "../model/declaration.ts";
-import { ProblemError } from "../model/problem.ts";
+import { namespaceDefault } from "../model/deployment/declaration.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import { readAtMost } from "../client/bounded-input.ts";
 import { readCompose } from "../manifest/compose/compose.ts";
 import { isComposeText } from "../manifest/compose/files/detect.ts";

@@ -2,9 +2,9 @@
  * The interface that each kind of declaration implements. A kind receives all declarations and picks its own,
  * because declarations often depend on each other.
  */
-import type { Declaration, DeclarationKind } from "../model/declaration.ts";
+import type { Declaration, DeclarationKind } from "../model/deployment/declaration.ts";
 import type { Outcome } from "../model/outcome.ts";
-import type { FilePlace } from "../model/problem.ts";
+import type { FilePlace } from "../model/problems/problem.ts";
 import type { MusterClient } from "../client/muster-client.ts";
 import type { WaitOptions } from "../client/waiting/wait.ts";
 import type { Fields } from "../manifest/manifest-text.ts";

@@ -1,5 +1,5 @@
 /** The kinds of declaration. */
-import type { DeclarationKind } from "../model/declaration.ts";
+import type { DeclarationKind } from "../model/deployment/declaration.ts";
 import { deploymentKind } from "./deployments/deployment-kind.ts";
 import type { Kind } from "./kind.ts";
 

@@ -3,10 +3,10 @@
  * every file.
  */
 import { defined } from "../model/assert.ts";
-import type { Declaration, DeclarationKind } from "../model/declaration.ts";
+import type { Declaration, DeclarationKind } from "../model/deployment/declaration.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
-import type { FilePlace, Problem } from "../model/problem.ts";
-import { deploymentName } from "../model/spec.ts";
+import type { FilePlace, Problem } from "../model/problems/problem.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
 import { parseName } from "../manifest/values/fields.ts";
 import { formatPlace, manifestProblem } from "../manifest/manifest.ts";
 import { readSource, type Fault, type SourceDocument } from "../manifest/yaml/source.ts";

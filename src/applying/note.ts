@@ -1,7 +1,7 @@
 /** Warnings and information about a change. A note never prevents an apply. */
 import type { Blocked } from "../model/ingress/owners.ts";
-import type { HostPort } from "../model/network/port-place.ts";
-import type { DeploymentProblem } from "../model/trouble.ts";
+import type { HostPort } from "../model/network/host-port.ts";
+import type { DeploymentProblem } from "../model/problems/diagnosis.ts";
 
 /** A tag whose digest changed. The digests are abbreviated. */
 export interface MovedTag {

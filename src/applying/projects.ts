@@ -4,10 +4,10 @@
  */
 import { lstatSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { deploymentsIn } from "../model/declaration.ts";
+import { deploymentsIn } from "../model/deployment/declaration.ts";
 import type { DeploymentName } from "../model/ids.ts";
-import { deploymentName, type DeploymentSpec } from "../model/spec.ts";
-import { sharedVolumesOf } from "../model/template.ts";
+import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
+import { sharedVolumesOf } from "../model/deployment/template.ts";
 import { isComposeText } from "../manifest/compose/files/detect.ts";
 import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
 import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";

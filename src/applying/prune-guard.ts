@@ -4,8 +4,8 @@
  */
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
-import { labelOf } from "../model/label.ts";
-import { deploymentName } from "../model/spec.ts";
+import { labelOf } from "../model/deployment/dns-label.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
 import { isBelow } from "../manifest/compose/files/disk.ts";
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
 import { readText } from "../manifest/yaml/decoding.ts";

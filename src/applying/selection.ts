@@ -1,6 +1,6 @@
 /** Selects declarations by name. */
-import type { Declaration } from "../model/declaration.ts";
-import { deploymentName } from "../model/spec.ts";
+import type { Declaration } from "../model/deployment/declaration.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
 import type { Declared } from "./declared.ts";
 import { usageError } from "./failures.ts";
 

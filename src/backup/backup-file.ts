@@ -6,7 +6,7 @@ import { runFields } from "../wire/job.ts";
 import { createCipheriv, createDecipheriv, randomBytes, scryptSync } from "node:crypto";
 import * as v from "valibot";
 import type { AccessView } from "../model/permissions/access.ts";
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import type { NamedQuota } from "../model/quota/quota.ts";
 import type { IdentityFiles } from "../node/identity/identity.ts";
 import { usersSchema, quotasSchema, type SavedDeployment } from "../node/identity/restored.ts";
@@ -17,7 +17,7 @@ import { specSchema } from "../server/bodies.ts";
 import { closedObject } from "../manifest/validation/check.ts";
 import { checkDocument } from "../manifest/validation/errors.ts";
 import { formatPath, type PathKey } from "../manifest/field-path.ts";
-import type { SavedStore } from "../model/store.ts";
+import type { SavedStore } from "../model/storage/store.ts";
 import { savedStoreSchema } from "../node/identity/saved-store.ts";
 
 /** The keys and certificates with which a fleet's machines and invites authenticate each other. */

@@ -6,7 +6,7 @@
 import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs";
 import * as v from "valibot";
 import { errorMessage } from "../model/error-message.ts";
-import { ProblemError, type Problem } from "../model/problem.ts";
+import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import { issueNodeCertificate } from "../node/identity/certificates.ts";
 import { fingerprintOf, saveIdentity, type IdentityFiles } from "../node/identity/identity.ts";
 import type { JoinDial } from "../node/identity/join.ts";

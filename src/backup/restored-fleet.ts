@@ -3,7 +3,7 @@
  * to disk (restore-child.ts).
  */
 import { runProgram } from "../linux/run-program.ts";
-import { ProblemError, type Problem } from "../model/problem.ts";
+import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import type { RestoreRequest } from "./restore-child.ts";
 
 /** Timeout for the child. Decrypting a large file takes a few seconds on a slow machine. */

@@ -1,6 +1,6 @@
 /** Collects a fleet's stores for a backup. */
-import { ProblemError } from "../model/problem.ts";
-import { storeName, storeLabelPrefix, type SavedStore } from "../model/store.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import { storeName, storeLabelPrefix, type SavedStore } from "../model/storage/store.ts";
 import type { StoreClient } from "../client/store-client.ts";
 
 export interface SavedStores {

@@ -6,14 +6,14 @@ import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 import { waitFor } from "../../test/wait-for.ts";
 import { withoutReadiness } from "../../test/without-readiness.ts";
 import { ok, refused } from "../model/outcome.ts";
-import type { ContainerReport } from "../model/promise.ts";
-import type { DeploymentSpec } from "../model/spec.ts";
+import type { ContainerReport } from "../model/cohort/promise.ts";
+import type { DeploymentSpec } from "../model/deployment/spec.ts";
 import type { DeploymentView, PromiseView } from "../model/views.ts";
 import type { Agent } from "../node/agent.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { runCli } from "./run-cli.ts";
-import { containerResourcesDefault, singleContainer } from "../model/template.ts";
-import { isKnown, type ListedDeployment } from "../model/listed-deployment.ts";
+import { containerResourcesDefault, singleContainer } from "../model/deployment/template.ts";
+import { isKnown, type ListedDeployment } from "../model/deployment/listed-deployment.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-cli-"));
 const images = ["nginx", "nginx:1.27", "nginx:1.26", "db:1", "httpd", "redis"];

@@ -1,9 +1,9 @@
 /** The client for configs and secrets. */
 import type { DeploymentKey } from "../api/deployments.ts";
 import type { Route } from "../api/routes.ts";
-import type { ConfigKind } from "../model/config.ts";
+import type { ConfigKind } from "../model/storage/config.ts";
 import { contentOfBytes } from "../model/container/file-content.ts";
-import type { DiscardOption } from "../model/unnamed-data.ts";
+import type { DiscardOption } from "../model/storage/unnamed-data.ts";
 import type { ResponseOf, RequestOf } from "./http/calls.ts";
 
 type JsonRequest = <const R extends Route>(route: R, sent: RequestOf<R>) => Promise<ResponseOf<R>>;

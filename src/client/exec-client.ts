@@ -1,7 +1,7 @@
 /** The client side of an exec session: an ExecSession over a WebSocket. */
 import { resolve } from "node:path";
 import type { ExecSession } from "../model/container/exec.ts";
-import { ProblemError, type Problem } from "../model/problem.ts";
+import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import {
   decodeFrame,
   encodeFrame,

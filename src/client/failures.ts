@@ -1,6 +1,6 @@
 /** Errors for API calls that fail without a response. */
 import { accessSync, constants } from "node:fs";
-import { ProblemError, type Problem } from "../model/problem.ts";
+import { ProblemError, type Problem } from "../model/problems/problem.ts";
 
 /** The caller cancelled the request. The request may have been applied, or may still be. */
 export class Interrupted extends Error {

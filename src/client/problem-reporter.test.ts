@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { waitFor } from "../../test/wait-for.ts";
-import { ProblemError } from "../model/problem.ts";
-import { problemLimits } from "../model/reported-problems.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import { problemLimits } from "../model/problems/reported-problems.ts";
 import { ProblemReporter, type ProgramProblem } from "./problem-reporter.ts";
 
 const disk = { id: "disk", message: "the disk is full" };

@@ -1,13 +1,13 @@
 /** Keeps a program's current problems reported to its agent, so that `muster ps`, the metrics and notify show them. */
 import { createHash } from "node:crypto";
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import {
   areSameProblems,
   problemLimits,
   problemTtlMs,
   type ProgramProblem,
-} from "../model/reported-problems.ts";
-import { sanitize } from "../model/unseen.ts";
+} from "../model/problems/reported-problems.ts";
+import { sanitize } from "../model/sanitize.ts";
 import type { MusterClient } from "./muster-client.ts";
 
 export type { ProgramProblem };

@@ -3,8 +3,8 @@
  * ProblemError. A failed condition has the code `changed`.
  */
 import type { Route } from "../api/routes.ts";
-import type { Holding, LockLine } from "../model/lock.ts";
-import { ProblemError } from "../model/problem.ts";
+import type { Holding, LockLine } from "../model/storage/lock.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import {
   type RecoveryConsent,
   valueKeyPattern,
@@ -15,7 +15,7 @@ import {
   type ValueConditions,
   type ValuesView,
   type ValueWritten,
-} from "../model/store.ts";
+} from "../model/storage/store.ts";
 import type { ResponseOf, Item, RequestOf } from "./http/calls.ts";
 import type { CallOptions } from "./http/send.ts";
 import { writeHeaders } from "./http/write-headers.ts";

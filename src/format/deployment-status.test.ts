@@ -1,10 +1,10 @@
 /** Tests the diagnosis of a deployment's problems together with its status line. */
 import { expect, test } from "bun:test";
 import type { NodeNetworkView } from "../model/network/network-views.ts";
-import { askedRestartCause } from "../model/promise.ts";
-import type { PortSpec } from "../model/spec.ts";
-import { singleContainer } from "../model/template.ts";
-import { problemsOf, type Circumstances } from "../model/trouble.ts";
+import { askedRestartCause } from "../model/cohort/promise.ts";
+import type { PortSpec } from "../model/deployment/spec.ts";
+import { singleContainer } from "../model/deployment/template.ts";
+import { problemsOf, type Circumstances } from "../model/problems/diagnosis.ts";
 import type { ContainerView, DeploymentView, ReplicaView, RolloutView } from "../model/views.ts";
 import { formatStatus, formatProblem } from "./deployment-status.ts";
 

@@ -1,17 +1,17 @@
-/** Formats a deployment's problems and suggested fixes. The diagnosis itself is in src/model/trouble.ts. */
-import { commandOf } from "../model/advice-words.ts";
-import type { Advice } from "../model/advice.ts";
+/** Formats a deployment's problems and suggested fixes. The diagnosis itself is in src/model/problems/diagnosis.ts. */
+import { commandOf } from "../model/problems/advice-text.ts";
+import type { Advice } from "../model/problems/advice.ts";
 import { unreachable } from "../model/assert.ts";
 import type { DeploymentName } from "../model/ids.ts";
 import { formatOpenRun } from "../model/jobs/open-run.ts";
-import { formatLimitHits } from "../model/limit-hits.ts";
+import { formatLimitHits } from "../model/problems/limit-hits.ts";
 import { loadImageAdvice } from "../model/images/missing-image.ts";
-import { formatWaitingForData } from "../model/obstacle.ts";
-import { formatHostPort } from "../model/network/port-place.ts";
-import { deploymentName } from "../model/spec.ts";
-import type { Symptom, Help, DeploymentProblem } from "../model/trouble.ts";
+import { formatWaitingForData } from "../model/scheduling/unschedulable.ts";
+import { formatHostPort } from "../model/network/host-port.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
+import type { Symptom, Help, DeploymentProblem } from "../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../model/views.ts";
-import { formatCycle } from "../model/order.ts";
+import { formatCycle } from "../model/deployment/start-order.ts";
 import { formatAge } from "./duration.ts";
 import { listed } from "./connectivity.ts";
 import { formatJobStatus, formatActiveRun } from "./job-status.ts";

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { World } from "../core/cohort/testing/simulated-fleet.ts";
 import { badVersion, specOf } from "../core/cohort/testing/simulated-node.ts";
-import { historyKinds, type HistoryEvent, type HistoryKind } from "../model/event.ts";
+import { historyKinds, type HistoryEvent, type HistoryKind } from "../model/cohort/event.ts";
 import { formatCause, formatKind, formatReason, formatSchedulingReasons } from "./event-cause.ts";
 
 /** Words that must not reach users. If a test finds one, reword the new cause; if it is already released, add a rule. */

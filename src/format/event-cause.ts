@@ -2,7 +2,7 @@
  * Plain English for the causes in a deployment's history. Causes are replicated state that every release must compute
  * identically, so they are never reworded where they are written. JSON output keeps the stored text.
  */
-import type { HistoryEvent, HistoryKind } from "../model/event.ts";
+import type { HistoryEvent, HistoryKind } from "../model/cohort/event.ts";
 import { hostAccess } from "./refusal.ts";
 import { createRewording, lookUp, type Table } from "./rewording.ts";
 

@@ -1,7 +1,7 @@
 /** Formats the status of jobs and their runs. */
 import { counted } from "./counting.ts";
 import type { JobView, Run } from "../model/jobs/job.ts";
-import { isOverdue, type RunAtWork } from "../model/jobs/job-trouble.ts";
+import { isOverdue, type RunAtWork } from "../model/jobs/job-problems.ts";
 import { formatAge } from "./duration.ts";
 import { formatReason } from "./event-cause.ts";
 

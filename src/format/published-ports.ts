@@ -1,6 +1,6 @@
-import { anyPort, type PortSpec } from "../model/spec.ts";
+import { anyPort, type PortSpec } from "../model/deployment/spec.ts";
 import type { ReplicaView } from "../model/views.ts";
-import { placeOf, formatHostPort } from "../model/network/port-place.ts";
+import { placeOf, formatHostPort } from "../model/network/host-port.ts";
 
 /**
  * Formats a deployment's published ports. They are open on every node, except for automatic ports, which each

@@ -1,6 +1,6 @@
 /** Messages about quotas. */
-import { advise, brieflyForEach } from "../model/advice-words.ts";
-import type { Problem } from "../model/problem.ts";
+import { advise, brieflyForEach } from "../model/problems/advice-text.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import { sumOf, type QuotaResource } from "../model/quota/quota.ts";
 import type { Breach } from "../model/quota/verdict.ts";
 import { formatMemory } from "./bytes.ts";

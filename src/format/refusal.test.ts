@@ -6,7 +6,7 @@ import { specOf } from "../core/cohort/testing/simulated-node.ts";
 import { defined } from "../model/assert.ts";
 import { machineProblem } from "../model/permissions/confinement.ts";
 import { machineAccesses } from "../model/permissions/machine-access.ts";
-import { deploymentName, type DeploymentSpec } from "../model/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
 import { formatRefusal } from "./refusal.ts";
 
 const spec = specOf(1, 1, true);

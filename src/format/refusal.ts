@@ -2,10 +2,10 @@
  * Plain English for the refusals that a cohort computes when it applies a request. A refusal is stored in the replicated
  * state as the request's response, so every release must compute the same text. The API rewords it in its response.
  */
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import { createRewording, type Table } from "./rewording.ts";
 
-/** The kinds of host access, as `accessRules` in model/node-policy.ts stores them. */
+/** The kinds of host access, as `accessRules` in model/fleet/node-policy.ts stores them. */
 export const hostAccess: Table = {
   "program of the machine": "a host process",
   "runtime but runc, crun and runsc": "a runtime other than runc, crun or runsc",

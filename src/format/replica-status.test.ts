@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { singleContainer } from "../model/template.ts";
-import type { ContainerReport } from "../model/promise.ts";
+import { singleContainer } from "../model/deployment/template.ts";
+import type { ContainerReport } from "../model/cohort/promise.ts";
 import type { DeploymentView, ReplicaView } from "../model/views.ts";
 import { waitsFor } from "./replica-status.ts";
 

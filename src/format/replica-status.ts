@@ -1,6 +1,6 @@
 /** Describes what a replica that is not running yet is waiting for, based on its node's report. */
-import { outlineOf } from "../model/outline.ts";
-import { pullsOf } from "../model/trouble.ts";
+import { outlineOf } from "../model/problems/template-outline.ts";
+import { pullsOf } from "../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView } from "../model/views.ts";
 import { formatReason } from "./event-cause.ts";
 

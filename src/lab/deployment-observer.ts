@@ -4,7 +4,7 @@ import { MusterClient } from "../client/muster-client.ts";
 import { LabError } from "./errors.ts";
 import type { Lab } from "./lab.ts";
 import { isAlive } from "./processes.ts";
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import type { CohortView, DeploymentView, NodeView, ReplicaView } from "../model/views.ts";
 
 /** A node that does not respond within this time is skipped. */

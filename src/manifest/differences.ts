@@ -1,7 +1,7 @@
 /** Computes a field-by-field diff of two specs, using manifest field names. */
 import { exactBytes } from "../format/bytes.ts";
-import type { ContainerTemplate, DeploymentSpec, Mount } from "../model/spec.ts";
-import { mainContainerName } from "../model/template.ts";
+import type { ContainerTemplate, DeploymentSpec, Mount } from "../model/deployment/spec.ts";
+import { mainContainerName } from "../model/deployment/template.ts";
 import { withoutHashes } from "../model/permissions/password-hash.ts";
 import { formatPath, type PathKey } from "./field-path.ts";
 import { writtenMode } from "./schemas/mount-schema.ts";

@@ -1,9 +1,9 @@
 /** Exports a spec as a concise YAML manifest without default values. */
 import * as v from "valibot";
 import { exactBytes } from "../format/bytes.ts";
-import { namespaceDefault } from "../model/declaration.ts";
-import type { DeploymentSpec, Mount } from "../model/spec.ts";
-import { mainContainerName } from "../model/template.ts";
+import { namespaceDefault } from "../model/deployment/declaration.ts";
+import type { DeploymentSpec, Mount } from "../model/deployment/spec.ts";
+import { mainContainerName } from "../model/deployment/template.ts";
 import { tmpfsSource } from "./values/container.ts";
 import { deploymentSchema } from "./schemas/deployment-schema.ts";
 import { hasOnlyMain } from "./differences.ts";

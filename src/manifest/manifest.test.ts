@@ -8,7 +8,7 @@ import { rounds } from "../../test/rounds.ts";
 import fc from "fast-check";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 import { parseManifests } from "../applying/manifests.ts";
 import { formatPlace } from "./manifest.ts";
 import { everyField, manualOfSpec, shortFormNames } from "./manual.ts";

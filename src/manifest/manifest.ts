@@ -1,7 +1,7 @@
 /** Converts a manifest document to a deployment spec, and combines validation errors into one problem. */
 import { refused, type Outcome } from "../model/outcome.ts";
-import type { FilePlace, Problem } from "../model/problem.ts";
-import type { DeploymentSpec } from "../model/spec.ts";
+import type { FilePlace, Problem } from "../model/problems/problem.ts";
+import type { DeploymentSpec } from "../model/deployment/spec.ts";
 import { deploymentSchema } from "./schemas/deployment-schema.ts";
 import { checkInPasses } from "./validation/errors.ts";
 import { withoutInvalidFields } from "./validation/without-invalid-fields.ts";

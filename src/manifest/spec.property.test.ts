@@ -7,10 +7,10 @@ import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import * as v from "valibot";
 import { capabilityNames } from "../model/container/capability.ts";
-import { configNamePattern } from "../model/config.ts";
-import { milestones } from "../model/order.ts";
-import type { Place } from "../model/place.ts";
-import { cpuPercentMax, isAutoscaled } from "../model/scale.ts";
+import { configNamePattern } from "../model/storage/config.ts";
+import { milestones } from "../model/deployment/start-order.ts";
+import type { Place } from "../model/scheduling/constraints.ts";
+import { cpuPercentMax, isAutoscaled } from "../model/deployment/autoscaling.ts";
 import { rounds } from "../../test/rounds.ts";
 import type { Probe, ProbeAction } from "../model/container/probe.ts";
 import { sealedPrefix, visibleContent, withFiles } from "../model/container/secret-file.ts";
@@ -26,8 +26,8 @@ import {
   type Mount,
   type PortSpec,
   type ReplicaTemplate,
-} from "../model/spec.ts";
-import type { UpdatePolicy } from "../model/update.ts";
+} from "../model/deployment/spec.ts";
+import type { UpdatePolicy } from "../model/deployment/update-policy.ts";
 import { decode, encode } from "../wire/codec.ts";
 import { templateHashOf } from "../wire/digest.ts";
 import { specSchema as peerSpecSchema } from "../wire/nouns.ts";
@@ -35,11 +35,11 @@ import { templateSchema } from "../wire/template.ts";
 import { specSchema } from "../server/bodies.ts";
 import { differences } from "./differences.ts";
 import { withoutConflicts, withScale } from "./testing/fitting-harness.ts";
-import type { Json } from "../model/programs.ts";
+import type { Json } from "../model/deployment/programs.ts";
 import { hostConflicts } from "./schemas/hosts-schema.ts";
 import { settings, text } from "./testing/texts-harness.ts";
 import { manifestText, shortManifest } from "./manifest-text.ts";
-import { deploymentsIn } from "../model/declaration.ts";
+import { deploymentsIn } from "../model/deployment/declaration.ts";
 import { parseManifests } from "../applying/manifests.ts";
 import { prerequisitesOf } from "./schemas/after-schema.ts";
 import { parseCpu, parseMemory, parseDuration } from "./values/quantity.ts";

@@ -1,19 +1,19 @@
 /** The API's response types, which the server and the CLI share. */
-import type { OldCopyView } from "./move.ts";
+import type { OldCopyView } from "./storage/volume-move.ts";
 import type { JobView } from "./jobs/job.ts";
-import type { Advice } from "./advice.ts";
+import type { Advice } from "./problems/advice.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "./ids.ts";
 import type { MachineAccess } from "./permissions/machine-access.ts";
-import type { MemberCondition, MemberStatus } from "./member.ts";
+import type { MemberCondition, MemberStatus } from "./fleet/member.ts";
 import type { Pin } from "./images/pin.ts";
-import type { ContainerPhase, ContainerReport, InstancePhase } from "./promise.ts";
-import type { Obstacle, Why } from "./obstacle.ts";
-import type { Prerequisites } from "./order.ts";
+import type { ContainerPhase, ContainerReport, InstancePhase } from "./cohort/promise.ts";
+import type { Obstacle, Why } from "./scheduling/unschedulable.ts";
+import type { Prerequisites } from "./deployment/start-order.ts";
 import type { ReplicaLimits } from "./quota/quota.ts";
-import type { ReportedProblem } from "./reported-problems.ts";
-import type { DeploymentSpec, PortSpec, Resources } from "./spec.ts";
-import type { OpenEnum } from "./told.ts";
-import type { ScaleView } from "./scale.ts";
+import type { ReportedProblem } from "./problems/reported-problems.ts";
+import type { DeploymentSpec, PortSpec, Resources } from "./deployment/spec.ts";
+import type { OpenEnum } from "./open-enum.ts";
+import type { ScaleView } from "./deployment/autoscaling.ts";
 
 export interface NodeView {
   readonly id: NodeId;

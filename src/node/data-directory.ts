@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { errorMessage } from "../model/error-message.ts";
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 
 /** Entries that an agent creates in its data directory, plus those of a new file system. */
 const knownNames: ReadonlySet<string> = new Set([

@@ -1,6 +1,6 @@
 /** Node settings, resolved once at startup. */
 import type { Ipv4Range } from "../model/network/ipv4-range.ts";
-import type { NodePolicy } from "../model/node-policy.ts";
+import type { NodePolicy } from "../model/fleet/node-policy.ts";
 import type { Admitter } from "../model/views.ts";
 import type { LogOptions } from "./log-options.ts";
 import type { Address, PeerAddress } from "../ports/transport.ts";
@@ -103,6 +103,6 @@ export interface AgentOptions {
    */
   readonly awaitsEdge?: true;
   readonly pid: number;
-  /** Lowest and highest protocol version that the node advertises (model/protocol.ts). */
+  /** Lowest and highest protocol version that the node advertises (model/fleet/protocol.ts). */
   readonly protocolVersions: readonly [min: number, max: number];
 }

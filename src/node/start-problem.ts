@@ -1,6 +1,6 @@
 /** Maps agent startup errors to problems with a suggested fix. */
-import { advise } from "../model/advice-words.ts";
-import { ProblemError } from "../model/problem.ts";
+import { advise } from "../model/problems/advice-text.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import { RuntimeError } from "../ports/container-runtime.ts";
 import { FabricError } from "../ports/fabric.ts";
 import { WireError } from "../wire/wire-error.ts";

@@ -7,19 +7,19 @@
  * one and removing a missing one all succeed. Calls for different containers may be concurrent. The
  * supervisor serialises the calls for one container. Methods reject with RuntimeError.
  */
-import type { Advice } from "../model/advice.ts";
+import type { Advice } from "../model/problems/advice.ts";
 import type { TerminalSize, ExecRequest, ExecSession } from "../model/container/exec.ts";
 import type { LogLine } from "../model/container/log-line.ts";
 import { errorMessage } from "../model/error-message.ts";
-import type { LimitCounts } from "../model/limit-hits.ts";
+import type { LimitCounts } from "../model/problems/limit-hits.ts";
 import type {
   FileSpec,
   ContainerResources,
   Propagation,
   RuntimeSettings,
   SharedSettings,
-} from "../model/spec.ts";
-import type { MachineNamespace } from "../model/template.ts";
+} from "../model/deployment/spec.ts";
+import type { MachineNamespace } from "../model/deployment/template.ts";
 import type { ContainerCounters } from "../model/usage/usage.ts";
 
 /** A mount in the container's file system. The caller has already resolved volumes to host directories. */

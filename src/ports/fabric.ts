@@ -7,8 +7,8 @@
  * host. After the last `detach`, only kernel settings remain.
  */
 import type { AddressFamily, ReplicaNetwork } from "../model/network/endpoints.ts";
-import type { HostPort } from "../model/network/port-place.ts";
-import type { NetworkMode, PortSpec, Protocol } from "../model/spec.ts";
+import type { HostPort } from "../model/network/host-port.ts";
+import type { NetworkMode, PortSpec, Protocol } from "../model/deployment/spec.ts";
 
 /**
  * The node's addresses as seen from its replicas. A host resolver that listens only on loopback is reachable

@@ -10,7 +10,7 @@
  */
 import type { Image, StoredImage, ImageDetails, PullProgress, PruneReport } from "../model/images/image.ts";
 import type { Pin } from "../model/images/pin.ts";
-import type { PullPolicy } from "../model/spec.ts";
+import type { PullPolicy } from "../model/deployment/spec.ts";
 
 /** The images that must not be removed, by user-written reference or by digest. */
 export interface ImageUse {

@@ -9,11 +9,11 @@
  * The configuration survives an agent restart in the kernel, not in the adapter. A restarted agent must
  * declare everything again. Until it calls `settled`, nothing from the previous agent run is removed.
  */
-import type { Advice } from "../model/advice.ts";
+import type { Advice } from "../model/problems/advice.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../model/ids.ts";
 import type { PacketPlace, BlockingChain, PacketPort } from "../model/network/network-views.ts";
 import type { Caller } from "../model/network/reach.ts";
-import type { PortSpec } from "../model/spec.ts";
+import type { PortSpec } from "../model/deployment/spec.ts";
 import type { Endpoint } from "./fabric.ts";
 
 /** This node's identity and addresses in the overlay. */

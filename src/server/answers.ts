@@ -24,13 +24,13 @@ import type { ImageDetails, PruneReport, StoredImage } from "../model/images/ima
 import { runsViewOf } from "../wire/job.ts";
 import { apiScopes } from "../model/permissions/program.ts";
 import { roles, type SelfView } from "../model/permissions/caller.ts";
-import { historyKinds, type HistoryEvent } from "../model/event.ts";
-import { availabilities, memberConditions, memberStatuses } from "../model/member.ts";
+import { historyKinds, type HistoryEvent } from "../model/cohort/event.ts";
+import { availabilities, memberConditions, memberStatuses } from "../model/fleet/member.ts";
 import type { NamespaceChange, NamespaceView, NetworkView } from "../model/network/network-views.ts";
 import type { ResolvedTag } from "../model/images/pin.ts";
-import { problemCodes, type Problem } from "../model/problem.ts";
-import { protocols } from "../model/spec.ts";
-import type { DiagnosedDeployment } from "../model/trouble.ts";
+import { problemCodes, type Problem } from "../model/problems/problem.ts";
+import { protocols } from "../model/deployment/spec.ts";
+import type { DiagnosedDeployment } from "../model/problems/diagnosis.ts";
 import type { UsageView } from "../model/usage/usage.ts";
 import type { InvitesView, NodeView, StatusView } from "../model/views.ts";
 import { adviceOf } from "../wire/advice.ts";

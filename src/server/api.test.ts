@@ -3,15 +3,15 @@ import { statSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { createMemoryNode } from "../../test/memory-node.ts";
 import { defined } from "../model/assert.ts";
-import { ProblemError, type Problem, type ProblemCode } from "../model/problem.ts";
-import { anyPort, type DeploymentSpec } from "../model/spec.ts";
+import { ProblemError, type Problem, type ProblemCode } from "../model/problems/problem.ts";
+import { anyPort, type DeploymentSpec } from "../model/deployment/spec.ts";
 import { AgentUnreachable } from "../client/failures.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { waitUntilReady } from "../client/waiting/wait.ts";
 import { accessToken } from "./access-token.ts";
 import { ResponseValidator } from "./testing/response-harness.ts";
 import { createApi } from "./server.ts";
-import { containerResourcesDefault, singleContainer } from "../model/template.ts";
+import { containerResourcesDefault, singleContainer } from "../model/deployment/template.ts";
 
 const token = "secret";
 const node = await createMemoryNode({

@@ -2,16 +2,16 @@
 import { programsBody } from "../manifest/schemas/programs-schema.ts";
 import * as v from "valibot";
 import { pastSteps } from "../model/usage/past-usage.ts";
-import { availabilities } from "../model/member.ts";
-import { milestones, prerequisitesMax, type Prerequisites } from "../model/order.ts";
-import { canonicalGuarantee, guarantees } from "../model/lease.ts";
+import { availabilities } from "../model/fleet/member.ts";
+import { milestones, prerequisitesMax, type Prerequisites } from "../model/deployment/start-order.ts";
+import { canonicalGuarantee, guarantees } from "../model/cohort/lease.ts";
 import { tagsPerRequestMax } from "../model/images/pin.ts";
-import { constraintsMax, priorities } from "../model/place.ts";
-import { ProblemError } from "../model/problem.ts";
+import { constraintsMax, priorities } from "../model/scheduling/constraints.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import type { Demand, Intent } from "../model/quota/quota.ts";
 import { aliasesMax, callersMax } from "../model/network/reach.ts";
-import { protocols, pullPolicies, replicasMax, type DeploymentSpec } from "../model/spec.ts";
-import { failureActions, updateOrders } from "../model/update.ts";
+import { protocols, pullPolicies, replicasMax, type DeploymentSpec } from "../model/deployment/spec.ts";
+import { failureActions, updateOrders } from "../model/deployment/update-policy.ts";
 import { inviteTtlMsMax, inviteTtlMsMin } from "../node/identity/invite.ts";
 import { closedObject } from "../manifest/validation/check.ts";
 import { checkDocument } from "../manifest/validation/errors.ts";
@@ -29,7 +29,7 @@ import { isFreeLabel, labelValuePattern, taintPattern } from "../manifest/values
 import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { jobValidationErrors, jobSchema } from "./job-body.ts";
 import { parsed, templateSchema } from "./template-body.ts";
-import { cpuPercentMax, scaleConflict } from "../model/scale.ts";
+import { cpuPercentMax, scaleConflict } from "../model/deployment/autoscaling.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;

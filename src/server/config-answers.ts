@@ -5,7 +5,7 @@ import {
   type ConfigWriteResponse,
   type ConfigVersion,
   type ConfigView,
-} from "../model/config.ts";
+} from "../model/storage/config.ts";
 import { countSchema as count, millisSchema } from "../wire/scalars.ts";
 import { declinedSchema, type Checked } from "../wire/template.ts";
 

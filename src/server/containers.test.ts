@@ -3,8 +3,8 @@ import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import type { ExecSession } from "../model/container/exec.ts";
 import { createMemoryNode } from "../../test/memory-node.ts";
 import { ok } from "../model/outcome.ts";
-import { ProblemError } from "../model/problem.ts";
-import { singleContainer } from "../model/template.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import { singleContainer } from "../model/deployment/template.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { waitUntilReady } from "../client/waiting/wait.ts";
 

@@ -6,7 +6,7 @@ import type { BunRequest } from "bun";
 import type { GenericSchema, InferOutput } from "valibot";
 import type { DeploymentKey } from "../api/deployments.ts";
 import type { Caller, Need } from "../model/permissions/caller.ts";
-import { givenUpProblem, ProblemError } from "../model/problem.ts";
+import { givenUpProblem, ProblemError } from "../model/problems/problem.ts";
 import type { NodeApi } from "../node/node-api.ts";
 import type { Checked } from "../wire/template.ts";
 import type { responses } from "./answers.ts";

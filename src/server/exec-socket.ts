@@ -3,7 +3,7 @@
  */
 import type { ExecSession } from "../model/container/exec.ts";
 import type { Outcome } from "../model/outcome.ts";
-import { ProblemError, type Problem } from "../model/problem.ts";
+import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import {
   decodeFrame,
   encodeFrame,

@@ -1,7 +1,7 @@
 /** Idempotency keys for writes. A client that got no response can safely retry with the same key. */
 import type { WriteOptions } from "../api/writes.ts";
 import { rootCaller, type Caller } from "../model/permissions/caller.ts";
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import { sha256Hex } from "../wire/digest.ts";
 import type { HeaderDoc } from "./endpoint.ts";
 

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import * as v from "valibot";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
-import { singleContainer } from "../model/template.ts";
+import { singleContainer } from "../model/deployment/template.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { waitUntilReady } from "../client/waiting/wait.ts";
 import { ResponseValidator, operationOf, schemaErrors } from "./testing/response-harness.ts";

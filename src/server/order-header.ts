@@ -1,8 +1,8 @@
 /** The Muster-Order header, which names the versions of other deployments that a new version waits for. */
 import * as v from "valibot";
-import { ProblemError } from "../model/problem.ts";
-import type { DeploymentSpec } from "../model/spec.ts";
-import { orderOf, type DeclaredOrder } from "../model/version-order.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import type { DeploymentSpec } from "../model/deployment/spec.ts";
+import { orderOf, type DeclaredOrder } from "../model/deployment/update-order.ts";
 import { parseJson } from "../wire/json.ts";
 import { declaredOrderEntries } from "../wire/version-order.ts";
 import type { HeaderDoc } from "./endpoint.ts";

@@ -3,7 +3,7 @@
  * spec, so the same manifest works whatever the tags resolve to.
  */
 import { isTag, pinsField, type Pin } from "../model/images/pin.ts";
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import { parseJson } from "../wire/json.ts";
 import { pinsSchema } from "../wire/nouns.ts";
 import type { HeaderDoc } from "./endpoint.ts";

@@ -1,7 +1,7 @@
 /** Maps problem codes to HTTP statuses. Clients should rely on the code in the body. */
 import { formatRefusal } from "../format/refusal.ts";
 import { errorMessage } from "../model/error-message.ts";
-import { ProblemError, type Problem, type ProblemCode } from "../model/problem.ts";
+import { ProblemError, type Problem, type ProblemCode } from "../model/problems/problem.ts";
 
 const statuses: Readonly<Record<ProblemCode, number>> = {
   "invalid-spec": 422,

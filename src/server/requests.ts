@@ -5,7 +5,7 @@ import type * as v from "valibot";
 import type { DeploymentKey } from "../api/deployments.ts";
 import type { Caller } from "../model/permissions/caller.ts";
 import type { Outcome } from "../model/outcome.ts";
-import { ProblemError, type Problem } from "../model/problem.ts";
+import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import { bodyBytesMax, checked, checkedJson, nameSchema, noQuery, type BodyRules } from "./bodies.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import { problemOf, problemResponse } from "./problem-status.ts";

@@ -4,7 +4,7 @@ import { createMemoryNode } from "../../test/memory-node.ts";
 import * as v from "valibot";
 import { rootCaller } from "../model/permissions/caller.ts";
 import { programCaller } from "../model/permissions/program.ts";
-import type { Route } from "../model/route.ts";
+import type { Route } from "../model/watch/route.ts";
 import { watchFleet } from "../client/streams/watch-fleet.ts";
 import { deploymentSchema } from "../manifest/schemas/deployment-schema.ts";
 import { manifestText, shortManifest } from "../manifest/manifest-text.ts";

@@ -7,7 +7,7 @@ import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
 import type { Caller } from "../model/permissions/caller.ts";
 import { formatCaller } from "../model/permissions/access.ts";
 import { tokenHeader } from "../model/permissions/token.ts";
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import { accessEndpoints } from "./endpoints/access-endpoints.ts";
 import { configEndpoints } from "./endpoints/config-endpoints.ts";
 import { containerEndpoints } from "./endpoints/container-endpoints.ts";

@@ -5,7 +5,7 @@
 import type { Server } from "bun";
 import { chmodSync } from "node:fs";
 import { rootCaller } from "../model/permissions/caller.ts";
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import type { NodeApi } from "../node/node-api.ts";
 import { bearerAuthenticator } from "./access-token.ts";
 import { frameBytesMax } from "../api/exec-frames.ts";

@@ -1,6 +1,6 @@
 /** Unix socket files: checks whether a process is listening on one, and removes stale ones. */
 import { existsSync, lstatSync, unlinkSync } from "node:fs";
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 
 /** sun_path holds 108 bytes, the last of them NUL (unix(7)). */
 const pathBytesMax = 107;

@@ -6,8 +6,8 @@ import { mkdtemp, open, rm, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { formatBytes } from "../format/bytes.ts";
-import { compressionOf } from "../model/images/packing.ts";
-import { ProblemError } from "../model/problem.ts";
+import { compressionOf } from "../model/images/compression.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 
 const spoolBytesMax = 64_000_000_000;
 /** Maximum fraction of the free disk space to use, because other processes write there too. */

@@ -1,7 +1,7 @@
 /** Response schemas of the store endpoints, for the OpenAPI document. */
-import type { LockLine } from "../model/lock.ts";
+import type { LockLine } from "../model/storage/lock.ts";
 import * as v from "valibot";
-import type { StoreView, ValuesView, ValueWritten } from "../model/store.ts";
+import type { StoreView, ValuesView, ValueWritten } from "../model/storage/store.ts";
 import { countSchema as count } from "../wire/scalars.ts";
 import type { Checked } from "../wire/template.ts";
 import { configResponses } from "./config-answers.ts";

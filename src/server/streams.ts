@@ -1,5 +1,5 @@
 /** Streaming responses with backpressure: newline-delimited JSON, server-sent events and raw bytes. */
-import { ProblemError } from "../model/problem.ts";
+import { ProblemError } from "../model/problems/problem.ts";
 import { problemOf } from "./problem-status.ts";
 
 const encoder = new TextEncoder();

@@ -6,7 +6,7 @@
 import { ownImage } from "../model/images/own-image.ts";
 import * as v from "valibot";
 import type { Outcome } from "../model/outcome.ts";
-import { anyPort } from "../model/spec.ts";
+import { anyPort } from "../model/deployment/spec.ts";
 import { portOf, templateOf, type TemplateRules } from "../wire/template.ts";
 import { closedObject, describe } from "../manifest/validation/check.ts";
 import { conflictsOf } from "../manifest/validation/conflicts.ts";

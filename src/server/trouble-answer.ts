@@ -3,7 +3,7 @@
  * to all kinds are fixed.
  */
 import * as v from "valibot";
-import { needs, type DeploymentProblem } from "../model/trouble.ts";
+import { needs, type DeploymentProblem } from "../model/problems/diagnosis.ts";
 import type { Checked } from "../wire/template.ts";
 
 const shape = v.objectWithRest(

@@ -3,8 +3,8 @@ import { userAt } from "../../test/callers.ts";
 import { createMemoryNode } from "../../test/memory-node.ts";
 import * as v from "valibot";
 import { rootCaller } from "../model/permissions/caller.ts";
-import { singleContainer } from "../model/template.ts";
-import type { WatchLine } from "../model/watch.ts";
+import { singleContainer } from "../model/deployment/template.ts";
+import type { WatchLine } from "../model/watch/stream.ts";
 import { responses } from "./answers.ts";
 
 const node = await createMemoryNode({ images: ["app"] });

@@ -1,6 +1,6 @@
 /** Hooks that observe the lifecycle of one caller's requests, for auditing and limits. */
 import type { Caller, Need } from "../model/permissions/caller.ts";
-import type { Problem } from "../model/problem.ts";
+import type { Problem } from "../model/problems/problem.ts";
 
 /** The observer of one request. */
 export interface RequestObserver {

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import * as v from "valibot";
-import { adviceCommands } from "../model/advice-words.ts";
+import { adviceCommands } from "../model/problems/advice-text.ts";
 import { helpsSchema } from "./advice.ts";
 import { problemSchema } from "./nouns.ts";
 

@@ -3,7 +3,12 @@
  * also describes API responses.
  */
 import * as v from "valibot";
-import { deploymentAdviceKinds, fleetAdviceKinds, machineAdviceKinds, type Advice } from "../model/advice.ts";
+import {
+  deploymentAdviceKinds,
+  fleetAdviceKinds,
+  machineAdviceKinds,
+  type Advice,
+} from "../model/problems/advice.ts";
 import { roles } from "../model/permissions/caller.ts";
 import { countSchema, deploymentNameSchema, textSchema } from "./scalars.ts";
 import { peerRules, type Checked, type TemplateRules } from "./template.ts";

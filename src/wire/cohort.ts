@@ -1,7 +1,7 @@
 /** Schemas of a cohort's Raft log entries and replicated state. */
 import { locksChange, locksSchema } from "./locks.ts";
 import * as v from "valibot";
-import { historyKinds } from "../model/event.ts";
+import { historyKinds } from "../model/cohort/event.ts";
 import { versionOutcomes } from "../model/views.ts";
 import { helpsSchema } from "./advice.ts";
 import { dueFields, jobStateSchema } from "./job.ts";
@@ -34,7 +34,7 @@ import {
 import { copiesSchema, portsSchema, templateSchema } from "./template.ts";
 import { obstacleOf, peerViewRules } from "./views.ts";
 import { awaitedVersionsSchema, declaredOrderEntries } from "./version-order.ts";
-import { storePrefix } from "../model/store.ts";
+import { storePrefix } from "../model/storage/store.ts";
 import { storeChangeSchema, storeStateSchema } from "./store.ts";
 
 const hashSchema = v.pipe(v.string(), v.maxLength(128));

@@ -1,7 +1,7 @@
 /** Hash-based identifiers, and the canonical JSON form in which values are hashed. */
 import { assert } from "../model/assert.ts";
 import type { DeploymentId, NodeId } from "../model/ids.ts";
-import type { SharedVolume } from "../model/template.ts";
+import type { SharedVolume } from "../model/deployment/template.ts";
 
 const idHexDigits = 32;
 

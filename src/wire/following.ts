@@ -1,8 +1,8 @@
 /** Schemas of the endpoint updates between deployment leaders and subscribed nodes. */
 import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
-import { progresses } from "../model/order.ts";
-import { replicasMax } from "../model/spec.ts";
+import { progresses } from "../model/deployment/start-order.ts";
+import { replicasMax } from "../model/deployment/spec.ts";
 import { lineageSchema, networkSchema } from "./nouns.ts";
 import {
   countSchema,

@@ -1,9 +1,9 @@
 /** Schema of the fleet's key chain, as members exchange and store it. */
 import * as v from "valibot";
-import type { KeyChain } from "../model/key-chain.ts";
+import type { KeyChain } from "../model/fleet/key-chain.ts";
 import { idSchema, millisSchema } from "./scalars.ts";
 import { sha256Hex } from "./digest.ts";
-import { textOf } from "../model/key-chain.ts";
+import { textOf } from "../model/fleet/key-chain.ts";
 
 const pemSchema = v.pipe(v.string(), v.maxLength(65_536));
 const keySchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, "expected 64 hex digits"));

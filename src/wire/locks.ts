@@ -1,6 +1,6 @@
 /** Schemas of locks in a store's log and snapshot, and of the lock RPCs. */
 import * as v from "valibot";
-import { lockNamePattern } from "../model/lock.ts";
+import { lockNamePattern } from "../model/storage/lock.ts";
 import { countSchema, groupIdSchema, idSchema } from "./scalars.ts";
 
 const lock = v.pipe(v.string(), v.regex(lockNamePattern));

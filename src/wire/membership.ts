@@ -1,6 +1,11 @@
 /** Schemas of the membership datagrams and full-state messages from peers. */
 import * as v from "valibot";
-import { availabilities, memberConditions, memberStatuses, gossipedNetworksMax } from "../model/member.ts";
+import {
+  availabilities,
+  memberConditions,
+  memberStatuses,
+  gossipedNetworksMax,
+} from "../model/fleet/member.ts";
 import { countSchema, idSchema, millisSchema, nameSchema } from "./scalars.ts";
 
 const addressSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(280));

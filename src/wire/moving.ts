@@ -1,6 +1,6 @@
 /** Schemas for volume moves: the RPCs between nodes, and the records on disk. */
 import * as v from "valibot";
-import { moveStages, type Move, type MoveView, type OldCopyView } from "../model/move.ts";
+import { moveStages, type Move, type MoveView, type OldCopyView } from "../model/storage/volume-move.ts";
 import { bySchema } from "./cohort.ts";
 import { problemSchema, sharedVolumeSchema } from "./nouns.ts";
 import { countSchema, idSchema, textSchema } from "./scalars.ts";

@@ -9,7 +9,7 @@ import {
   type NodeNetworkView,
   type TraceView,
 } from "../model/network/network-views.ts";
-import { protocols } from "../model/spec.ts";
+import { protocols } from "../model/deployment/spec.ts";
 import type { Checked, FieldsOf } from "./template.ts";
 import { peerViewRules, type ViewRules } from "./views.ts";
 

@@ -6,11 +6,11 @@ import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
 import { addressFamilies } from "../model/network/endpoints.ts";
 import { pinOrigins } from "../model/images/pin.ts";
-import { refusalReasons } from "../model/placement.ts";
-import { problemCodes } from "../model/problem.ts";
-import { containerPhases, instancePhases } from "../model/promise.ts";
-import type { DeploymentSpec } from "../model/spec.ts";
-import { updateOrders } from "../model/update.ts";
+import { refusalReasons } from "../model/scheduling/offers.ts";
+import { problemCodes } from "../model/problems/problem.ts";
+import { containerPhases, instancePhases } from "../model/cohort/promise.ts";
+import type { DeploymentSpec } from "../model/deployment/spec.ts";
+import { updateOrders } from "../model/deployment/update-policy.ts";
 import { helpsSchema } from "./advice.ts";
 import { jobSchema, jobStateSchema, runTermsSchema, sealedOutputSchema } from "./job.ts";
 import {

@@ -1,7 +1,7 @@
 /** Schemas of the packet trace RPC between nodes. Replicas are identified by their IPv6 addresses. */
 import * as v from "valibot";
 import { packetPlaces } from "../model/network/network-views.ts";
-import { protocols } from "../model/spec.ts";
+import { protocols } from "../model/deployment/spec.ts";
 import { helpsSchema } from "./advice.ts";
 import { countSchema, idSchema, nameSchema, textSchema, openEnumSchema } from "./scalars.ts";
 

@@ -1,6 +1,6 @@
 /** Schemas of the `programs` field, from which routes are derived. */
 import * as v from "valibot";
-import type { Json, Programs } from "../model/programs.ts";
+import type { Json, Programs } from "../model/deployment/programs.ts";
 import { deploymentNameSchema } from "./scalars.ts";
 
 /** Returns whether `value` is JSON data with finite numbers and at most `depthMax` levels of nesting. */

@@ -6,10 +6,10 @@
  * binary forbids.
  */
 import * as v from "valibot";
-import { milestones, prerequisitesMax } from "../model/order.ts";
-import { priorities } from "../model/place.ts";
-import type { OpenEnum } from "../model/told.ts";
-import { storePrefix } from "../model/store.ts";
+import { milestones, prerequisitesMax } from "../model/deployment/start-order.ts";
+import { priorities } from "../model/scheduling/constraints.ts";
+import type { OpenEnum } from "../model/open-enum.ts";
+import { storePrefix } from "../model/storage/store.ts";
 
 export const idSchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected 32 hex digits"));
 export const groupIdSchema = v.pipe(

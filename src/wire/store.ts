@@ -1,7 +1,7 @@
 /** Schemas of key-value store data in log entries, snapshots and RPCs. */
 import { holdingSchema } from "./locks.ts";
 import * as v from "valibot";
-import { valueKeyLengthMax } from "../model/store.ts";
+import { valueKeyLengthMax } from "../model/storage/store.ts";
 import { bytesSchema, countSchema } from "./scalars.ts";
 
 export const valueKeySchema = v.pipe(v.string(), v.maxLength(valueKeyLengthMax));

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../model/assert.ts";
-import type { ReplicaTemplate } from "../model/spec.ts";
-import { singleContainer } from "../model/template.ts";
+import type { ReplicaTemplate } from "../model/deployment/spec.ts";
+import { singleContainer } from "../model/deployment/template.ts";
 import { decodeAs, encode } from "./codec.ts";
 import { templateSchema } from "./template.ts";
 

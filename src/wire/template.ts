@@ -19,10 +19,10 @@ import {
   type ReplicaTemplate,
   type Resolvers,
   type OneOff,
-} from "../model/spec.ts";
+} from "../model/deployment/spec.ts";
 import { apiScopes } from "../model/permissions/program.ts";
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
-import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from "../model/config.ts";
+import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from "../model/storage/config.ts";
 
 /** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;

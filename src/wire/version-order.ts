@@ -1,7 +1,7 @@
 /** Schemas of the versions that a deployment waits for, in requests, log entries and listings. */
 import * as v from "valibot";
-import { prerequisitesMax } from "../model/order.ts";
-import { listedCauseMax, versionStandings } from "../model/version-order.ts";
+import { prerequisitesMax } from "../model/deployment/start-order.ts";
+import { listedCauseMax, versionStandings } from "../model/deployment/update-order.ts";
 import { countSchema, deploymentNameSchema, enumWithFallbackSchema } from "./scalars.ts";
 
 const hashSchema = v.pipe(v.string(), v.maxLength(128));

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type * as v from "valibot";
-import { singleContainer } from "../model/template.ts";
+import { singleContainer } from "../model/deployment/template.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
 import { checkedAs, jsonAs } from "./codec.ts";
 import { historyEventSchema } from "./cohort.ts";

@@ -4,16 +4,16 @@
  * exactly what this release sends.
  */
 import * as v from "valibot";
-import type { Advice } from "../model/advice.ts";
+import type { Advice } from "../model/problems/advice.ts";
 import { machineAccesses } from "../model/permissions/machine-access.ts";
-import { memberStatuses } from "../model/member.ts";
+import { memberStatuses } from "../model/fleet/member.ts";
 import { pinOrigins, type Pin } from "../model/images/pin.ts";
-import { containerPhases, instancePhases } from "../model/promise.ts";
-import { obstacleKinds, type Obstacle, type Why } from "../model/obstacle.ts";
-import { refusalReasons } from "../model/placement.ts";
-import type { Prerequisites } from "../model/order.ts";
-import type { DeploymentSpec, PortSpec } from "../model/spec.ts";
-import type { OpenEnum } from "../model/told.ts";
+import { containerPhases, instancePhases } from "../model/cohort/promise.ts";
+import { obstacleKinds, type Obstacle, type Why } from "../model/scheduling/unschedulable.ts";
+import { refusalReasons } from "../model/scheduling/offers.ts";
+import type { Prerequisites } from "../model/deployment/start-order.ts";
+import type { DeploymentSpec, PortSpec } from "../model/deployment/spec.ts";
+import type { OpenEnum } from "../model/open-enum.ts";
 import type { NodeUsageView } from "../model/usage/usage.ts";
 import {
   rolloutStatuses,

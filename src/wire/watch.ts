@@ -1,9 +1,9 @@
 /** The messages that nodes send to a node that serves a watch. */
 import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
-import type { StatusUpdate, Excerpt, LineId } from "../model/bulletin.ts";
-import type { Outline } from "../model/outline.ts";
-import type { WatchedDeployment } from "../model/watch.ts";
+import type { StatusUpdate, Excerpt, LineId } from "../model/watch/status-update.ts";
+import type { Outline } from "../model/problems/template-outline.ts";
+import type { WatchedDeployment } from "../model/watch/stream.ts";
 import { historyEventSchema } from "./cohort.ts";
 import { countSchema, groupIdSchema } from "./scalars.ts";
 import type { Checked, FieldsOf } from "./template.ts";

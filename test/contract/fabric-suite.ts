@@ -2,7 +2,7 @@
  * Contract tests for every fabric. An adapter's test file only passes a setup function to `runFabricSuite`.
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { anyPort } from "../../src/model/spec.ts";
+import { anyPort } from "../../src/model/deployment/spec.ts";
 import { FabricError, type EndpointSpec, type Fabric } from "../../src/ports/fabric.ts";
 
 export interface FabricHarness {

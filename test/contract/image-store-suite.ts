@@ -7,7 +7,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Image, ImageConfig, PullProgress } from "../../src/model/images/image.ts";
-import type { PullPolicy } from "../../src/model/spec.ts";
+import type { PullPolicy } from "../../src/model/deployment/spec.ts";
 import { ImageError, type ImageExchange, type ImageStore } from "../../src/ports/image-store.ts";
 
 export interface ImageStoreHarness {

@@ -7,7 +7,7 @@ import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { writeBackup } from "../../src/backup/backup-file.ts";
-import { containerResourcesDefault, singleContainer } from "../../src/model/template.ts";
+import { containerResourcesDefault, singleContainer } from "../../src/model/deployment/template.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { createFleet } from "../../src/node/identity/found.ts";
 import { isLong } from "../rounds.ts";

@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test
 import { join } from "node:path";
 import type { WriteResponse } from "../../src/api/writes.ts";
 import { createRng } from "../../src/core/rng.ts";
-import type { HistoryEvent } from "../../src/model/event.ts";
+import type { HistoryEvent } from "../../src/model/cohort/event.ts";
 import { rounds, runSeed } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun } from "./binary.ts";

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { dirname, join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
-import type { StoreView } from "../../src/model/store.ts";
+import type { StoreView } from "../../src/model/storage/store.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, run, type Ran } from "./binary.ts";

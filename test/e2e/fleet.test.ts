@@ -8,7 +8,7 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { waitUntilGone } from "../../src/client/waiting/wait.ts";
 import { killProcess } from "../../src/lab/processes.ts";
-import type { HistoryEvent } from "../../src/model/event.ts";
+import type { HistoryEvent } from "../../src/model/cohort/event.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentView, NodeView } from "../../src/model/views.ts";
 import { deadlineMs, notYet, waitFor } from "../wait-for.ts";

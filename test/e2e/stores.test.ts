@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { ProblemError } from "../../src/model/problem.ts";
+import { ProblemError } from "../../src/model/problems/problem.ts";
 import { rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, run } from "./binary.ts";

@@ -8,7 +8,7 @@ import { readFileSync } from "node:fs";
 import { copyFile, mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { DeploymentSpec } from "../../src/model/spec.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { innerPid } from "../../src/lab/processes.ts";
 import { notYet, waitFor } from "../wait-for.ts";

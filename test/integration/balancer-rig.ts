@@ -21,7 +21,7 @@ import { runNft, nodeTableRules } from "../../src/adapters/fabrics/host/nft-tabl
 import { PacketFilter } from "../../src/adapters/fabrics/host/kernel/packet-filter.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { nodeAddress, serviceAddress } from "../../src/model/network/address.ts";
-import type { PortSpec } from "../../src/model/spec.ts";
+import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { OverlayReplica, OverlayService } from "../../src/ports/overlay.ts";
 import { enterFreshNetwork, quiet, run } from "./fabric-rig.ts";

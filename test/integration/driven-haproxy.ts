@@ -1,5 +1,5 @@
 /** A real HAProxy with the ingress controller's driver, for tests that declare sites and then send requests. */
-import type { Json } from "../../src/model/programs.ts";
+import type { Json } from "../../src/model/deployment/programs.ts";
 import { Driver } from "../../src/addons/ingress/haproxy/driver.ts";
 import { proxySettingsOf } from "../../src/addons/ingress/haproxy/settings.ts";
 import { listeningOf } from "../../src/addons/ingress/listening.ts";

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { Agent } from "node:https";
 import { connect, createServer } from "node:net";
-import { programsBytesMax } from "../../src/model/programs.ts";
+import { programsBytesMax } from "../../src/model/deployment/programs.ts";
 import { headerBytesMax, headerCountMax } from "../../src/addons/ingress/haproxy/buffers.ts";
 import { freePorts } from "../contract/free-port.ts";
 import { waitFor } from "../wait-for.ts";

@@ -8,8 +8,8 @@ import { connect as connectH2, createServer as createH2Server } from "node:http2
 import { Agent } from "node:https";
 import { createServer, connect as connectTcp } from "node:net";
 import { connect as connectTls } from "node:tls";
-import type { Json } from "../../src/model/programs.ts";
-import type { Route } from "../../src/model/route.ts";
+import type { Json } from "../../src/model/deployment/programs.ts";
+import type { Route } from "../../src/model/watch/route.ts";
 import { guessesMax } from "../../src/addons/ingress/haproxy/passwords.ts";
 import { Driver } from "../../src/addons/ingress/haproxy/driver.ts";
 import { senderAt, readProcesses } from "../../src/addons/ingress/haproxy/master.ts";

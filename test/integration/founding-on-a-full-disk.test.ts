@@ -7,7 +7,7 @@ import { bootstrapState } from "../../src/core/consensus/bootstrap.ts";
 import { createSpreadPolicy } from "../../src/core/placement/policy.ts";
 import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { Charter } from "../../src/model/charter.ts";
+import type { Charter } from "../../src/model/cohort/charter.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { Groups } from "../../src/node/cohorts/groups.ts";
 import { Turn } from "../../src/node/turn/turn.ts";

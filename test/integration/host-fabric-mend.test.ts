@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { machineLink, replicaLink } from "../../src/adapters/fabrics/host/kernel-names.ts";
-import type { PortSpec } from "../../src/model/spec.ts";
+import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import { waitFor } from "../wait-for.ts";
 import { makeFabricRig, quiet, run, type FabricRig } from "./fabric-rig.ts";

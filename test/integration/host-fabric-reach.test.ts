@@ -7,7 +7,7 @@ import { ipv4Bytes, ipv6Bytes } from "../../src/adapters/fabrics/host/kernel/add
 import { NetlinkSocket, netlinkFamily } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
 import { PacketFilter } from "../../src/adapters/fabrics/host/kernel/packet-filter.ts";
-import type { PortSpec } from "../../src/model/spec.ts";
+import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import { agentPort, makeFabricRig, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";

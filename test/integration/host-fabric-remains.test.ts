@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { interfacePrefix } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
-import type { PortSpec } from "../../src/model/spec.ts";
+import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import { FabricError, type Endpoint, type Fabric } from "../../src/ports/fabric.ts";
 import { createRng } from "../../src/core/rng.ts";
 import { isLong, runSeed } from "../rounds.ts";

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, readlinkSync, rmSync, writeFileSync } from "
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { interfacePrefix } from "../../src/adapters/fabrics/host/kernel-names.ts";
-import type { PortSpec } from "../../src/model/spec.ts";
+import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import { waitFor } from "../wait-for.ts";
 import { makeFabricRig, run, type FabricRig } from "./fabric-rig.ts";

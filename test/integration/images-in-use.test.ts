@@ -1,7 +1,7 @@
 /** Tests of a node's images over the real store, where an image has several names and one tag moves. */
 import { expect, test } from "bun:test";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { NodeImages } from "../../src/node/containers/node-images.ts";
 import { openOciStore } from "./oci-store-harness.ts";
 import { serveImage, startImageServer } from "./served-image.ts";

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { replicaAddress, serviceAddress } from "../../src/model/network/address.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { PortSpec } from "../../src/model/spec.ts";
+import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayService } from "../../src/ports/overlay.ts";
 import { deploymentIdOf } from "../../src/wire/digest.ts";

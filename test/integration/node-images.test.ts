@@ -13,8 +13,8 @@ import {
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { ImageEvent } from "../../src/api/images.ts";
 import type { ImageConfig } from "../../src/model/images/image.ts";
-import { ProblemError, type ProblemCode } from "../../src/model/problem.ts";
-import { singleContainer } from "../../src/model/template.ts";
+import { ProblemError, type ProblemCode } from "../../src/model/problems/problem.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { NodeImages, type NodeImagesPorts } from "../../src/node/containers/node-images.ts";
 
 const config: ImageConfig = { entrypoint: [], command: [], env: [], workingDirectory: "", user: "" };

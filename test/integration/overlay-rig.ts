@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { replicaAddress, serviceAddress } from "../../src/model/network/address.ts";
-import type { PortSpec } from "../../src/model/spec.ts";
+import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayPeer, OverlayReplica, OverlayService, OverlayView } from "../../src/ports/overlay.ts";
 import { run } from "./fabric-rig.ts";

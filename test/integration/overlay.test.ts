@@ -1,6 +1,6 @@
 /** Tests that replicas on different machines are reachable over every supported path. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { anyPort } from "../../src/model/spec.ts";
+import { anyPort } from "../../src/model/deployment/spec.ts";
 import { defined } from "../../src/model/assert.ts";
 import { serviceAddress } from "../../src/model/network/address.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";

@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { request as plainRequest, type Agent, type IncomingHttpHeaders } from "node:http";
 import { request as secureRequest } from "node:https";
 import { tmpdir } from "node:os";
-import type { Json } from "../../src/model/programs.ts";
-import type { Route, RouteReplica } from "../../src/model/route.ts";
+import type { Json } from "../../src/model/deployment/programs.ts";
+import type { Route, RouteReplica } from "../../src/model/watch/route.ts";
 import { argumentsOf, bootstrapConfigOf } from "../../src/addons/ingress/haproxy/configuration.ts";
 
 export class RealHaproxy {

@@ -5,7 +5,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import * as v from "valibot";
-import { protocolVersions } from "../../src/model/protocol.ts";
+import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { folded, isBelow, linesOf, protocolIn, unfolded } from "./protocol.ts";
 import { fileOf, lastRelease, readList } from "./releases.ts";
 
@@ -56,7 +56,7 @@ test(`everything listed for version ${open} is new, and nodes advertise that ver
     hint,
   ).toEqual([]);
   if (named.length > 0)
-    expect(protocolVersions[1], "Raise protocolVersions in src/model/protocol.ts.").toBe(open);
+    expect(protocolVersions[1], "Raise protocolVersions in src/model/fleet/protocol.ts.").toBe(open);
 });
 
 test("folding a list is lossless", () => {

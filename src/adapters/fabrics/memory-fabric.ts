@@ -1,8 +1,8 @@
 /** An in-memory fake of the fabric, for the simulator and tests. */
 import { addressFamilies, type AddressFamily } from "../../model/network/endpoints.ts";
 import type { MemoryRoutes } from "./memory-overlay.ts";
-import { portsConflict, placeOf, type HostPort } from "../../model/network/port-place.ts";
-import { anyPort, type PortSpec } from "../../model/spec.ts";
+import { portsConflict, placeOf, type HostPort } from "../../model/network/host-port.ts";
+import { anyPort, type PortSpec } from "../../model/deployment/spec.ts";
 import {
   FabricError,
   type Endpoint,

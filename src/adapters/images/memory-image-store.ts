@@ -13,7 +13,7 @@ import { readFile } from "node:fs/promises";
 import { formatMissingImage } from "../../model/images/missing-image.ts";
 import type { HealthCheck } from "../../model/container/health-check.ts";
 import type { Pin } from "../../model/images/pin.ts";
-import type { PullPolicy } from "../../model/spec.ts";
+import type { PullPolicy } from "../../model/deployment/spec.ts";
 import { ImageError, type ImageExchange, type ImageStore, type ImageUse } from "../../ports/image-store.ts";
 
 /** A fake registry, shared by all nodes of a simulation. */

@@ -4,7 +4,7 @@
  */
 import { assert } from "../../model/assert.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
-import type { LimitCounts } from "../../model/limit-hits.ts";
+import type { LimitCounts } from "../../model/problems/limit-hits.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerSpec, ContainerStatus } from "../../ports/container-runtime.ts";
 

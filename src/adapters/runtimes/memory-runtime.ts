@@ -1,7 +1,7 @@
 /** A container runtime over a `MemoryMachine`: for the simulator and for tests. */
 import type { ExecRequest, ExecSession } from "../../model/container/exec.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
-import type { LimitCounts } from "../../model/limit-hits.ts";
+import type { LimitCounts } from "../../model/problems/limit-hits.ts";
 import {
   RuntimeError,
   type ContainerRuntime,
@@ -14,7 +14,7 @@ import { endedSession } from "./failed-exec-session.ts";
 import { MemoryExecSession } from "./memory-exec-session.ts";
 import { MemoryAttachment } from "./memory-attachment.ts";
 import type { MemoryContainer, MemoryMachine } from "./memory-machine.ts";
-import type { FileSpec } from "../../model/spec.ts";
+import type { FileSpec } from "../../model/deployment/spec.ts";
 
 const killSignal = 9;
 

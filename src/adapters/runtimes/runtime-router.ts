@@ -4,7 +4,7 @@
  */
 import type { ExecRequest, ExecSession } from "../../model/container/exec.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
-import type { LimitCounts } from "../../model/limit-hits.ts";
+import type { LimitCounts } from "../../model/problems/limit-hits.ts";
 import type {
   ContainerRuntime,
   ContainerSpec,
@@ -13,7 +13,7 @@ import type {
   LogReadOptions,
   AttachOptions,
 } from "../../ports/container-runtime.ts";
-import type { FileSpec } from "../../model/spec.ts";
+import type { FileSpec } from "../../model/deployment/spec.ts";
 
 /** Any other runtime name refers to an OCI runtime: runc, crun, runsc or a path. */
 export const processRuntimeName = "process";

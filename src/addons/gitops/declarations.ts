@@ -5,7 +5,7 @@ import { usageError } from "../../applying/failures.ts";
 import { readProjects, type Projects } from "../../applying/projects.ts";
 import { refuseUnreadPrune } from "../../applying/prune-guard.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { RunContext, Values } from "../addon.ts";
 

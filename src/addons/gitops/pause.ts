@@ -3,7 +3,7 @@
  * add-on copies the value's version into its status, which confirms that no apply is in flight.
  */
 import { sleep } from "../../client/sleep.ts";
-import { pauseKey } from "../../model/store.ts";
+import { pauseKey } from "../../model/storage/store.ts";
 import type { RunContext } from "../addon.ts";
 
 const pollMs = 2_000;

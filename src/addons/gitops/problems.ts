@@ -3,7 +3,7 @@
  * messages, so they never quote git's output or the repository's files.
  */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Instance } from "../addon.ts";
 import type { Status } from "./status.ts";
 

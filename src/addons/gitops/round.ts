@@ -12,10 +12,10 @@ import { isRunning, syncStatusOf } from "../../applying/deployments/sync-status.
 import { usageError } from "../../applying/failures.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { RunContext } from "../addon.ts";
 import type { Checkout } from "./checkout.ts";
 import { decide, type DesiredDeployment } from "./decide.ts";

@@ -7,7 +7,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import type { InvalidItem } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Route } from "../../model/route.ts";
+import type { Route } from "../../model/watch/route.ts";
 import type { Certified } from "./certificates/challenges.ts";
 import type { Served } from "./certificates/served.ts";
 import { writeAtomically } from "./haproxy/driver.ts";

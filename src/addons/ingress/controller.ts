@@ -7,7 +7,7 @@ import { watchFleet } from "../../client/streams/watch-fleet.ts";
 import type { Site } from "../../model/ingress/site.ts";
 import type { IngressControllerStatus, NameStatus } from "../../model/ingress/status.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { RunContext } from "../addon.ts";
 import { backendFields, healthOf, type SiteHealth } from "./backend-health.ts";
 import { hostsNeedingCertificates } from "./certificates/challenges.ts";

@@ -4,7 +4,7 @@ import { isIP } from "node:net";
 import { formatSiteError, httpsPort, readSites, type Site } from "../../model/ingress/site.ts";
 import type { InvalidItem } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Route } from "../../model/route.ts";
+import type { Route } from "../../model/watch/route.ts";
 import {
   hostsForwardingChallenges,
   nothingCertified,

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import type { NodeEvent } from "../../client/streams/node-events.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { EventLine } from "../../model/watch.ts";
+import type { EventLine } from "../../model/watch/stream.ts";
 
 export interface Message {
   readonly subject: string;

@@ -10,7 +10,7 @@ import { sleep } from "../../client/sleep.ts";
 import { NodeEventTracker } from "../../client/streams/node-events.ts";
 import { watchFleet } from "../../client/streams/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import type { NodeLine } from "../../model/watch.ts";
+import type { NodeLine } from "../../model/watch/stream.ts";
 import { namespacesIn, type RunContext } from "../addon.ts";
 import { deploymentMessage, nodeMessage, type Message, type StreamPosition } from "./messages.ts";
 import { openStream, PermanentError, type Stream } from "./stream.ts";

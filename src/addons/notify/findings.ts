@@ -4,7 +4,7 @@ import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/timeline/causes.ts";
 import { incidentsOf } from "../../format/timeline/incidents.ts";
-import { problemsOfWatched, type DeploymentProblem } from "../../model/trouble.ts";
+import { problemsOfWatched, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";
 

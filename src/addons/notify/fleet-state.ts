@@ -1,8 +1,8 @@
 /** The fleet's state, built from watch events. No I/O. */
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentName, NodeId } from "../../model/ids.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { WatchedDeployment, WatchLine } from "../../model/watch.ts";
+import type { WatchedDeployment, WatchLine } from "../../model/watch/stream.ts";
 
 /** Number of events to keep per deployment, which is enough for a node's death and all its consequences. */
 export const eventsKept = 200;

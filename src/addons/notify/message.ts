@@ -1,6 +1,6 @@
 /** Combines items into one notification that is small enough for every service. No I/O. */
-import { withheld } from "../../model/permissions/withheld.ts";
-import { sanitize } from "../../model/unseen.ts";
+import { withheld } from "../../model/permissions/redaction.ts";
+import { sanitize } from "../../model/sanitize.ts";
 
 export interface Item {
   readonly about: "machine" | "deployment" | "fleet";

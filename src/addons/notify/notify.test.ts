@@ -5,7 +5,7 @@ import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts"
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { defined } from "../../model/assert.ts";
-import { problemTtlMs } from "../../model/reported-problems.ts";
+import { problemTtlMs } from "../../model/problems/reported-problems.ts";
 import { programCaller } from "../../model/permissions/program.ts";
 import { notify } from "./notify.ts";
 

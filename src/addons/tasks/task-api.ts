@@ -7,8 +7,8 @@ import { apply } from "../../applying/apply.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { ProblemError, type ProblemCode } from "../../model/problem.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import { ProblemError, type ProblemCode } from "../../model/problems/problem.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { RunContext } from "../addon.ts";
 import { deploymentOf, invalid, manifestOf, readTask, taskIn, type Task } from "./task.ts";
 

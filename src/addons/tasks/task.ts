@@ -3,7 +3,7 @@
  * deployment.
  */
 import { ofRegistry } from "../../model/images/own-image.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import type { ManifestFields } from "../addon.ts";
 

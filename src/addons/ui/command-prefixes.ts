@@ -2,7 +2,7 @@
  * Adds `--host` or `--context` to the commands that the web dashboard suggests, so that they target the fleet
  * that it shows. The server computes the prefixes, and the page applies them.
  */
-import { adviceCommands } from "../../model/advice-words.ts";
+import { adviceCommands } from "../../model/problems/advice-text.ts";
 
 /**
  * Pairs of a command's start, such as `muster net`, and the replacement for its first word, such as `muster

@@ -1,6 +1,6 @@
 /** The arguments that the command line passes to both dashboards. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 
 export interface DashboardOptions {
   readonly client: MusterClient;

@@ -7,7 +7,7 @@ import { readIngress } from "../../client/ingress/reading.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { ingressName } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
-import type { WatchLine } from "../../model/watch.ts";
+import type { WatchLine } from "../../model/watch/stream.ts";
 import type { IngressLine } from "./state/dashboard-state.ts";
 
 const pollIntervalMs = 5_000;

@@ -2,11 +2,11 @@
  * The messages between the web dashboard and its server. Both come from the same build, so this is not a
  * public API and is not versioned.
  */
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { PastUsageView } from "../../model/usage/past-usage.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { SelfView } from "../../model/permissions/caller.ts";
-import type { WatchLine } from "../../model/watch.ts";
+import type { WatchLine } from "../../model/watch/stream.ts";
 import type { CommandPrefixes } from "./command-prefixes.ts";
 import type { IngressLine, NetworkLine } from "./state/dashboard-state.ts";
 

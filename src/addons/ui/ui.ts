@@ -5,7 +5,7 @@ import { once } from "node:events";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { siteValues } from "../../model/ingress/site-values.ts";
 import { ingressProgram } from "../../model/ingress/site.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Addon, Values } from "../addon.ts";
 
 const port = 8000;

@@ -1,7 +1,7 @@
 /** The `Kind` implementation for deployments. Each deployment is stored in the Raft log of its cohort. */
 import type { JobSpec } from "../../model/jobs/job.ts";
 import { formatNextRun } from "../../format/next-run.ts";
-import { deploymentsIn } from "../../model/declaration.ts";
+import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { ok } from "../../model/outcome.ts";
 import { shortManifest } from "../../manifest/manifest-text.ts";
 import { specOf } from "../../manifest/manifest.ts";
@@ -10,7 +10,7 @@ import type { Key, Kind } from "../kind.ts";
 import { planDeployments, type DeploymentChange } from "./plan.ts";
 import { workOfDeployments } from "./work.ts";
 import { waitFor } from "./writes.ts";
-import { formatMilestones, type Prerequisites } from "../../model/order.ts";
+import { formatMilestones, type Prerequisites } from "../../model/deployment/start-order.ts";
 
 export const deploymentKind: Kind<"deployment"> = {
   name: "deployment",

@@ -1,8 +1,8 @@
 /** Reads the existing deployments that affect the volumes and bind mounts of an apply. */
 import type { DeploymentName } from "../../model/ids.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { boundPathsOf, sharedVolumesOf } from "../../model/template.ts";
-import { allKnown, isKnown } from "../../model/listed-deployment.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { boundPathsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
+import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { MissingPath } from "../../manifest/compose/volumes/inline-files.ts";

@@ -3,11 +3,11 @@
  * is created with zero replicas, the old one is deleted, and then the new one is scaled up.
  */
 import { tagsToResolve } from "../../model/images/pin.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { allVolumeMountsOf, imagesOf } from "../../model/template.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { allKnown } from "../../model/listed-deployment.ts";
+import { allKnown } from "../../model/deployment/listed-deployment.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { OpenQuestion } from "../failures.ts";

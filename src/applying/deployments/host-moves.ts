@@ -7,11 +7,11 @@ import { claimsOfSpec, hostItemsOf, withHosts } from "../../model/ingress/claims
 import { namespaceOf, placeOf, wildcardOver, type Claim } from "../../model/ingress/owners.ts";
 import { readSites } from "../../model/ingress/site.ts";
 import { ingressKey } from "../../model/ingress/status.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { programsBytesMax } from "../../model/programs.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { portsOf } from "../../model/template.ts";
-import { problemsOf } from "../../model/trouble.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { programsBytesMax } from "../../model/deployment/programs.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { portsOf } from "../../model/deployment/template.ts";
+import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { OwnersStore } from "../../client/ingress/owners-store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

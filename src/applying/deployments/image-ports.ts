@@ -3,9 +3,9 @@
  * is used.
  */
 import { claimsOfSpec, hostItemsOf, lacksPort, withHosts } from "../../model/ingress/claims.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { portsOf } from "../../model/template.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { portsOf } from "../../model/deployment/template.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Note } from "../note.ts";
 

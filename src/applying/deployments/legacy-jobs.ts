@@ -3,9 +3,9 @@
  * as jobs. Converting one would run it again, so it becomes a job only when its template changes.
  */
 import { hasSecrets } from "../../model/container/secret-file.ts";
-import { deploymentsIn } from "../../model/declaration.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type ContainerTemplate, type DeploymentSpec } from "../../model/spec.ts";
+import { deploymentsIn } from "../../model/deployment/declaration.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName, type ContainerTemplate, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { templateHashOf } from "../../wire/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";

@@ -1,8 +1,8 @@
 /** Creates missing bind mount sources on the machine that runs `apply`, as Compose does. */
 import { chmod, mkdir, rmdir, unlink, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
-import { ProblemError, type ProblemCode } from "../../model/problem.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import { ProblemError, type ProblemCode } from "../../model/problems/problem.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MissingPath } from "../../manifest/compose/volumes/inline-files.ts";
 
 /** Error codes after which the write may still have taken effect. */

@@ -10,8 +10,8 @@ import {
   type Pin,
   type ResolvedTag,
 } from "../../model/images/pin.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { ApplyOptions, Key } from "../kind.ts";

@@ -4,10 +4,10 @@
  */
 import type { WriteResponse } from "../../api/writes.ts";
 import type { DeploymentName } from "../../model/ids.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { keepsData, sharedVolumesOf } from "../../model/template.ts";
-import { undeclaredVersion, type DeclaredOrder } from "../../model/version-order.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { keepsData, sharedVolumesOf } from "../../model/deployment/template.ts";
+import { undeclaredVersion, type DeclaredOrder } from "../../model/deployment/update-order.ts";
 import type { Sequence } from "./sequence.ts";
 import type { DeploymentWrite } from "./writes.ts";
 

@@ -1,8 +1,8 @@
 /** Finds orphans: deployments of an application that its files do not declare any more. */
-import { deploymentsIn } from "../../model/declaration.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentsIn } from "../../model/deployment/declaration.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { allKnown, isKnown } from "../../model/listed-deployment.ts";
+import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";

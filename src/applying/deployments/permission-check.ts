@@ -2,10 +2,10 @@
  * Throws if the caller lacks a permission or a referenced config does not exist. Runs before the first write,
  * and also for a plan.
  */
-import { ProblemError } from "../../model/problem.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { configNamesOf } from "../../model/config.ts";
+import { configNamesOf } from "../../model/storage/config.ts";
 
 export async function refuseForbidden(client: MusterClient, specs: readonly DeploymentSpec[]): Promise<void> {
   for (const spec of specs) if (configNamesOf(spec.template).length > 0) await client.sealed(spec);

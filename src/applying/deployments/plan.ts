@@ -1,14 +1,14 @@
 /** Computes the change that `apply` would make to each deployment. */
 import type { JobSpec } from "../../model/jobs/job.ts";
-import { configNamesOf } from "../../model/config.ts";
+import { configNamesOf } from "../../model/storage/config.ts";
 import { haveSameDigests } from "../../model/images/pin.ts";
-import { hashAlone } from "../../model/spec-version.ts";
-import { updateStopsFirst } from "../../model/stop-first.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { changesBeside } from "../../model/spec-changes.ts";
+import { hashAlone } from "../../model/deployment/spec-version.ts";
+import { updateStopsFirst } from "../../model/deployment/stop-first.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { changesBeside } from "../../model/deployment/spec-changes.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { formatImages, versionContents } from "../../model/template.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { formatImages, versionContents } from "../../model/deployment/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -19,9 +19,9 @@ import type { Note } from "../note.ts";
 import type { MovedTags } from "./moved-tags.ts";
 import { survey } from "./survey.ts";
 import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./port-conflicts.ts";
-import type { Prerequisites } from "../../model/order.ts";
-import { keepingNumber } from "../../model/scale.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import { keepingNumber } from "../../model/deployment/autoscaling.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 
 export interface DeploymentChange {
   readonly kind: "deployment";

@@ -1,12 +1,12 @@
 /** Published ports that another deployment has claimed. A fixed port is open on all machines, so the later claim is refused. */
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../model/network/port-claims.ts";
-import { portsConflict, formatHostPort, type HostPort } from "../../model/network/port-place.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { portsOf } from "../../model/template.ts";
+import { portsConflict, formatHostPort, type HostPort } from "../../model/network/host-port.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { portsOf } from "../../model/deployment/template.ts";
 import type { NodeNetworkView } from "../../model/network/network-views.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 /** Returns the network of the responding machine; undefined when it has none, knows none yet, or refuses the request. */

@@ -1,7 +1,7 @@
 /** Checks all declarations together against their namespace quotas, before the first write. */
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { demandOf } from "../../model/quota/quota.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Key } from "../kind.ts";
 

@@ -1,11 +1,11 @@
 /** Dependency order within one apply, based on one snapshot of the fleet taken before the first write. */
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Milestone, Prerequisites } from "../../model/order.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { problemsOf } from "../../model/trouble.ts";
+import type { Milestone, Prerequisites } from "../../model/deployment/start-order.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 export class Sequence {

@@ -1,5 +1,5 @@
 /** The snapshot of the fleet that both `plan` and `apply` start from, so that they agree. */
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";

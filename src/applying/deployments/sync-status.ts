@@ -2,8 +2,8 @@
  * Sync status of deployments against their declarations, for callers that poll. Unlike a plan, it queries no
  * registry, and it distinguishes a failed version from one that was never tried.
  */
-import { hashAlone } from "../../model/spec-version.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import { hashAlone } from "../../model/deployment/spec-version.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

@@ -1,5 +1,5 @@
 /** Builds the ordered steps that write and prune deployments. */
-import type { DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
 import type { ApplyOptions, AreRunning, Work } from "../kind.ts";
@@ -10,7 +10,7 @@ import { tagNotes } from "./moved-tags.ts";
 import { survey } from "./survey.ts";
 import { pathsToCreate } from "./existing-specs.ts";
 import { deletion, type DeploymentWrite } from "./writes.ts";
-import type { DeclaredOrder } from "../../model/version-order.ts";
+import type { DeclaredOrder } from "../../model/deployment/update-order.ts";
 import { joined, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
 import { asDeclared, isOtherVersion } from "./plan.ts";

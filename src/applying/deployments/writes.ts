@@ -5,7 +5,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { waitUntilGone, readinessWaiter, type WaitOptions } from "../../client/waiting/wait.ts";
 import type { Key, Reached } from "../kind.ts";
 import type { Note } from "../note.ts";
-import type { Prerequisites } from "../../model/order.ts";
+import type { Prerequisites } from "../../model/deployment/start-order.ts";
 
 export interface DeploymentWrite {
   readonly kind: "deployment";

@@ -3,7 +3,7 @@
  * docs/guides/add-ons.md lists the values.
  */
 import { limitedResources, limitsOf, type LimitedResource, type Quota } from "../../model/quota/quota.ts";
-import type { ContainerTemplate, DeploymentSpec } from "../../model/spec.ts";
+import type { ContainerTemplate, DeploymentSpec } from "../../model/deployment/spec.ts";
 
 const mib = 1024 * 1024;
 

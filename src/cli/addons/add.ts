@@ -1,7 +1,7 @@
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { Quota } from "../../model/quota/quota.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { withoutControlChars } from "../../model/unseen.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { withoutControlChars } from "../../model/sanitize.ts";
 import type { Instance } from "../../addons/addon.ts";
 import { addonTable } from "../../addons/table.ts";
 import { apply } from "../../applying/apply.ts";

@@ -1,6 +1,6 @@
 /** The entry point of an add-on's container. */
 import { join } from "node:path";
-import { withoutControlChars } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/sanitize.ts";
 import type { Addon, Values } from "../../addons/addon.ts";
 import { addonTable } from "../../addons/table.ts";
 import { MusterClient } from "../../client/muster-client.ts";

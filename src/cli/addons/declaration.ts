@@ -1,12 +1,12 @@
 /**
  * Add-ons as deployments: builds an add-on's declaration, and identifies the add-on that a deployment runs.
  */
-import type { Declaration } from "../../model/declaration.ts";
-import { ProblemError } from "../../model/problem.ts";
+import type { Declaration } from "../../model/deployment/declaration.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { Quota } from "../../model/quota/quota.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { InstallContext, Instance, Addon, Values } from "../../addons/addon.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

@@ -1,8 +1,8 @@
 /** `muster gitops`: shows the status of the GitOps add-on, and pauses or resumes it. */
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { pauseKey } from "../../model/store.ts";
-import { sanitize } from "../../model/unseen.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { pauseKey } from "../../model/storage/store.ts";
+import { sanitize } from "../../model/sanitize.ts";
 import { readPause } from "../../addons/gitops/pause.ts";
 import { readStatus, statusLines } from "../../addons/gitops/status.ts";
 import type { Instance } from "../../addons/addon.ts";

@@ -3,10 +3,10 @@
  * owns, and the add-on would act on their values with its own permissions. `muster remove` therefore writes a
  * marker as the last value, under a key that only operators can write.
  */
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { hasRoleIn } from "../../model/permissions/caller.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { removalMarkerKey, type StoreKey, type ValueView } from "../../model/store.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { removalMarkerKey, type StoreKey, type ValueView } from "../../model/storage/store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 export async function markRemoval(client: MusterClient, store: StoreKey): Promise<void> {

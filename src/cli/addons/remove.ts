@@ -1,7 +1,7 @@
-import { ProblemError } from "../../model/problem.ts";
-import type { StoreKey } from "../../model/store.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { allKnown } from "../../model/listed-deployment.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { StoreKey } from "../../model/storage/store.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { allKnown } from "../../model/deployment/listed-deployment.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

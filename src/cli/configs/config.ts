@@ -13,9 +13,9 @@ import {
   type ConfigVersion,
   type ConfigView,
   type NotifiedUser,
-} from "../../model/config.ts";
+} from "../../model/storage/config.ts";
 import { bytesOfContent } from "../../model/container/file-content.ts";
-import { stopsFirstWarning } from "../../model/stop-first.ts";
+import { stopsFirstWarning } from "../../model/deployment/stop-first.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import { formatAge } from "../../format/duration.ts";
 import { CommandFailure } from "../../client/failures.ts";

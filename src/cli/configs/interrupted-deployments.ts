@@ -1,8 +1,8 @@
 /** Finds the deployments that are briefly unavailable when a new version of a secret or config rolls out. */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import type { ConfigWriteResponse } from "../../model/config.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { updateStopsFirst } from "../../model/stop-first.ts";
+import type { ConfigWriteResponse } from "../../model/storage/config.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { updateStopsFirst } from "../../model/deployment/stop-first.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 /**

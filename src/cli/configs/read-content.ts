@@ -1,7 +1,7 @@
 /**
  * Reads the content of a config or secret from a file, a pipe or a prompt. Messages never quote the content.
  */
-import { bareLine, configBytesMax, type ConfigKind } from "../../model/config.ts";
+import { bareLine, configBytesMax, type ConfigKind } from "../../model/storage/config.ts";
 import { contentOfBytes } from "../../model/container/file-content.ts";
 import { readAtMost, untilInterrupted } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";

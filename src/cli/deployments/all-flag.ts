@@ -2,8 +2,8 @@
  * The `--all` flag, which applies a command to every deployment of a namespace, such as those of a Compose
  * project.
  */
-import { ProblemError } from "../../model/problem.ts";
-import type { ListedDeployment } from "../../model/listed-deployment.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { usageFailure } from "../terminal/failure.ts";

@@ -1,4 +1,4 @@
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import { deletion } from "../../applying/deployments/writes.ts";
 import { writeEach } from "../../applying/batch-writes.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";

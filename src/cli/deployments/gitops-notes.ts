@@ -1,8 +1,8 @@
 /** Warns the user when a command changes a deployment that GitOps manages. */
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { readPause } from "../../addons/gitops/pause.ts";
 import { managerOf } from "../../addons/gitops/status.ts";
 import type { Key, Write } from "../../applying/kind.ts";

@@ -1,9 +1,13 @@
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { allKnown, isKnown } from "../../model/listed-deployment.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { uncheckedDataProblem, unnamedDataProblem, type DiscardOption } from "../../model/unnamed-data.ts";
-import { sanitize } from "../../model/unseen.ts";
+import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import {
+  uncheckedDataProblem,
+  unnamedDataProblem,
+  type DiscardOption,
+} from "../../model/storage/unnamed-data.ts";
+import { sanitize } from "../../model/sanitize.ts";
 import {
   tagNotes,
   tagsOfRestart,

@@ -1,13 +1,13 @@
 /** `muster rollout`: shows, pauses, resumes and rolls back the updates of a deployment. */
 import type { RolloutChange } from "../../api/deployments.ts";
 import type { WriteResponse } from "../../api/writes.ts";
-import { formatCopy, kindOf } from "../../model/config.ts";
+import { formatCopy, kindOf } from "../../model/storage/config.ts";
 import { pinFor, pinsField, shortDigest, type Pin } from "../../model/images/pin.ts";
-import { isReadyOrDone } from "../../model/promise.ts";
-import { hashAlone } from "../../model/spec-version.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { versionContents } from "../../model/template.ts";
-import { problemsOf } from "../../model/trouble.ts";
+import { isReadyOrDone } from "../../model/cohort/promise.ts";
+import { hashAlone } from "../../model/deployment/spec-version.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { versionContents } from "../../model/deployment/template.ts";
+import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView, RolloutView } from "../../model/views.ts";
 import { formatAge } from "../../format/duration.ts";
 import { CommandFailure } from "../../client/failures.ts";

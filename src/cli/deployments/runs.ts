@@ -2,9 +2,9 @@
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { defined } from "../../model/assert.ts";
 import type { RunsView, RunView } from "../../model/jobs/job.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { noteUnknown } from "./status/incomplete-list-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

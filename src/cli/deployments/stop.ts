@@ -1,5 +1,5 @@
 import type { DeploymentView } from "../../model/views.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { writeEach } from "../../applying/batch-writes.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";

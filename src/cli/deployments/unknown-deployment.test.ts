@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
-import { copyOf } from "../../model/config.ts";
+import { copyOf } from "../../model/storage/config.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Transport } from "../../ports/transport.ts";
 import { methods } from "../../wire/calls.ts";

@@ -1,11 +1,11 @@
 /** Shared output and `--wait` handling for commands that change deployments. */
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import { kindOf } from "../../applying/kinds.ts";
 import { nothingWritten, type SeveralWrites } from "../../applying/batch-writes.ts";
 import { waitForAll, type Arrived, type Waited } from "../../applying/waiting.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { withoutControlChars } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/sanitize.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures } from "../terminal/failure.ts";
 import { show } from "../root.ts";

@@ -1,9 +1,9 @@
 /** `muster volume ...`: manages the data that deployments store on nodes. */
 import type { VolumeKey } from "../../api/volumes.ts";
-import type { OldCopyView } from "../../model/move.ts";
-import { deploymentName } from "../../model/spec.ts";
+import type { OldCopyView } from "../../model/storage/volume-move.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { VolumeView } from "../../model/views.ts";
-import { commandOf } from "../../model/advice-words.ts";
+import { commandOf } from "../../model/problems/advice-text.ts";
 import { volumeNameOf } from "../../manifest/compose/volumes/mount-lists.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { confirm } from "../terminal/confirm.ts";

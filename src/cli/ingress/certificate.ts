@@ -4,8 +4,8 @@
  */
 import { parseHost } from "../../model/ingress/site-values.ts";
 import { ingressKey } from "../../model/ingress/status.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { sanitize } from "../../model/unseen.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { sanitize } from "../../model/sanitize.ts";
 import { lacksIssuer, readPair, type ReadPair } from "../../addons/ingress/certificates/pem.ts";
 import {
   namesCovering,

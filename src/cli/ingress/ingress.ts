@@ -1,8 +1,8 @@
 /** `muster ingress`: shows the status of host names, and registers the subcommands. */
 import { siteValues } from "../../model/ingress/site-values.ts";
 import { refused, type Outcome } from "../../model/outcome.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { IngressControllers } from "../../client/ingress/controllers.ts";
 import { declarerOf, nameRows, notesOf, type NameRow } from "../../client/ingress/overview.ts";
 import { readIngress } from "../../client/ingress/reading.ts";

@@ -3,7 +3,7 @@
  * certificate is served until the new one is issued.
  */
 import { ingressKey } from "../../model/ingress/status.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { namesCovering, certificateCommand } from "../../addons/ingress/certificates/served.ts";
 import { keyOf, readStored, type Kind, type Stored } from "../../addons/ingress/certificates/stored.ts";
 import type { StoreClient } from "../../client/store-client.ts";

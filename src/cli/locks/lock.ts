@@ -1,6 +1,6 @@
 import { formatDuration } from "../../format/duration.ts";
 import { sinceBootMs } from "../../linux/since-boot.ts";
-import { lockNamePattern, lockNameRule } from "../../model/lock.ts";
+import { lockNamePattern, lockNameRule } from "../../model/storage/lock.ts";
 import { CommandFailure, Interrupted } from "../../client/failures.ts";
 import { LockLost, withLock } from "../../client/locks/with-lock.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

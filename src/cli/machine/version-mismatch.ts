@@ -1,4 +1,4 @@
-import { withNext } from "../../model/problem.ts";
+import { withNext } from "../../model/problems/problem.ts";
 import type { ReportedProblem } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { commit, version } from "../version.ts";

@@ -1,4 +1,4 @@
-import { formatHostPort } from "../../model/network/port-place.ts";
+import { formatHostPort } from "../../model/network/host-port.ts";
 import type { NetworkView, NodeNetworkView } from "../../model/network/network-views.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatConnectivityProblems } from "../../format/connectivity.ts";

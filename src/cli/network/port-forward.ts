@@ -2,7 +2,7 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { InvalidArgumentError } from "commander";
 import type { ExecSession } from "../../model/container/exec.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import { specProblem } from "../../model/permissions/confinement.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { CommandFailure } from "../../client/failures.ts";

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 
 let node: MemoryNode;
 

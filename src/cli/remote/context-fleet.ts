@@ -3,7 +3,7 @@
  * another fleet.
  */
 import { readFileSync, rmSync } from "node:fs";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { Forwarding } from "../../client/ssh/forwarding.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { replaceFile, userFile } from "./contexts-file.ts";

@@ -9,7 +9,7 @@ import { SshConnector } from "../../client/ssh/ssh-connector.ts";
 import { openForwarding } from "../../client/ssh/forwarding.ts";
 import { runRemoteMuster } from "../../client/ssh/remote-muster.ts";
 import { logIn } from "../../client/ssh/login.ts";
-import { withoutControlChars } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/sanitize.ts";
 import type { CliContext, Remote } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { isHttps, type AnyHost } from "./any-host.ts";

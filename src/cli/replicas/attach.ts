@@ -1,4 +1,4 @@
-import { mainContainer } from "../../model/template.ts";
+import { mainContainer } from "../../model/deployment/template.ts";
 import { parseName } from "../../manifest/values/fields.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

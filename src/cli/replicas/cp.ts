@@ -1,6 +1,6 @@
 import type { ContainerChoice } from "../../api/containers.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import { parseName } from "../../manifest/values/fields.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { CliContext } from "../terminal/console.ts";

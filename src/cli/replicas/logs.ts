@@ -1,7 +1,7 @@
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { withoutControlChars } from "../../model/unseen.ts";
-import { ProblemError, withNext } from "../../model/problem.ts";
+import { withoutControlChars } from "../../model/sanitize.ts";
+import { ProblemError, withNext } from "../../model/problems/problem.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { followLogsOfAll, readLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
 import { parseVersion } from "../../manifest/values/fields.ts";

@@ -1,7 +1,7 @@
 /** Connects an exec or attach session to the user's console until the process exits or the user detaches. */
 import type { ExecSession } from "../../model/container/exec.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";
 

@@ -1,7 +1,7 @@
 import { afterAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode } from "../../../test/memory-node.ts";
-import { valueBytesMax } from "../../model/store.ts";
+import { valueBytesMax } from "../../model/storage/store.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 
 const node = await createMemoryNode();

@@ -1,7 +1,7 @@
 /** `muster store ...`: manages a namespace's stores of small versioned values. */
 import { isUtf8 } from "node:buffer";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import {
   storeName,
   valueBytesMax,
@@ -11,8 +11,8 @@ import {
   type StoreView,
   type ValueConditions,
   type ValuesView,
-} from "../../model/store.ts";
-import { withoutControlChars } from "../../model/unseen.ts";
+} from "../../model/storage/store.ts";
+import { withoutControlChars } from "../../model/sanitize.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { namePattern } from "../../manifest/values/fields.ts";

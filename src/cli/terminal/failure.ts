@@ -1,7 +1,7 @@
 /** Maps errors to exit codes and formats them for the user. */
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { OpenQuestion } from "../../applying/failures.ts";
-import { withoutControlChars } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/sanitize.ts";
 import {
   AgentUnreachable,
   CommandFailure,

@@ -2,7 +2,7 @@
  * Parsers for flag values. An invalid value becomes a usage failure, to which Commander adds the flag's name.
  */
 import { InvalidArgumentError } from "commander";
-import { accessKinds, type AccessKind } from "../../model/node-policy.ts";
+import { accessKinds, type AccessKind } from "../../model/fleet/node-policy.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 

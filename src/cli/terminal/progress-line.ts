@@ -1,5 +1,5 @@
 /** A single terminal line that shows the progress of a long operation. Prints nothing without a terminal. */
-import { controlCharPattern } from "../../model/unseen.ts";
+import { controlCharPattern } from "../../model/sanitize.ts";
 import type { CliContext } from "./console.ts";
 
 const clearToEnd = "\u001b[K";

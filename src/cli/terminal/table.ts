@@ -1,4 +1,4 @@
-import { controlCharPattern } from "../../model/unseen.ts";
+import { controlCharPattern } from "../../model/sanitize.ts";
 
 /** Formats aligned columns. Widths are measured in terminal cells, so wide characters count twice. */
 export function formatTable(headings: readonly string[], rows: readonly (readonly string[])[]): string {

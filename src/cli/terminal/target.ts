@@ -1,7 +1,7 @@
 /** Parses the argument that selects a deployment or one of its replicas. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import { labelOf } from "../../model/label.ts";
+import { labelOf } from "../../model/deployment/dns-label.ts";
 import { namePattern, parseName } from "../../manifest/values/fields.ts";
 import { usageFailure } from "./failure.ts";
 

@@ -1,5 +1,5 @@
-import { withNext } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { withNext } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { ReportedProblem } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 

@@ -4,13 +4,13 @@ import { expect, test } from "bun:test";
 import { CommanderError } from "commander";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { adviceCommands, commandOf, removeVolumeCommand } from "../../model/advice-words.ts";
+import { adviceCommands, commandOf, removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import {
   deploymentAdviceKinds,
   fleetAdviceKinds,
   machineAdviceKinds,
   type Advice,
-} from "../../model/advice.ts";
+} from "../../model/problems/advice.ts";
 import { createProgram } from "../program.ts";
 import { insertCommandSeparator } from "./command-separator.ts";
 

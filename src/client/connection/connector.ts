@@ -1,7 +1,7 @@
 /**
  * Connections from a client to an agent: one local socket, or the first of several machines that responds.
  */
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { tokenHeader, tokenPattern, unknownTokenProblem } from "../../model/permissions/token.ts";
 import { AgentUnreachable } from "../failures.ts";
 

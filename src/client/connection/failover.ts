@@ -3,7 +3,7 @@
  * is idempotent.
  */
 import type { Route } from "../../api/routes.ts";
-import { ProblemError, withNext, type ProblemCode } from "../../model/problem.ts";
+import { ProblemError, withNext, type ProblemCode } from "../../model/problems/problem.ts";
 import { AgentUnresponsive, AgentUnreachable } from "../failures.ts";
 import type { Resuming } from "../streams/resumed.ts";
 import type { AgentConnection, Connector } from "./connector.ts";

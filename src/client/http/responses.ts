@@ -1,5 +1,5 @@
 /** Parses an agent's responses, and builds the errors for truncated ones. */
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { AgentUnresponsive, AgentUnreachable } from "../failures.ts";
 import type { AgentConnection } from "../connection/connector.ts";
 

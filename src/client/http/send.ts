@@ -1,7 +1,7 @@
 /** Sends one request to one agent. */
 import type { Route } from "../../api/routes.ts";
 import type { ExecSession } from "../../model/container/exec.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { targetOf, type RequestOf } from "./calls.ts";
 import { openSession } from "../exec-client.ts";
 import { idempotencyOf } from "../connection/failover.ts";

@@ -1,7 +1,7 @@
 /** The HTTP headers of write requests. */
 import type { Pin } from "../../model/images/pin.ts";
-import { versionTag } from "../../model/spec-version.ts";
-import { hasOrder, orderOf, type DeclaredOrder } from "../../model/version-order.ts";
+import { versionTag } from "../../model/deployment/spec-version.ts";
+import { hasOrder, orderOf, type DeclaredOrder } from "../../model/deployment/update-order.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
 /** Returns a fresh idempotency key, so that a retried write is applied only once. */

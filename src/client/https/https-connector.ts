@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { SecureContext } from "node:tls";
 import * as v from "valibot";
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { AgentUnreachable } from "../failures.ts";
 import { ownProblemIn } from "../http/responses.ts";
 import { sleep } from "../sleep.ts";

@@ -2,7 +2,7 @@
  * Error messages and hints for HTTPS connections to the API. They quote only the status and redirect target
  * of an untrusted response.
  */
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { newTokenHint } from "./credentials.ts";
 import type { HttpsHost } from "./https-host.ts";
 

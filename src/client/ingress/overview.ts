@@ -16,11 +16,11 @@ import {
   type StoreFault,
 } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Json } from "../../model/programs.ts";
-import { withheld } from "../../model/permissions/withheld.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { sanitize } from "../../model/unseen.ts";
-import type { WatchedDeployment } from "../../model/watch.ts";
+import type { Json } from "../../model/deployment/programs.ts";
+import { withheld } from "../../model/permissions/redaction.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { sanitize } from "../../model/sanitize.ts";
+import type { WatchedDeployment } from "../../model/watch/stream.ts";
 import { formatAge } from "../../format/duration.ts";
 
 /**

@@ -4,8 +4,8 @@
  */
 import * as v from "valibot";
 import type { Owners } from "../../model/ingress/owners.ts";
-import { ProblemError } from "../../model/problem.ts";
-import type { StoreKey } from "../../model/store.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { StoreKey } from "../../model/storage/store.ts";
 import type { StoreClient } from "../store-client.ts";
 
 const key = "owners";

@@ -5,7 +5,7 @@ import { joined } from "../../format/counting.ts";
 import { formatSiteError } from "../../model/ingress/site.ts";
 import { ingressName } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
-import { sanitize } from "../../model/unseen.ts";
+import { sanitize } from "../../model/sanitize.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatBlock, quoted } from "./blocked-names.ts";
 import { formatDay } from "./cells.ts";

@@ -1,6 +1,6 @@
 /** Reads as much ingress status as the caller's permissions allow. Sends no request that would be refused. */
 import { ingressKey, type StoreFault } from "../../model/ingress/status.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { deadMachine, type IngressControllers } from "./controllers.ts";
 import type { IngressReading, IngressControllerReading } from "./overview.ts";

@@ -1,5 +1,5 @@
 /** Sends the heartbeats by which a lock holder shows its agent that it is not frozen. */
-import { lockConfirmMs } from "../../model/lock.ts";
+import { lockConfirmMs } from "../../model/storage/lock.ts";
 import { sleep } from "../sleep.ts";
 
 /** Without renewals, as during an election, the holder confirms at this interval. */

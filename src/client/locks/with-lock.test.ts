@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { waitFor } from "../../../test/wait-for.ts";
-import type { LockLine } from "../../model/lock.ts";
-import { ProblemError } from "../../model/problem.ts";
+import type { LockLine } from "../../model/storage/lock.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { LockLost, withLock, type HeldLock, type LockSource } from "./with-lock.ts";
 
 const target = { store: { namespace: "shop", name: "web" }, lock: "leader" };

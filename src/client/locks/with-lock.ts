@@ -1,7 +1,7 @@
 /** Runs a function while holding a lock, and aborts it in time before the lease expires. */
 import { errorMessage } from "../../model/error-message.ts";
-import type { Holding, LockLine } from "../../model/lock.ts";
-import { ProblemError } from "../../model/problem.ts";
+import type { Holding, LockLine } from "../../model/storage/lock.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import { sleep } from "../sleep.ts";
 import { Confirmer } from "./confirmer.ts";

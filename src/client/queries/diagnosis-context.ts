@@ -1,9 +1,9 @@
 /** Fetches the fleet state that is needed, besides the deployments' views, to diagnose their problems. */
 import type { NetworkView } from "../../model/network/network-views.ts";
-import { ProblemError } from "../../model/problem.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
-import { portsOf } from "../../model/template.ts";
-import type { Circumstances } from "../../model/trouble.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { portsOf } from "../../model/deployment/template.ts";
+import type { Circumstances } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 

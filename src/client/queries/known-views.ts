@@ -1,6 +1,6 @@
 /** Reads that retry while a deployment is unknown, so that an election or a short stall of a leader does not fail a command. */
-import { isKnown, unknownProblem, type ListedDeployment } from "../../model/listed-deployment.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
 /** The agent waits up to 400 ms for the leader in each read. */

@@ -1,6 +1,6 @@
 /** Finds the stores that would lose their quorum without a given node. */
-import { ProblemError } from "../../model/problem.ts";
-import { storeName } from "../../model/store.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { storeName } from "../../model/storage/store.ts";
 import type { MusterClient } from "../muster-client.ts";
 
 /**

@@ -1,5 +1,5 @@
 /** Failover between ssh hosts. They are tried in order, with one forwarding open at a time. */
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { AgentUnreachable } from "../failures.ts";
 import type { AgentConnection, Connector } from "../connection/connector.ts";
 import type { Host } from "./host.ts";

@@ -2,7 +2,7 @@
  * Error messages and hints for ssh connections. ssh uses one exit code for all failures, so its output is
  * parsed.
  */
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { formatSshCommand, type Host } from "./host.ts";
 
 function problem(message: string, next: string): Problem {

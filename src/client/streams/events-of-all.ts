@@ -2,7 +2,7 @@
  * Reads node events and the events of all deployments, in one namespace or in all, from a single watch
  * stream.
  */
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { byTime, historyOf } from "./events-one-by-one.ts";
 import type { MusterClient } from "../muster-client.ts";

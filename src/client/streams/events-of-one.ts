@@ -1,6 +1,6 @@
 /** Follows one deployment's events, and delivers each exactly once, even if the agent exits in between. */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { resumed, type Resuming } from "./resumed.ts";
 

@@ -3,8 +3,8 @@
  * watchers.
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import type { HistoryEvent } from "../../model/event.ts";
-import { ProblemError } from "../../model/problem.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
 
 /** Returns the events of a namespace's deployments, ordered by time. An undefined `namespace` means all namespaces. */

@@ -1,6 +1,6 @@
 /** Follows a stream for every deployment in a namespace, including deployments that are created later. */
 import type { MusterClient } from "../muster-client.ts";
-import type { ListedDeployment } from "../../model/listed-deployment.ts";
+import type { ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { sleep } from "../sleep.ts";
 
 /** Interval for polling for new deployments. */

@@ -6,7 +6,7 @@ import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { followDeployments, lineageOf } from "./follow-deployments.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 
 export type SharedLogQuery = Omit<LogQuery, "replica" | "container" | "follow">;
 type LineHandler = (key: DeploymentKey, line: ReplicaLogLine) => Promise<void>;

@@ -1,8 +1,8 @@
 /** Derives node events by comparing successive node states from `watch`. Performs no I/O. */
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberCondition } from "../../model/member.ts";
+import type { MemberCondition } from "../../model/fleet/member.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { NodeLine } from "../../model/watch.ts";
+import type { NodeLine } from "../../model/watch/stream.ts";
 import { formatAge } from "../../format/duration.ts";
 
 export interface NodeEvent {

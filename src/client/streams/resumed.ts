@@ -1,7 +1,7 @@
 /**
  * Reconnects a broken API stream: to the next machine if the client has several, otherwise to the same agent.
  */
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { sleep } from "../sleep.ts";

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { defined } from "../../model/assert.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { followEventsOfOne } from "./events-of-one.ts";
 import { MusterClient } from "../muster-client.ts";
 import { watchFleet } from "./watch-fleet.ts";

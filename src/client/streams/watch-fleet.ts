@@ -3,8 +3,8 @@
  * reconnects, so the caller sees one continuous stream across agents. An object is deleted only by an
  * explicit `gone` line: an `unsure` deployment stays.
  */
-import { ProblemError } from "../../model/problem.ts";
-import { watchSilenceMs, type Have, type WatchLine, type WatchRequest } from "../../model/watch.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { watchSilenceMs, type Have, type WatchLine, type WatchRequest } from "../../model/watch/stream.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { resumed, type Resuming } from "./resumed.ts";
 

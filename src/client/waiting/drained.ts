@@ -1,9 +1,9 @@
 /** Computes the progress of a node's drain. */
-import { isEverywhere } from "../../model/place.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { canOverlap, keepsData } from "../../model/template.ts";
+import { isEverywhere } from "../../model/scheduling/constraints.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { canOverlap, keepsData } from "../../model/deployment/template.ts";
 import type { DeploymentView, PromiseView } from "../../model/views.ts";
-import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
 export interface Held {

@@ -1,9 +1,9 @@
 /**
  * Decides whether a write to a job has taken effect: its schedule is active, or its single run has succeeded.
  */
-import { commandOf } from "../../model/advice-words.ts";
+import { commandOf } from "../../model/problems/advice-text.ts";
 import type { JobView, Run } from "../../model/jobs/job.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
 import { formatRunResult } from "../../format/job-status.ts";

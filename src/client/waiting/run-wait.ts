@@ -1,8 +1,8 @@
 /** Waits for a job's run to finish. */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { commandOf } from "../../model/advice-words.ts";
+import { commandOf } from "../../model/problems/advice-text.ts";
 import type { RunView } from "../../model/jobs/job.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import { CommandFailure } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { formatRunResult } from "../../format/job-status.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Probe } from "../../model/container/probe.ts";
-import { singleContainer } from "../../model/template.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { Settling } from "./settling.ts";
 

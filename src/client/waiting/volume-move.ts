@@ -1,9 +1,9 @@
 /** The client side of a volume move: starts the move, tracks it, and waits until the replicas run again. */
 import { joined } from "../../format/counting.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { isOver, type MoveRequest, type MoveView } from "../../model/move.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { allKnown, isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { isOver, type MoveRequest, type MoveView } from "../../model/storage/volume-move.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { allKnown, isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { readAll } from "../queries/known-views.ts";
 import { CommandFailure, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";

@@ -1,8 +1,8 @@
 /** Polls until a write has taken effect, for `--wait`. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteResponse } from "../../api/writes.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { problemsOf } from "../../model/trouble.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";

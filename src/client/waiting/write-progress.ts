@@ -1,9 +1,9 @@
 /** Decides from successive polls of a deployment whether a write has taken effect. */
 import type { WriteResponse } from "../../api/writes.ts";
-import { hasOwnNumber } from "../../model/spec-version.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { formatImages } from "../../model/template.ts";
-import { problemsOf, type DeploymentProblem } from "../../model/trouble.ts";
+import { hasOwnNumber } from "../../model/deployment/spec-version.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { formatImages } from "../../model/deployment/template.ts";
+import { problemsOf, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
 import { isJobFulfilled } from "./job-progress.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../model/charter.ts";
-import { compareCharters } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import { compareCharters } from "../../model/cohort/charter.ts";
 import { BootstrapMachine } from "./machine.ts";
 import { bootstrapDefaults, type BootstrapEffect, type BootstrapInput } from "./protocol.ts";
 import type { WitnessResponse } from "./witnesses.ts";

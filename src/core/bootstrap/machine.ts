@@ -8,7 +8,7 @@
  * F10.
  */
 import { assert, defined, unreachable } from "../../model/assert.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import { groupIdOf, type NodeId } from "../../model/ids.ts";
 import type { Instant, Machine } from "../machine.ts";
 import {

@@ -2,7 +2,7 @@
  * Inputs and effects of the bootstrap machine. Its rules (F1 and following) are in
  * docs/internals/protocols/bootstrap.md.
  */
-import type { Ancestry, Charter, CharterDeclaration } from "../../model/charter.ts";
+import type { Ancestry, Charter, CharterDeclaration } from "../../model/cohort/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { WitnessResponse } from "./witnesses.ts";
 

@@ -5,7 +5,7 @@
  * The witnesses are the nodes that would store the directory record if every node were up. A majority of them
  * must respond. Only one side can have that majority, and a witness knows of any existing cohort.
  */
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import { epochOf, type GroupId, type NodeId } from "../../model/ids.ts";
 
 export type WitnessResponse =

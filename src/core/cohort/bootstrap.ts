@@ -1,13 +1,13 @@
 /** Builds the initial state of a cohort, which becomes the bootstrap snapshot of its Raft group. */
 import type { Run } from "../../model/jobs/job.ts";
 import { assert } from "../../model/assert.ts";
-import { byField } from "../../model/event.ts";
+import { byField } from "../../model/cohort/event.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
-import { formatPrerequisites } from "../../model/order.ts";
+import { formatPrerequisites } from "../../model/deployment/start-order.ts";
 import { ok } from "../../model/outcome.ts";
 import type { Pin } from "../../model/images/pin.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { applyCommand, stewardEvent } from "./log/apply.ts";
 import { closeDraft, openDraft } from "./log/draft.ts";
 import { settleJob } from "./jobs/apply-job.ts";
@@ -16,8 +16,8 @@ import { termsOf } from "./leader/pending-calls.ts";
 import type { Homes } from "./scheduling/data-nodes.ts";
 import { versionsAmong, waitingFor } from "./dependencies.ts";
 import type { CohortState } from "./state.ts";
-import { formatImages } from "../../model/template.ts";
-import type { AwaitedVersions } from "../../model/version-order.ts";
+import { formatImages } from "../../model/deployment/template.ts";
+import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import type { StoreState } from "./store/state.ts";
 
 export interface BootstrapParams {

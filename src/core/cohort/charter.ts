@@ -1,6 +1,6 @@
 /** Builds the directory record (`Charter`) that a cohort stores on its directory nodes. */
 import { withoutOutput } from "../../model/jobs/job-state.ts";
-import type { Charter, CharterDeclaration, Fallback } from "../../model/charter.ts";
+import type { Charter, CharterDeclaration, Fallback } from "../../model/cohort/charter.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import type { CohortState } from "./state.ts";
 import { isReturn, lastThatRan } from "./versions/versions.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
-import type { Prerequisites } from "../../model/order.ts";
+import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import { endpointsOf } from "./endpoints.ts";
 import { decodeState, encodeState } from "./state-codec.ts";
 import { Harness, running, specOf } from "./testing/harness.ts";

@@ -11,8 +11,8 @@ import {
   formatWaiting,
   type Prerequisites,
   type Standing,
-} from "../../model/order.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+} from "../../model/deployment/start-order.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { Instant } from "../machine.ts";
 import { note, type Draft } from "./log/draft.ts";
 import type { CohortState } from "./state.ts";
@@ -22,7 +22,7 @@ import {
   standingSince,
   type AwaitedVersions,
   type ReportedVersion,
-} from "../../model/version-order.ts";
+} from "../../model/deployment/update-order.ts";
 import type { CohortInput } from "./messages.ts";
 
 /**

@@ -2,14 +2,14 @@
  * The endpoint list that a cohort sends to subscribers of its deployment: the addresses at which its replicas
  * accept connections.
  */
-import { callersOf } from "../../model/programs.ts";
-import type { ContainerReport } from "../../model/promise.ts";
-import { replicasMax } from "../../model/spec.ts";
+import { callersOf } from "../../model/deployment/programs.ts";
+import type { ContainerReport } from "../../model/cohort/promise.ts";
+import { replicasMax } from "../../model/deployment/spec.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { reachOf } from "../../model/network/reach.ts";
-import { portsOf } from "../../model/template.ts";
+import { portsOf } from "../../model/deployment/template.ts";
 import { isOccupying, isRunning, isServing, type CohortState, type PromiseRecord } from "./state.ts";
-import { listedCauseMax, type ListedVersion } from "../../model/version-order.ts";
+import { listedCauseMax, type ListedVersion } from "../../model/deployment/update-order.ts";
 import { causeOfRun, progressOfJob, runOfTemplate } from "./jobs/progress.ts";
 import { hasFailedDependency } from "./dependencies.ts";
 import { portsClaimedField } from "./port-claims.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Refusal } from "../../model/placement.ts";
+import type { Refusal } from "../../model/scheduling/offers.ts";
 import { createSpreadPolicy } from "../placement/policy.ts";
 import { createRng } from "../rng.ts";
 import { CohortMachine } from "./machine.ts";

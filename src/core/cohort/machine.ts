@@ -4,14 +4,14 @@
  * (`Steward`) acts on them. The invariants H1.. are in docs/internals/protocols/cohort.md.
  */
 import { noCalendar, type Calendar } from "../../model/jobs/job.ts";
-import { helpsField } from "../../model/advice.ts";
+import { helpsField } from "../../model/problems/advice.ts";
 import { defined, unreachable } from "../../model/assert.ts";
-import { byField } from "../../model/event.ts";
+import { byField } from "../../model/cohort/event.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused } from "../../model/outcome.ts";
-import type { ProblemCode } from "../../model/problem.ts";
-import { behindProblem } from "../../model/protocol.ts";
-import { deploymentName } from "../../model/spec.ts";
+import type { ProblemCode } from "../../model/problems/problem.ts";
+import { behindProblem } from "../../model/fleet/protocol.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { applyCommand } from "./log/apply.ts";
 import { asLogged } from "./log/entry-flags.ts";
@@ -20,7 +20,7 @@ import { fleetOf, outdatedNodeNames, nodeName, type KnownFleet } from "./fleet.t
 import type { CohortEffect, CohortInput, VoterChange } from "./messages.ts";
 import type { CohortOptions } from "./options.ts";
 import type { PlacementPolicy } from "./scheduling/placement-policy.ts";
-import { groupsBefore } from "../../model/ancestry.ts";
+import { groupsBefore } from "../../model/cohort/ancestry.ts";
 import { Proposals } from "./leader/proposals.ts";
 import { pauseNote } from "./versions/apply-rollout.ts";
 import { outageWarning } from "./versions/outage.ts";

@@ -1,23 +1,23 @@
 /** The inputs and effects of a cohort's state machine. */
-import type { Claim, ClaimResponse, Leaving } from "../../model/lock.ts";
-import type { Charter } from "../../model/charter.ts";
-import type { HistoryEvent } from "../../model/event.ts";
+import type { Claim, ClaimResponse, Leaving } from "../../model/storage/lock.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
-import type { NodeMarks } from "../../model/node-marks.ts";
-import type { Standing } from "../../model/order.ts";
+import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
+import type { Standing } from "../../model/deployment/start-order.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Pin } from "../../model/images/pin.ts";
-import type { Place } from "../../model/place.ts";
-import type { OfferResponse, PlacementRequest, Refusal } from "../../model/placement.ts";
-import type { Problem } from "../../model/problem.ts";
-import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/promise.ts";
-import type { ReplicaTemplate, Resources } from "../../model/spec.ts";
-import type { SharedVolume } from "../../model/template.ts";
+import type { Place } from "../../model/scheduling/constraints.ts";
+import type { OfferResponse, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
+import type { ReplicaTemplate, Resources } from "../../model/deployment/spec.ts";
+import type { SharedVolume } from "../../model/deployment/template.ts";
 import type { CohortCommand, UserChange } from "./log/commands.ts";
 import type { CohortState, WriteReceipt } from "./state.ts";
-import type { ReportedVersion } from "../../model/version-order.ts";
+import type { ReportedVersion } from "../../model/deployment/update-order.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";
-import type { ConfigCopy } from "../../model/config.ts";
+import type { ConfigCopy } from "../../model/storage/config.ts";
 
 /** A fleet member, with the name to use in messages. */
 export interface NamedNode {
@@ -278,7 +278,7 @@ export type CohortEffect =
       readonly place?: Place;
     }
   /**
-   * Asks a replica's node whether the replica has files that a move would destroy (`model/unnamed-data.ts`).
+   * Asks a replica's node whether the replica has files that a move would destroy (`model/storage/unnamed-data.ts`).
    */
   | { readonly kind: "ask-unnamed-data"; readonly to: NodeId; readonly promise: PromiseId }
   /** Asks a node for the CPU usage of the deployment's containers in the last `steps` samples. */

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { singleContainer } from "../../model/template.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 import { portsClaimedField } from "./port-claims.ts";
 import type { FormerVersion } from "./versions/versions.ts";
 

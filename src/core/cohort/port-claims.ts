@@ -1,9 +1,9 @@
 /** The age of a deployment's claims on its published ports, derived from the versions that it keeps. */
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import { claimedPlaces, isCovered } from "../../model/network/port-claims.ts";
-import { placeOf, type HostPort } from "../../model/network/port-place.ts";
-import type { ReplicaTemplate } from "../../model/spec.ts";
-import { portsOf } from "../../model/template.ts";
+import { placeOf, type HostPort } from "../../model/network/host-port.ts";
+import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
+import { portsOf } from "../../model/deployment/template.ts";
 import type { CohortState } from "./state.ts";
 
 type Versions = Pick<CohortState, "declaredMs" | "spec" | "rollout" | "promises" | "templates">;

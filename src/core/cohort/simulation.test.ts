@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
-import { mainContainer } from "../../model/template.ts";
+import { mainContainer } from "../../model/deployment/template.ts";
 import { createRng } from "../rng.ts";
 import { seeds } from "../../../test/rounds.ts";
 import { World } from "./testing/simulated-fleet.ts";

@@ -1,14 +1,14 @@
 /** The replicated state as plain data, without Maps or undefined values, for snapshots. */
 import type { JobState } from "../../model/jobs/job-state.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Prerequisites } from "../../model/order.ts";
+import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import type { Pin } from "../../model/images/pin.ts";
-import type { ReplicaTemplate } from "../../model/spec.ts";
+import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { homesOf } from "./scheduling/data-nodes.ts";
-import type { Relations } from "../../model/ancestry.ts";
+import type { Relations } from "../../model/cohort/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
 import type { CohortState, PromiseRecord, RequestOutcome } from "./state.ts";
-import type { AwaitedVersions } from "../../model/version-order.ts";
+import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import type { HeldUpdate } from "./versions/held-update.ts";
 
 export interface EncodedState extends Omit<

@@ -2,24 +2,24 @@
  * The replicated state that every member of a cohort holds. It is immutable: each command produces a new
  * value, so a snapshot can be taken at any time.
  */
-import type { Locks } from "../../model/lock.ts";
+import type { Locks } from "../../model/storage/lock.ts";
 import type { JobState } from "../../model/jobs/job-state.ts";
-import type { Advice } from "../../model/advice.ts";
+import type { Advice } from "../../model/problems/advice.ts";
 import type { ReplicaNetwork } from "../../model/network/endpoints.ts";
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
-import type { Obstacle } from "../../model/obstacle.ts";
+import type { Obstacle } from "../../model/scheduling/unschedulable.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import type { Prerequisites } from "../../model/order.ts";
+import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import type { Pin } from "../../model/images/pin.ts";
-import type { Problem } from "../../model/problem.ts";
-import { failedContainer, type ContainerReport, type InstancePhase } from "../../model/promise.ts";
-import { protocolOfSpec } from "../../model/protocol.ts";
-import type { ReportedProblem } from "../../model/reported-problems.ts";
-import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/spec.ts";
-import type { Relations } from "../../model/ancestry.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { failedContainer, type ContainerReport, type InstancePhase } from "../../model/cohort/promise.ts";
+import { protocolOfSpec } from "../../model/fleet/protocol.ts";
+import type { ReportedProblem } from "../../model/problems/reported-problems.ts";
+import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/deployment/spec.ts";
+import type { Relations } from "../../model/cohort/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
-import type { AwaitedVersions } from "../../model/version-order.ts";
+import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import type { HeldUpdate } from "./versions/held-update.ts";
 import type { StoreState } from "./store/state.ts";
 

@@ -4,7 +4,7 @@ import { fleetOf } from "./fleet.ts";
 import { initialCohortState } from "./bootstrap.ts";
 import type { CohortState } from "./state.ts";
 import { planVoters, toleranceNotes, votersTarget } from "./voters.ts";
-import { singleContainer } from "../../model/template.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 import { nextVersion, simulateNewHostnameField } from "./testing/next-version.ts";
 
 interface Situation {

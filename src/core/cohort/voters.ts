@@ -3,7 +3,7 @@
  * tolerance to users.
  */
 import type { NodeId } from "../../model/ids.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { supportsProtocol, nodeName, type KnownFleet } from "./fleet.ts";
 import type { VoterChange } from "./messages.ts";
 import { isOccupying, protocolOfState, type CohortState } from "./state.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import { createRng } from "../rng.ts";
 import { DirectoryMachine } from "./machine.ts";
 import { directoryDefaults, type DirectoryEffect, type DirectoryInput } from "./protocol.ts";

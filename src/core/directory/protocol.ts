@@ -1,5 +1,5 @@
 /** Messages, inputs, effects and options of the directory machine. */
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { ClaimOutcome } from "./claims.ts";
 import type { DirectoryRecord, RecordRef } from "./record.ts";

@@ -2,7 +2,7 @@
  * A subscriber's search for a cohort's leader. It queries hinted nodes first, then each voter in the
  * directory record.
  */
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { createRng } from "../rng.ts";
 import { EndpointChangeLog } from "./change-log.ts";

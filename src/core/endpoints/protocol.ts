@@ -2,11 +2,11 @@
  * Inputs, effects and wire messages of the endpoints machine. Its invariants (N1 and following) are in
  * docs/internals/protocols/endpoints.md.
  */
-import type { Lineage } from "../../model/charter.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Lineage } from "../../model/cohort/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
-import { anyPort } from "../../model/spec.ts";
+import { anyPort } from "../../model/deployment/spec.ts";
 import type { Instant } from "../machine.ts";
 
 /** A deployment's endpoints, derived from its cohort's state. */

@@ -2,7 +2,7 @@
  * The subscriber side of endpoint distribution. Caches the latest listing of each deployment that this node
  * needs, and tracks whether it is fresh.
  */
-import { isDeposedBy, type Charter } from "../../model/charter.ts";
+import { isDeposedBy, type Charter } from "../../model/cohort/charter.ts";
 import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";

@@ -1,5 +1,5 @@
 /** A subscriber's state for one deployment, and the logic that merges a leader's update into it. */
-import { compareRanks, type Rank } from "../../model/charter.ts";
+import { compareRanks, type Rank } from "../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { isFollowedByAllNodes, type Listing, type ListingUpdate } from "./protocol.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { BroadcastQueue, subjectOf, updateBytes } from "./broadcast-queue.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { Update } from "./protocol.ts";
 
 const member: MemberRecord = {

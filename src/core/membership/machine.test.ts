@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { createRng } from "../rng.ts";
 import { MembershipMachine } from "./machine.ts";
 import { membershipDefaults } from "./options.ts";

@@ -9,7 +9,7 @@
  */
 import { unreachable } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberMeta, MemberRecord } from "../../model/member.ts";
+import type { MemberMeta, MemberRecord } from "../../model/fleet/member.ts";
 import type { Instant, Machine } from "../machine.ts";
 import type { Rng } from "../rng.ts";
 import { Awareness } from "./awareness.ts";

@@ -1,6 +1,6 @@
 /** Inputs, effects, events and messages of the membership machine. */
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberMeta, MemberRecord } from "../../model/member.ts";
+import type { MemberMeta, MemberRecord } from "../../model/fleet/member.ts";
 import type { LostMember } from "./lost-members.ts";
 
 /**

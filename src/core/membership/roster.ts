@@ -8,7 +8,7 @@
  */
 import { assert } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberMeta, MemberRecord } from "../../model/member.ts";
+import type { MemberMeta, MemberRecord } from "../../model/fleet/member.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
 import type { Awareness } from "./awareness.ts";

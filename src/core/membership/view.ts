@@ -6,7 +6,7 @@ import { assert } from "../../model/assert.ts";
 import { shuffled, type Rng } from "../rng.ts";
 import type { Instant } from "../machine.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { Suspicion } from "./suspicion.ts";
 
 /** Maximum number of members queued for a priority probe. Others wait for their regular turn. */

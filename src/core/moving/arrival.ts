@@ -1,5 +1,5 @@
 /** The state and transitions of one data move on its target node. */
-import type { Move } from "../../model/move.ts";
+import type { Move } from "../../model/storage/volume-move.ts";
 import type { Instant } from "../machine.ts";
 import { retryMs } from "./departure.ts";
 import type { ArrivalStep } from "./move-records.ts";

@@ -1,6 +1,6 @@
 /** The state and transitions of one data move on its source node. */
 import { formatPassTime } from "../../format/duration.ts";
-import type { Move, MoveStage } from "../../model/move.ts";
+import type { Move, MoveStage } from "../../model/storage/volume-move.ts";
 import type { Instant } from "../machine.ts";
 import { haveSameVolumes, type DepartureStep } from "./move-records.ts";
 import type { NodeStatusOf, StepResult } from "./protocol.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
-import type { Move } from "../../model/move.ts";
+import type { Move } from "../../model/storage/volume-move.ts";
 import { stageOf } from "./departure.ts";
 import { emptyMoveRecords, type MoveRecords } from "./move-records.ts";
 import { MovingMachine } from "./machine.ts";

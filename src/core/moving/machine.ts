@@ -2,7 +2,7 @@
  * State machine for all data moves on one node, as source and as target. Each move has at most one step in
  * flight. docs/internals/protocols/moving.md describes the protocol and the invariants M1 to M7.
  */
-import type { MoveSet, Move } from "../../model/move.ts";
+import type { MoveSet, Move } from "../../model/storage/volume-move.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { arrivalAfter, pollIntervalMs, isAccepted, type Arrival } from "./arrival.ts";
 import {

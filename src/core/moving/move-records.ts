@@ -1,6 +1,6 @@
 /** The records of data moves that a node persists, and the forwardings derived from them. */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
-import type { MoveSet, MoveSetVolume, Move } from "../../model/move.ts";
+import type { MoveSet, MoveSetVolume, Move } from "../../model/storage/volume-move.ts";
 
 /** The source's steps, in order. `undo` follows a failure before `decide`, or a refusal at `decide`. */
 export const departureSteps = [

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { volumeLabel, type MoveRequest } from "../../model/move.ts";
-import { singleContainer, type VolumeMount } from "../../model/template.ts";
+import { volumeLabel, type MoveRequest } from "../../model/storage/volume-move.ts";
+import { singleContainer, type VolumeMount } from "../../model/deployment/template.ts";
 import { moveSetOf, type MovableDeployment } from "./move-set.ts";
 
 const namespace = "shop";

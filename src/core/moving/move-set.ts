@@ -3,8 +3,8 @@
  * volumes, and a volume with all replicas that mount it.
  */
 import type { NodeId } from "../../model/ids.ts";
-import type { MoveSet, MoveSetVolume, MoveRequest, Party } from "../../model/move.ts";
-import { allVolumeMountsOf, sharedVolumesOf } from "../../model/template.ts";
+import type { MoveSet, MoveSetVolume, MoveRequest, Party } from "../../model/storage/volume-move.ts";
+import { allVolumeMountsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
 export type MovableDeployment = Pick<

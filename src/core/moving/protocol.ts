@@ -1,6 +1,6 @@
 /** Inputs and effects of the moving machine. */
 import type { NodeId } from "../../model/ids.ts";
-import type { MoveSet, Move } from "../../model/move.ts";
+import type { MoveSet, Move } from "../../model/storage/volume-move.ts";
 import type { ArrivalStep, DepartureStep, MoveRecords } from "./move-records.ts";
 
 export type Step = DepartureStep | ArrivalStep;

@@ -1,8 +1,8 @@
 /** The leader's side of scheduling: which nodes to query, and which offers to accept. */
 import type { NodeId } from "../../model/ids.ts";
-import { misfit, preference, type Site } from "../../model/place.ts";
-import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
-import type { Resources } from "../../model/spec.ts";
+import { misfit, preference, type Site } from "../../model/scheduling/constraints.ts";
+import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
+import type { Resources } from "../../model/deployment/spec.ts";
 import type { Rng } from "../rng.ts";
 import { shuffled } from "../rng.ts";
 import { resourceRefusal } from "./quote.ts";

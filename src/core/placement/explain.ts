@@ -1,9 +1,9 @@
 /** Explains a scheduling failure, with the nodes counted by reason. */
 import { formatMemory } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
-import { mostPerNode } from "../../model/place.ts";
-import type { CommonRefusal } from "../../model/obstacle.ts";
-import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
+import { mostPerNode } from "../../model/scheduling/constraints.ts";
+import type { CommonRefusal } from "../../model/scheduling/unschedulable.ts";
+import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import { isFixed } from "./promise-table.ts";
 import { resourceRefusal } from "./quote.ts";
 

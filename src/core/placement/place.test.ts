@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import type { Offer, PlacementRequest } from "../../model/placement.ts";
-import type { Place, Site } from "../../model/place.ts";
+import type { Offer, PlacementRequest } from "../../model/scheduling/offers.ts";
+import type { Place, Site } from "../../model/scheduling/constraints.ts";
 import { createRng } from "../rng.ts";
 import type { PromiseRow, PromiseTableSummary } from "./promise-table.ts";
 import { assign, sample } from "./choose.ts";

@@ -1,15 +1,15 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
-import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
-import { anyPort, type PortSpec, type Resources } from "../../model/spec.ts";
+import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { anyPort, type PortSpec, type Resources } from "../../model/deployment/spec.ts";
 import { createRng } from "../rng.ts";
 import { freeOf, promisesMax, type PromiseRow, type PromiseTableSummary } from "./promise-table.ts";
 import { assign, sample } from "./choose.ts";
 import { exhaustion, explain } from "./explain.ts";
 import { createSpreadPolicy } from "./policy.ts";
 import { admit, quote } from "./quote.ts";
-import { containerResourcesDefault, needsOf, singleContainer } from "../../model/template.ts";
+import { containerResourcesDefault, needsOf, singleContainer } from "../../model/deployment/template.ts";
 
 const mebibyte = 1024 * 1024;
 const none: Resources = { cpuMillis: 0, memoryBytes: 0 };

@@ -1,6 +1,6 @@
 /** The only placement policy, in the form that a cohort's leader expects. */
 import type { NodeId } from "../../model/ids.ts";
-import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
+import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import type { Rng } from "../rng.ts";
 import { assign, displace, sample, type HeldInZones, type Hint, type Sample } from "./choose.ts";
 import { explain, exhaustion, type Explanation } from "./explain.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
-import { priorities, rankOf, type Place, type Priority } from "../../model/place.ts";
+import { priorities, rankOf, type Place, type Priority } from "../../model/scheduling/constraints.ts";
 import { freeOf, type PromiseRow, type PromiseTableSummary } from "./promise-table.ts";
 import { displace } from "./choose.ts";
 import { displacedBy } from "./preemption.ts";

@@ -4,9 +4,9 @@
  * node are evicted.
  */
 import type { PromiseId } from "../../model/ids.ts";
-import { rankOf, type Place } from "../../model/place.ts";
-import type { Refusal } from "../../model/placement.ts";
-import type { Resources } from "../../model/spec.ts";
+import { rankOf, type Place } from "../../model/scheduling/constraints.ts";
+import type { Refusal } from "../../model/scheduling/offers.ts";
+import type { Resources } from "../../model/deployment/spec.ts";
 import type { PromiseRow, PromiseTableSummary } from "./promise-table.ts";
 
 interface Need {

@@ -3,11 +3,11 @@
  * promises.
  */
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
-import type { Place, Site } from "../../model/place.ts";
-import type { NodePolicy } from "../../model/node-policy.ts";
-import { placeOf, type HostPort } from "../../model/network/port-place.ts";
-import { anyPort, type Resources } from "../../model/spec.ts";
-import type { PortNeeds } from "../../model/template.ts";
+import type { Place, Site } from "../../model/scheduling/constraints.ts";
+import type { NodePolicy } from "../../model/fleet/node-policy.ts";
+import { placeOf, type HostPort } from "../../model/network/host-port.ts";
+import { anyPort, type Resources } from "../../model/deployment/spec.ts";
+import type { PortNeeds } from "../../model/deployment/template.ts";
 
 /** A host port that is in use, with a readable name of its user. */
 export interface TakenPort extends HostPort {

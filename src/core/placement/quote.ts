@@ -15,20 +15,20 @@ import {
   rankOf,
   type Place,
   type Site,
-} from "../../model/place.ts";
+} from "../../model/scheduling/constraints.ts";
 import {
   closedRefusalOf,
   type OfferResponse,
   type PlacementRequest,
   type Refusal,
-} from "../../model/placement.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
-import { portsConflict, placeOf, formatHostPort } from "../../model/network/port-place.ts";
-import { policyRefusal } from "../../model/node-policy.ts";
-import { deploymentName, type Resources } from "../../model/spec.ts";
+} from "../../model/scheduling/offers.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { portsConflict, placeOf, formatHostPort } from "../../model/network/host-port.ts";
+import { policyRefusal } from "../../model/fleet/node-policy.ts";
+import { deploymentName, type Resources } from "../../model/deployment/spec.ts";
 import { displacedBy } from "./preemption.ts";
 import { freeOf, isFixed, portsInUse, promisesMax, type PromiseTableSummary } from "./promise-table.ts";
-import { needsOf, type PortNeeds } from "../../model/template.ts";
+import { needsOf, type PortNeeds } from "../../model/deployment/template.ts";
 
 /**
  * Adds preemption details to a refusal: which replicas would have to be evicted, and which deployment

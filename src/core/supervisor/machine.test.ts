@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
-import type { CohortRef, PromiseTerms } from "../../model/promise.ts";
+import type { CohortRef, PromiseTerms } from "../../model/cohort/promise.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "./containers/container-ids.ts";
 import { SupervisorMachine } from "./machine.ts";
 import type {

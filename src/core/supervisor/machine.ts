@@ -8,7 +8,7 @@
  */
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
-import { areSameCounts } from "../../model/limit-hits.ts";
+import { areSameCounts } from "../../model/problems/limit-hits.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { adoptAll, noteNetworks, straysOf } from "./reconcile/adoption.ts";
 import { PromiseTable, splitRecords } from "./promises/promise-table.ts";
@@ -47,7 +47,7 @@ import {
 } from "./reconcile/step-transitions.ts";
 import { viewOf } from "./promises/report.ts";
 import { Sweeps } from "./reconcile/sweeps.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { markAttached } from "./containers/attach-wait.ts";
 
 type Input<Kind extends SupervisorInput["kind"]> = Extract<SupervisorInput, { readonly kind: Kind }>;
@@ -324,7 +324,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const wasEnding = part.ending !== undefined;
     probed(instance, part, input, now);
     const { promise, container } = input;
-    // Do not reword: agents of every release redact by this text (model/permissions/withheld.ts).
+    // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
     const cause = `${input.purpose} probe: ${input.detail}`;
     const { ready } = entryOf(instance, part);
     if (ready !== before) this.#effects.event({ name: "readiness", promise, container, ready, cause });

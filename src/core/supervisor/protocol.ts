@@ -1,9 +1,9 @@
 /** The supervisor's inputs, effects and stored records. Most are plain data. */
 import type { AddressFamily, ReplicaNetwork } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
-import type { LimitCounts, LimitHits } from "../../model/limit-hits.ts";
+import type { LimitCounts, LimitHits } from "../../model/problems/limit-hits.ts";
 import type { Pin } from "../../model/images/pin.ts";
-import { placeText, type Place } from "../../model/place.ts";
+import { placeText, type Place } from "../../model/scheduling/constraints.ts";
 import type { Probe, ProbeAction } from "../../model/container/probe.ts";
 import type {
   CohortRef,
@@ -11,12 +11,12 @@ import type {
   InstancePhase,
   InstanceReport,
   PromiseTerms,
-} from "../../model/promise.ts";
-import type { ProblemReport, ReportedProblem } from "../../model/reported-problems.ts";
+} from "../../model/cohort/promise.ts";
+import type { ProblemReport, ReportedProblem } from "../../model/problems/reported-problems.ts";
 import type { Instant } from "../machine.ts";
-import type { ContainerTemplate, PortSpec, Resources } from "../../model/spec.ts";
-import type { PortNeeds } from "../../model/template.ts";
-import type { ConfigCopy } from "../../model/config.ts";
+import type { ContainerTemplate, PortSpec, Resources } from "../../model/deployment/spec.ts";
+import type { PortNeeds } from "../../model/deployment/template.ts";
+import type { ConfigCopy } from "../../model/storage/config.ts";
 
 /** The stored state of one container of a promise. */
 export interface ContainerEntry {

@@ -9,8 +9,8 @@
  * inherited line therefore has a trail: digests of the latest lines, from which the ancestor finds where the
  * two histories diverged.
  */
-import type { HistoryEvent } from "../../model/event.ts";
-import type { Bookmark, Excerpt, LineId } from "../../model/bulletin.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
+import type { Bookmark, Excerpt, LineId } from "../../model/watch/status-update.ts";
 
 /** Maximum number of lineages in a bookmark. It exceeds the number of ancestors that a cohort remembers. */
 export const marksMax = 12;

@@ -3,8 +3,8 @@
  * the reader can accept them.
  */
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Bookmark, Excerpt } from "../../model/bulletin.ts";
-import type { EventLine } from "../../model/watch.ts";
+import type { Bookmark, Excerpt } from "../../model/watch/status-update.ts";
+import type { EventLine } from "../../model/watch/stream.ts";
 import { advanced, bookmarkText, markOf, parseBookmark } from "./bookmark.ts";
 import { lineageIn } from "./position.ts";
 import type { MemberUpdate, HistoryRead, ReaderId, WatchSubscription } from "./protocol.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
-import type { HistoryEvent, HistoryKind } from "../../model/event.ts";
-import type { StatusUpdate } from "../../model/bulletin.ts";
-import type { WatchLine } from "../../model/watch.ts";
+import type { HistoryEvent, HistoryKind } from "../../model/cohort/event.ts";
+import type { StatusUpdate } from "../../model/watch/status-update.ts";
+import type { WatchLine } from "../../model/watch/stream.ts";
 import { advanced, bookmarkText, excerptOf, parseBookmark, type KeptHistory } from "./bookmark.ts";
 import { WatchMachine } from "./machine.ts";
 import {

@@ -4,8 +4,8 @@
  * docs/internals/protocols/watch.md.
  */
 import { deploymentOf, type DeploymentId, type DeploymentName, type NodeId } from "../../model/ids.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { watchBeatMs, type WatchKind } from "../../model/watch.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { watchBeatMs, type WatchKind } from "../../model/watch/stream.ts";
 import type { Instant, Machine } from "../machine.ts";
 import {
   watchTimes,

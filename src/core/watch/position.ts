@@ -1,5 +1,5 @@
 /** Ordering of a deployment's states, and its encoding in version strings. */
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { GroupId } from "../../model/ids.ts";
 
 /** One cohort of a deployment. */

@@ -3,8 +3,8 @@ import type { DeploymentName, GroupId, NodeId } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { Bookmark, StatusUpdate, Excerpt } from "../../model/bulletin.ts";
-import type { Have, WatchKind, WatchLine } from "../../model/watch.ts";
+import type { Bookmark, StatusUpdate, Excerpt } from "../../model/watch/status-update.ts";
+import type { Have, WatchKind, WatchLine } from "../../model/watch/stream.ts";
 import type { Origin } from "./position.ts";
 
 export const watchTimes = {

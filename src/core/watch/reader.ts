@@ -3,7 +3,7 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { Versions, WatchKind, WatchLine } from "../../model/watch.ts";
+import type { Versions, WatchKind, WatchLine } from "../../model/watch/stream.ts";
 import type { Instant } from "../machine.ts";
 import { EventFeed } from "./event-feed.ts";
 import { namespaceIn, watchTimes, type Listing, type ReaderId, type WatchSubscription } from "./protocol.ts";

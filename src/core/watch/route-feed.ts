@@ -1,7 +1,7 @@
 /** The state of one reader of routes: its unsent lines, and the acks that replica stops must wait for. */
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Route, RouteLine } from "../../model/route.ts";
-import type { Versions } from "../../model/watch.ts";
+import type { Route, RouteLine } from "../../model/watch/route.ts";
+import type { Versions } from "../../model/watch/stream.ts";
 
 export interface VersionedRoute {
   readonly version: string;

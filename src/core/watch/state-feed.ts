@@ -1,6 +1,6 @@
 /** The deployment states that one reader has, and the names that still have to be sent to it. */
 import type { DeploymentName } from "../../model/ids.ts";
-import type { DeploymentLine } from "../../model/watch.ts";
+import type { DeploymentLine } from "../../model/watch/stream.ts";
 import type { Instant } from "../machine.ts";
 import { isCoveredByTombstone, parseVersion, versionOf } from "./position.ts";
 import { positionOf, type HeldPosition, type WatchedDeployment } from "./watched-deployment.ts";

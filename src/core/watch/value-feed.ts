@@ -1,6 +1,6 @@
 /** The versions of store values that one reader has, and the changes to send to it. */
-import type { ValueView } from "../../model/store.ts";
-import type { ValueLine, Versions } from "../../model/watch.ts";
+import type { ValueView } from "../../model/storage/store.ts";
+import type { ValueLine, Versions } from "../../model/watch/stream.ts";
 
 /** A snapshot of one store. A store that does not exist has `isSure` set and no values. */
 export interface StoreState {

@@ -3,7 +3,7 @@
  * whether it is deleted.
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import type { StatusUpdate } from "../../model/bulletin.ts";
+import type { StatusUpdate } from "../../model/watch/status-update.ts";
 import type { Instant } from "../machine.ts";
 import {
   comparePositions,

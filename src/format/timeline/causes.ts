@@ -3,8 +3,8 @@
  * histories, so that text never changes. If a cause is not recognized, the timeline is less detailed but
  * still correct.
  */
-import type { HistoryEvent } from "../../model/event.ts";
-import { askedRestartCause, haltCause } from "../../model/promise.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
+import { askedRestartCause, haltCause } from "../../model/cohort/promise.ts";
 import { formatCause, formatReason } from "../event-cause.ts";
 
 export function isDeath({ kind, heardMs, cause }: HistoryEvent): boolean {

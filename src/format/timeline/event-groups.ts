@@ -1,5 +1,5 @@
 /** Groups history events into incidents, and computes each event's time offset. */
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { beginsUpdate, isDeath } from "./causes.ts";
 
 /** A gap of this length ends an incident. */

@@ -3,7 +3,7 @@
  * moves.
  */
 import { counted, joined } from "../counting.ts";
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { previousExit, formatExit, hasEndedBadly, isDeath, isRestart } from "./causes.ts";
 import type { Incident, Lane, NodeNames } from "./incident.ts";

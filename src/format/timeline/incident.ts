@@ -2,7 +2,7 @@
  * The types of a deployment's timeline, which is a list of incidents. All text is stripped of control
  * characters.
  */
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentName, NodeId } from "../../model/ids.ts";
 
 export type NodeNames = (node: NodeId) => string;

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { formatOffset, formatElapsed } from "../duration.ts";
 import { cpuMsOf } from "../../../test/cpu-time.ts";
 import { seeds } from "../../../test/rounds.ts";
-import { historyKinds, type HistoryEvent } from "../../model/event.ts";
+import { historyKinds, type HistoryEvent } from "../../model/cohort/event.ts";
 import type { Incident } from "./incident.ts";
 import { incidentsOf } from "./incidents.ts";
 

@@ -1,6 +1,6 @@
 /** Turns a deployment's history into incidents: the timeline that the CLI and both dashboards show. */
-import type { HistoryEvent } from "../../model/event.ts";
-import { sanitize } from "../../model/unseen.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
+import { sanitize } from "../../model/sanitize.ts";
 import { isDeath } from "./causes.ts";
 import type { Incident, NodeNames } from "./incident.ts";
 import { headlineOf } from "./headline.ts";

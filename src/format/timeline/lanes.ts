@@ -1,9 +1,9 @@
 /** Computes each replica's states over the course of an incident. */
-import { sanitize } from "../../model/unseen.ts";
+import { sanitize } from "../../model/sanitize.ts";
 import { hasEndedBadly } from "./causes.ts";
 import type { Lane, NodeNames, Segment } from "./incident.ts";
 import { heardAfterMs, type TimedEvent } from "./event-groups.ts";
-import { moveCause } from "../../model/promise.ts";
+import { moveCause } from "../../model/cohort/promise.ts";
 
 const states = new Map<string, Segment["state"]>([
   ["broken", "lost"],

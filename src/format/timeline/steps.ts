@@ -1,10 +1,10 @@
 /** Formats each event of an incident as a sentence. */
-import type { HistoryEvent } from "../../model/event.ts";
-import { sanitize } from "../../model/unseen.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
+import { sanitize } from "../../model/sanitize.ts";
 import { previousExit, formatExit, isDeath, causeDetail } from "./causes.ts";
 import type { NodeNames, Step } from "./incident.ts";
 import { heardAfterMs, type TimedEvent } from "./event-groups.ts";
-import { moveCause } from "../../model/promise.ts";
+import { moveCause } from "../../model/cohort/promise.ts";
 import { formatCause, formatKind } from "../event-cause.ts";
 
 /**

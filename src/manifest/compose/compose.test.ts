@@ -9,7 +9,7 @@ import { readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { ok, refused } from "../../model/outcome.ts";
 import { differences, secretPlaceholder } from "../differences.ts";
-import { deploymentsIn } from "../../model/declaration.ts";
+import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import { formatPlace } from "../manifest.ts";
 import { manifestText, shortManifest } from "../manifest-text.ts";

@@ -6,10 +6,10 @@ import {
   milestones,
   type Milestone,
   type Prerequisites,
-} from "../../model/order.ts";
+} from "../../model/deployment/start-order.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { FilePlace } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { FilePlace } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { describe } from "../validation/check.ts";
 import { namePattern } from "../values/fields.ts";
 import type { Fault } from "../yaml/source.ts";

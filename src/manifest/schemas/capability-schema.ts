@@ -1,6 +1,6 @@
 /** Schema and flags for Linux capabilities. */
 import * as v from "valibot";
-import type { Capabilities } from "../../model/spec.ts";
+import type { Capabilities } from "../../model/deployment/spec.ts";
 import { uniqueSorted } from "../canonical.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseCapabilityName } from "../values/container.ts";

@@ -3,8 +3,8 @@
  * so each field parses its own.
  */
 import * as v from "valibot";
-import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
-import { containerDefaults, mainContainerName } from "../../model/template.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../../model/deployment/spec.ts";
+import { containerDefaults, mainContainerName } from "../../model/deployment/template.ts";
 import { closedObject } from "../validation/check.ts";
 import { conflictsOf, type Conflict } from "../validation/conflicts.ts";
 import { containersMax, parseName } from "../values/fields.ts";
@@ -19,7 +19,7 @@ import { replicaFields } from "../tables/replica-fields.ts";
 import { canonicalSpec, containerRows, deploymentRows, replicaRows } from "../tables/spec-fields.ts";
 import { expected, field, issuePath, parsedText } from "./text-schemas.ts";
 import { orderConflict } from "./update-schema.ts";
-import { scaleConflict } from "../../model/scale.ts";
+import { scaleConflict } from "../../model/deployment/autoscaling.ts";
 import { hasReplicasWithScale } from "./scale-schema.ts";
 
 /** The top-level fields of every manifest. */

@@ -12,7 +12,7 @@ import {
 } from "../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { parseSchedule } from "../../model/jobs/schedule.ts";
-import type { ReplicaTemplate } from "../../model/spec.ts";
+import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { isTimeZone } from "../../model/jobs/calendar.ts";
 import { closedObject } from "../validation/check.ts";
 import type { Conflict } from "../validation/conflicts.ts";

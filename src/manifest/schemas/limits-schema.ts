@@ -2,8 +2,8 @@
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
-import type { ContainerResources, LogLimits } from "../../model/spec.ts";
-import { pidsDefault } from "../../model/template.ts";
+import type { ContainerResources, LogLimits } from "../../model/deployment/spec.ts";
+import { pidsDefault } from "../../model/deployment/template.ts";
 import { closedObject } from "../validation/check.ts";
 import { parsePids, parseUlimit } from "../values/container.ts";
 import { logFilesMax, parseLogFiles } from "../values/fields.ts";

@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { ok } from "../../model/outcome.ts";
 import { visibleContent } from "../../model/container/secret-file.ts";
-import type { FileSpec, Mount } from "../../model/spec.ts";
+import type { FileSpec, Mount } from "../../model/deployment/spec.ts";
 import { order } from "../canonical.ts";
 import { closedObject } from "../validation/check.ts";
 import {

@@ -1,6 +1,6 @@
 /** Schema and conflict checks for `oneOff`. */
 import * as v from "valibot";
-import type { OneOff, ReplicaTemplate } from "../../model/spec.ts";
+import type { OneOff, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { closedObject } from "../validation/check.ts";
 import type { Conflict } from "../validation/conflicts.ts";
 import { parseName, parseReplicas } from "../values/fields.ts";

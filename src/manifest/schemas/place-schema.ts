@@ -1,8 +1,14 @@
 /** Schema and flags for `place`, the placement rules. */
 import * as v from "valibot";
-import { constraintParts, constraintsMax, priorities, type Place, type Priority } from "../../model/place.ts";
+import {
+  constraintParts,
+  constraintsMax,
+  priorities,
+  type Place,
+  type Priority,
+} from "../../model/scheduling/constraints.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { replicasMax, type DeploymentSpec } from "../../model/spec.ts";
+import { replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { uniqueSorted } from "../canonical.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseFlag } from "../values/container.ts";

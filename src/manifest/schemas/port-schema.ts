@@ -1,6 +1,6 @@
 /** Schema and flags for container ports. */
 import * as v from "valibot";
-import { protocols, type PortSpec } from "../../model/spec.ts";
+import { protocols, type PortSpec } from "../../model/deployment/spec.ts";
 import { order } from "../canonical.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseFlag } from "../values/container.ts";

@@ -1,7 +1,12 @@
 /** Schema of the `programs` field, for API requests and manifests. */
 import * as v from "valibot";
-import { programName, programsBytesMax, programsDepthMax, programsMax } from "../../model/programs.ts";
-import type { Json, Programs } from "../../model/programs.ts";
+import {
+  programName,
+  programsBytesMax,
+  programsDepthMax,
+  programsMax,
+} from "../../model/deployment/programs.ts";
+import type { Json, Programs } from "../../model/deployment/programs.ts";
 import { isJson } from "../../wire/programs.ts";
 import { order } from "../canonical.ts";
 import { describe } from "../validation/check.ts";

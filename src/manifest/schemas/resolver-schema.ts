@@ -1,6 +1,6 @@
 /** Schema and flags for `dns`, the resolver settings of a replica. */
 import * as v from "valibot";
-import type { Resolvers } from "../../model/spec.ts";
+import type { Resolvers } from "../../model/deployment/spec.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseDomain, parseResolver, parseResolverOption } from "../values/dns.ts";
 import type { Flag, Form } from "../tables/field.ts";

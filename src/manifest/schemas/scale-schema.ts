@@ -1,7 +1,7 @@
 /** Schema and flags for `scale`, the autoscaling settings. */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { cpuPercentMax, type Scale } from "../../model/scale.ts";
+import { cpuPercentMax, type Scale } from "../../model/deployment/autoscaling.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseReplicas } from "../values/fields.ts";
 import type { Flag, Form } from "../tables/field.ts";

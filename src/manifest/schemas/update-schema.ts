@@ -2,9 +2,14 @@
 import * as v from "valibot";
 import { formatDuration } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { replicasMax, type DeploymentSpec, type ReplicaTemplate } from "../../model/spec.ts";
-import { canUpdateBeside } from "../../model/template.ts";
-import { failureActions, readyWithinMsDefault, updateOrders, type UpdatePolicy } from "../../model/update.ts";
+import { replicasMax, type DeploymentSpec, type ReplicaTemplate } from "../../model/deployment/spec.ts";
+import { canUpdateBeside } from "../../model/deployment/template.ts";
+import {
+  failureActions,
+  readyWithinMsDefault,
+  updateOrders,
+  type UpdatePolicy,
+} from "../../model/deployment/update-policy.ts";
 import { closedObject } from "../validation/check.ts";
 import { spanMsMax } from "../values/fields.ts";
 import { parseDuration } from "../values/quantity.ts";

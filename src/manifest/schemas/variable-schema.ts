@@ -1,8 +1,8 @@
 /** Schema of a container's environment variables: literal strings and references to configs or secrets. */
 import * as v from "valibot";
-import { configNamePattern, configNameRule } from "../../model/config.ts";
+import { configNamePattern, configNameRule } from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { ContainerTemplate } from "../../model/spec.ts";
+import type { ContainerTemplate } from "../../model/deployment/spec.ts";
 import { sortedByKey } from "../canonical.ts";
 import type { Form } from "../tables/field.ts";
 import { namedValues, parsedText, variableNames } from "./text-schemas.ts";

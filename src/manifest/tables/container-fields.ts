@@ -2,7 +2,7 @@
  * The field table of a container. `name` has no row, because whether it is required depends on where the
  * container is declared.
  */
-import type { ContainerTemplate } from "../../model/spec.ts";
+import type { ContainerTemplate } from "../../model/deployment/spec.ts";
 import { attachmentFields } from "./container/attachment-fields.ts";
 import { confinementFields } from "./container/security-and-limit-fields.ts";
 import { lifecycleFields } from "./container/lifecycle-fields.ts";

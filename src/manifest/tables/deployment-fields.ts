@@ -1,12 +1,12 @@
 /** The field table of a deployment, excluding its replica template. */
 import { programsForm } from "../schemas/programs-schema.ts";
 import * as v from "valibot";
-import { canonicalGuarantee, guarantees } from "../../model/lease.ts";
-import { prerequisitesMax } from "../../model/order.ts";
+import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
+import { prerequisitesMax } from "../../model/deployment/start-order.ts";
 import { aliasesMax, callersMax } from "../../model/network/reach.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { parseName, parseReplicas } from "../values/fields.ts";
-import type { Json } from "../../model/programs.ts";
+import type { Json } from "../../model/deployment/programs.ts";
 import { checkHost, hostsForm } from "../schemas/hosts-schema.ts";
 import { jobFlags, jobForm } from "../schemas/job-schema.ts";
 import { parsePrerequisite, prerequisiteNames } from "../schemas/after-schema.ts";

@@ -8,9 +8,9 @@ import {
   ofMachine,
   restartPolicies,
   type ReplicaTemplate,
-} from "../../model/spec.ts";
+} from "../../model/deployment/spec.ts";
 import { apiScopes } from "../../model/permissions/program.ts";
-import { sharedMemoryBytesDefault, stopTimeoutMsDefault } from "../../model/template.ts";
+import { sharedMemoryBytesDefault, stopTimeoutMsDefault } from "../../model/deployment/template.ts";
 import { parseHostname, parseRuntime, parseThreshold } from "../values/container.ts";
 import { deploymentLabelPattern, stopTimeoutMsMax } from "../values/fields.ts";
 import { parseSharedMemory, parseDuration } from "../values/quantity.ts";

@@ -1,5 +1,5 @@
 /** Operations on a whole spec, built from the deployment, replica and container tables. */
-import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../model/spec.ts";
+import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { prerequisitesOf, writtenPrerequisites } from "../schemas/after-schema.ts";
 import { extractHosts, hostsInPrograms } from "../schemas/hosts-schema.ts";
 import { canonicalPlace } from "../schemas/place-schema.ts";
@@ -7,7 +7,7 @@ import { containerFields } from "./container-fields.ts";
 import { deploymentFields, type DeploymentFields } from "./deployment-fields.ts";
 import { canonicalFields, inOrder, rowsOf, writtenFields, type Row, type WrittenFields } from "./field.ts";
 import { replicaFields } from "./replica-fields.ts";
-import { isAutoscaled, keepingNumber } from "../../model/scale.ts";
+import { isAutoscaled, keepingNumber } from "../../model/deployment/autoscaling.ts";
 
 export const deploymentRows = rowsOf(deploymentFields);
 export const replicaRows = rowsOf(replicaFields);

@@ -1,6 +1,6 @@
 /** Test helpers that make randomly generated templates valid. */
-import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
-import { scaleConflict, type Scale } from "../../model/scale.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../../model/deployment/spec.ts";
+import { scaleConflict, type Scale } from "../../model/deployment/autoscaling.ts";
 import { conflictsOf } from "../validation/conflicts.ts";
 
 /** Removes conflicting settings one at a time until the template is valid. */

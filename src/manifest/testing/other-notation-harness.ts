@@ -2,9 +2,14 @@
 import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import { formatDuration } from "../../format/duration.ts";
-import { isAutoscaled } from "../../model/scale.ts";
-import { anyPort, type ContainerTemplate, type DeploymentSpec, type Mount } from "../../model/spec.ts";
-import { reservationOf } from "../../model/template.ts";
+import { isAutoscaled } from "../../model/deployment/autoscaling.ts";
+import {
+  anyPort,
+  type ContainerTemplate,
+  type DeploymentSpec,
+  type Mount,
+} from "../../model/deployment/spec.ts";
+import { reservationOf } from "../../model/deployment/template.ts";
 import { writtenPort } from "../values/fields.ts";
 import { writtenMount } from "../schemas/mount-schema.ts";
 import { writtenSpec } from "../tables/spec-fields.ts";

@@ -1,6 +1,6 @@
 /** Generators of awkward strings and JSON values, for property tests. */
 import fc from "fast-check";
-import type { Json } from "../../model/programs.ts";
+import type { Json } from "../../model/deployment/programs.ts";
 
 /** Lines that resemble YAML syntax or are blank. */
 const line = fc.constantFrom(

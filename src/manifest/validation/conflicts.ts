@@ -6,7 +6,7 @@ import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import { isHealthCheck } from "../../model/container/health-check.ts";
 import { devicePartsOf } from "../../model/container/device.ts";
-import { portsConflict, placeOf, type HostPort } from "../../model/network/port-place.ts";
+import { portsConflict, placeOf, type HostPort } from "../../model/network/host-port.ts";
 import { bytesOfContent, isBase64 } from "../../model/container/file-content.ts";
 import { isSealed, secretBytesMax } from "../../model/container/secret-file.ts";
 import {
@@ -17,7 +17,7 @@ import {
   type Mount,
   type PortSpec,
   type ReplicaTemplate,
-} from "../../model/spec.ts";
+} from "../../model/deployment/spec.ts";
 import {
   asksFor,
   needsImages,
@@ -25,7 +25,7 @@ import {
   reservationOf,
   sharedOf,
   treeNeedsOf,
-} from "../../model/template.ts";
+} from "../../model/deployment/template.ts";
 import { isPlaceFor, isSystemPath } from "../../model/container/system-paths.ts";
 import { isWithin } from "../../model/container/tree-path.ts";
 import { containerSharingConflicts, sharingConflicts } from "./sharing-conflicts.ts";

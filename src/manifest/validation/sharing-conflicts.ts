@@ -1,6 +1,6 @@
 /** Validates fields that conflict with `network`, `pid` or `ipc` modes. */
-import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
-import { machineNamespacesOf, needsImages } from "../../model/template.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../../model/deployment/spec.ts";
+import { machineNamespacesOf, needsImages } from "../../model/deployment/template.ts";
 import type { Conflict } from "./conflicts.ts";
 
 export function sharingConflicts(template: ReplicaTemplate): readonly Conflict[] {

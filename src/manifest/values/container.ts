@@ -4,7 +4,7 @@ import { deviceOf, type Device } from "../../model/container/device.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { parseSignal, signalNames } from "../../model/container/signal.ts";
 import { isSystemPath } from "../../model/container/system-paths.ts";
-import { userIdMax } from "../../model/template.ts";
+import { userIdMax } from "../../model/deployment/template.ts";
 import {
   propagations,
   restartPolicies,
@@ -12,7 +12,7 @@ import {
   type Mount,
   type Propagation,
   type ReplicaTemplate,
-} from "../../model/spec.ts";
+} from "../../model/deployment/spec.ts";
 import { ulimitNumbers, unlimited } from "../../model/container/ulimit.ts";
 import { describe } from "../validation/check.ts";
 import { namePattern } from "./fields.ts";

@@ -1,6 +1,6 @@
 /** Parsers for the values of `dns`, following resolv.conf(5). Errors are phrases without a subject. */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { noDomain } from "../../model/spec.ts";
+import { noDomain } from "../../model/deployment/spec.ts";
 import { parseAddress } from "./fields.ts";
 
 const domainLengthMax = 253;

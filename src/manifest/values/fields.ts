@@ -2,8 +2,8 @@
 import { imageMeantBy, ownImage } from "../../model/images/own-image.ts";
 import { isIPv4, isIPv6 } from "node:net";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { formatHostAddress } from "../../model/network/port-place.ts";
-import { anyPort, replicasMax, type PortSpec } from "../../model/spec.ts";
+import { formatHostAddress } from "../../model/network/host-port.ts";
+import { anyPort, replicasMax, type PortSpec } from "../../model/deployment/spec.ts";
 
 /** A DNS label (RFC 1123, 2.1). */
 export const namePattern = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;

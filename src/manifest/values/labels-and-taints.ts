@@ -1,5 +1,5 @@
 /** Parsers for node labels and taints. */
-import { ownLabels, type MarksChange } from "../../model/node-marks.ts";
+import { ownLabels, type MarksChange } from "../../model/fleet/labels-and-taints.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { labelPattern } from "./fields.ts";
 

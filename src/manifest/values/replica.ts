@@ -1,7 +1,7 @@
 /** Parsers for replica-level values. Errors are phrases without a subject. */
 import { isIPv4, isIPv6 } from "node:net";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { nodeAsHost } from "../../model/spec.ts";
+import { nodeAsHost } from "../../model/deployment/spec.ts";
 import { describe } from "../validation/check.ts";
 import { deploymentLabelPattern, stopTimeoutMsMax } from "./fields.ts";
 import { parseDuration } from "./quantity.ts";

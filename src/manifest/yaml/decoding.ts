@@ -1,5 +1,5 @@
 /** Decodes a file as text, and locates the first byte that is not valid text. */
-import { controlCharPattern } from "../../model/unseen.ts";
+import { controlCharPattern } from "../../model/sanitize.ts";
 
 /**
  * Escapes invisible characters. The result means the same in YAML or JSON, provided that they occur inside

@@ -14,7 +14,7 @@ import {
   type Scalar,
   type YAMLError,
 } from "yaml";
-import type { FilePlace } from "../../model/problem.ts";
+import type { FilePlace } from "../../model/problems/problem.ts";
 import { readText } from "./decoding.ts";
 
 /** Maximum length of the input, in UTF-16 units. */

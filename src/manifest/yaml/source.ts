@@ -9,7 +9,7 @@
  * bombs.
  */
 import { isAlias, isMap, isScalar, isSeq, type Alias, type Document, type Node, type Pair } from "yaml";
-import type { FilePlace } from "../../model/problem.ts";
+import type { FilePlace } from "../../model/problems/problem.ts";
 import { formatPath, reservedKeys, type PathKey } from "../field-path.ts";
 import {
   anchorsOf,

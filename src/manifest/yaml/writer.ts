@@ -1,7 +1,7 @@
 /** Writes strings, lists and maps as YAML that means the same in YAML 1.1 and 1.2. */
 import { Document, isPair, isScalar, isSeq, visit } from "yaml";
 import { escapeOf, withEscapes } from "./decoding.ts";
-import { controlCharPattern } from "../../model/unseen.ts";
+import { controlCharPattern } from "../../model/sanitize.ts";
 import type { Written } from "../schemas/text-schemas.ts";
 
 /** Maximum length of a list of strings that is written on one line. */

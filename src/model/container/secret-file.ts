@@ -2,7 +2,7 @@
  * Secret files. A spec stores their content sealed: only nodes of the fleet can decrypt it, and a reader of
  * the spec can at most see that it changed.
  */
-import type { ContainerTemplate, FileSpec, ReplicaTemplate } from "../spec.ts";
+import type { ContainerTemplate, FileSpec, ReplicaTemplate } from "../deployment/spec.ts";
 
 /** The prefix of sealed content. Base64url follows. */
 export const sealedPrefix = "muster-sealed:";

@@ -1,6 +1,6 @@
 /** Messages about an image that its registry lacks or denies, and the hint to load it without a registry. */
-import { advise } from "../advice-words.ts";
-import type { Advised } from "../advice.ts";
+import { advise } from "../problems/advice-text.ts";
+import type { Advised } from "../problems/advice.ts";
 
 export function formatMissingImage(reference: string): string {
   return `there is no image ${reference}`;

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { policyRefusal } from "../node-policy.ts";
+import { policyRefusal } from "../fleet/node-policy.ts";
 import { imageAsWritten, imageMeantBy, ownImage } from "./own-image.ts";
 import { isTag } from "./pin.ts";
 

@@ -1,6 +1,6 @@
 /** Image pins. A tag can move at any time, so a pin fixes its digest for one version of a deployment. */
-import type { ContainerTemplate, ReplicaTemplate } from "../spec.ts";
-import { needsImages } from "../template.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
+import { needsImages } from "../deployment/template.ts";
 
 /**
  * `registry`: every node can pull the image by digest. `node`: it came from an archive, or no registry may be

@@ -1,7 +1,7 @@
 /** The host names that a spec declares. */
-import type { Json } from "../programs.ts";
-import { deploymentName, type DeploymentSpec } from "../spec.ts";
-import { portsOf } from "../template.ts";
+import type { Json } from "../deployment/programs.ts";
+import { deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
+import { portsOf } from "../deployment/template.ts";
 import type { Claim } from "./owners.ts";
 import { isList, isMap, itemOfText, siteValues } from "./site-values.ts";
 import { ingressProgram, readSites } from "./site.ts";

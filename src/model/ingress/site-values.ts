@@ -4,7 +4,7 @@
  */
 import { parseIpv4 } from "../network/ipv4-range.ts";
 import { ok, refused, type Outcome } from "../outcome.ts";
-import type { Json } from "../programs.ts";
+import type { Json } from "../deployment/programs.ts";
 import { withoutHashes } from "../permissions/password-hash.ts";
 
 export interface SitePath {

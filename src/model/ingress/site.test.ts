@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
-import type { Json } from "../programs.ts";
+import type { Json } from "../deployment/programs.ts";
 import { siteValues } from "./site-values.ts";
 import { formatSiteError, placeOfSite, readSites } from "./site.ts";
 

@@ -4,8 +4,8 @@
  * can contain spaces, quotes, `#`, `$` or `%`, and need quoting.
  */
 import { ok, refused, type Outcome } from "../outcome.ts";
-import type { Json } from "../programs.ts";
-import type { PortSpec } from "../spec.ts";
+import type { Json } from "../deployment/programs.ts";
+import type { PortSpec } from "../deployment/spec.ts";
 import { isList, isMap, itemOfText, shown, siteValues } from "./site-values.ts";
 import type { Header, RateLimit, SitePath, User } from "./site-values.ts";
 

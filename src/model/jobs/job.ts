@@ -3,7 +3,7 @@
  * docs/internals/protocols/jobs.md has the rules.
  */
 import type { NodeId } from "../ids.ts";
-import type { OpenEnum } from "../told.ts";
+import type { OpenEnum } from "../open-enum.ts";
 
 /**
  * What happens to a run that is due while another is active: it is skipped, waits (one at most), or replaces

@@ -1,10 +1,10 @@
 /** The endpoints of a deployment's replicas, as its cohort sends them to subscribers. */
-import type { Programs } from "../programs.ts";
+import type { Programs } from "../deployment/programs.ts";
 import type { DeploymentId, GroupId, NodeId } from "../ids.ts";
-import type { Progress } from "../order.ts";
+import type { Progress } from "../deployment/start-order.ts";
 import type { Reach } from "./reach.ts";
-import type { PortSpec } from "../spec.ts";
-import type { ListedVersion } from "../version-order.ts";
+import type { PortSpec } from "../deployment/spec.ts";
+import type { ListedVersion } from "../deployment/update-order.ts";
 
 export const addressFamilies = ["ipv4", "ipv6"] as const;
 export type AddressFamily = (typeof addressFamilies)[number];

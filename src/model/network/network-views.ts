@@ -1,9 +1,9 @@
 /** API response types for the overlay network and DNS names. */
-import { helpsField, type Advice, type Advised } from "../advice.ts";
+import { helpsField, type Advice, type Advised } from "../problems/advice.ts";
 import type { DeploymentId, GroupId, NodeId } from "../ids.ts";
 import type { Caller } from "./reach.ts";
-import type { Protocol } from "../spec.ts";
-import type { OpenEnum } from "../told.ts";
+import type { Protocol } from "../deployment/spec.ts";
+import type { OpenEnum } from "../open-enum.ts";
 import type { NamespaceUse, Quota } from "../quota/quota.ts";
 
 /** A published port that is not routed to its deployment on a node. */

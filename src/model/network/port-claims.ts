@@ -1,8 +1,8 @@
 /** Claims on published ports. A fixed port is open on every machine, so it belongs to one deployment: the one that claimed it first. */
-import { advise } from "../advice-words.ts";
-import type { Problem } from "../problem.ts";
-import { anyPort, deploymentName, type PortSpec } from "../spec.ts";
-import { placeOf, type HostPort } from "./port-place.ts";
+import { advise } from "../problems/advice-text.ts";
+import type { Problem } from "../problems/problem.ts";
+import { anyPort, deploymentName, type PortSpec } from "../deployment/spec.ts";
+import { placeOf, type HostPort } from "./host-port.ts";
 
 /** Returns the places of the ports that are published under a fixed number. */
 export function claimedPlaces(ports: readonly PortSpec[]): readonly HostPort[] {

@@ -7,13 +7,13 @@
  */
 import type { DeploymentName } from "../ids.ts";
 import { machineAccesses, machineAccessOf, type MachineAccess } from "./machine-access.ts";
-import { accessRules } from "../node-policy.ts";
-import { priorities, rankOf } from "../place.ts";
-import { placeOf, formatHostPort, type HostPort } from "../network/port-place.ts";
-import type { Problem } from "../problem.ts";
-import { anyPort, deploymentName, type DeploymentSpec } from "../spec.ts";
-import { portsOf } from "../template.ts";
-import type { OpenEnum } from "../told.ts";
+import { accessRules } from "../fleet/node-policy.ts";
+import { priorities, rankOf } from "../scheduling/constraints.ts";
+import { placeOf, formatHostPort, type HostPort } from "../network/host-port.ts";
+import type { Problem } from "../problems/problem.ts";
+import { anyPort, deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
+import { portsOf } from "../deployment/template.ts";
+import type { OpenEnum } from "../open-enum.ts";
 import type { DeploymentView } from "../views.ts";
 
 export interface Confinement {

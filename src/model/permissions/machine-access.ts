@@ -1,6 +1,6 @@
 /** The ways in which a replica can request access beyond its containers, to the host or the agent. */
 import { defaultCapabilities } from "../container/capability.ts";
-import { ofMachine, type ReplicaTemplate } from "../spec.ts";
+import { ofMachine, type ReplicaTemplate } from "../deployment/spec.ts";
 
 export const machineAccesses = [
   "program",

@@ -1,8 +1,8 @@
 /** The limit on an editor's changes to a deployment with a raised priority: each replica or core that it gains can evict other teams' replicas. */
-import { rankOf, type Place } from "../place.ts";
-import type { Problem } from "../problem.ts";
+import { rankOf, type Place } from "../scheduling/constraints.ts";
+import type { Problem } from "../problems/problem.ts";
 import { isBounding, type Quota } from "../quota/quota.ts";
-import type { Resources } from "../spec.ts";
+import type { Resources } from "../deployment/spec.ts";
 
 export interface Size {
   /** The most replicas at once. */

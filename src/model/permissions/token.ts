@@ -1,5 +1,5 @@
 /** API tokens, for callers without a local account. The fleet stores only a token's digest. */
-import type { Problem } from "../problem.ts";
+import type { Problem } from "../problems/problem.ts";
 
 /** Makes tokens recognizable to users and to secret scanners. */
 export const tokenPrefix = "muster_";

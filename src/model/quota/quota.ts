@@ -3,10 +3,10 @@
  * because a container may use its whole limit however little it reserves.
  */
 import { replicasAtOnce } from "../jobs/job.ts";
-import type { Place } from "../place.ts";
-import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate, Resources } from "../spec.ts";
-import { reservationOf } from "../template.ts";
-import { isAutoscaled } from "../scale.ts";
+import type { Place } from "../scheduling/constraints.ts";
+import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate, Resources } from "../deployment/spec.ts";
+import { reservationOf } from "../deployment/template.ts";
+import { isAutoscaled } from "../deployment/autoscaling.ts";
 
 /** The resources on which a container can have a limit. */
 export const limitedResources = ["cpuMillis", "memoryBytes"] as const;

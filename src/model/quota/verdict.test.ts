@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { threadCpuMs } from "../../../test/cpu-time.ts";
-import type { ContainerResources } from "../spec.ts";
-import { containerDefaults, containerResourcesDefault, templateDefaults } from "../template.ts";
+import type { ContainerResources } from "../deployment/spec.ts";
+import { containerDefaults, containerResourcesDefault, templateDefaults } from "../deployment/template.ts";
 import { formatAmount, overQuotaProblem } from "../../format/quota.ts";
 import { limitsOf, quotaResources, sumOf, useOf, type DeploymentUse, type Quota } from "./quota.ts";
 import { breachesOf, orderOf } from "./verdict.ts";

@@ -1,7 +1,7 @@
 /** Prometheus scrape targets, and the label with which a deployment opts in. */
 import type { MetricLabels } from "./metric.ts";
 import { ok, type Outcome } from "../outcome.ts";
-import type { ReplicaTemplate } from "../spec.ts";
+import type { ReplicaTemplate } from "../deployment/spec.ts";
 
 /** An entry in the response to Prometheus' `http_sd_configs`. */
 export interface TargetGroup {

@@ -13,13 +13,13 @@ import type {
   NodeRemains,
   RecoveryRequest,
 } from "../../core/bootstrap/recovery/protocol.ts";
-import { lacksDeclared } from "../../model/ancestry.ts";
+import { lacksDeclared } from "../../model/cohort/ancestry.ts";
 import { defined } from "../../model/assert.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import { methods } from "../../wire/calls.ts";
 import { stateIn } from "../cohorts/log-form.ts";
 import { bootstrapCohort, type BootstrapPorts } from "./founding.ts";

@@ -9,7 +9,7 @@
 import type { Members } from "../../core/cohort/messages.ts";
 import { BootstrapMachine } from "../../core/bootstrap/machine.ts";
 import type { BootstrapEffect, BootstrapInput } from "../../core/bootstrap/protocol.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";

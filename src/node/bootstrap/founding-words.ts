@@ -1,14 +1,14 @@
 /** User-facing errors and notes about creating a deployment. */
 import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
-import { advise, brieflyForEach } from "../../model/advice-words.ts";
+import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
 import { unreachable } from "../../model/assert.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { placementRequestFor, type OfferResults } from "./volunteers.ts";
-import { formatCohortName, isStore } from "../../model/store.ts";
+import { formatCohortName, isStore } from "../../model/storage/store.ts";
 
 export interface RequestedDeployment {
   readonly deployment: DeploymentId;

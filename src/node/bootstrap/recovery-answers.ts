@@ -7,7 +7,7 @@ import type {
   RecoveryRequest,
   StewardReply,
 } from "../../core/bootstrap/recovery/protocol.ts";
-import { branchOf } from "../../model/ancestry.ts";
+import { branchOf } from "../../model/cohort/ancestry.ts";
 import { unreachable } from "../../model/assert.ts";
 import { shortId, type GroupId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";

@@ -5,15 +5,15 @@ import type {
   RecoveryEvent,
   RecoveryRefusal,
 } from "../../core/bootstrap/recovery/protocol.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { unreachable } from "../../model/assert.ts";
-import type { Charter } from "../../model/charter.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { formatImages } from "../../model/template.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { formatImages } from "../../model/deployment/template.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
-import { formatCohortName, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/store.ts";
+import { formatCohortName, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/storage/store.ts";
 
 export interface NamingPorts {
   readonly view: FleetView;

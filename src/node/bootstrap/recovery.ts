@@ -15,11 +15,11 @@ import type {
 } from "../../core/bootstrap/recovery/protocol.ts";
 import { isUntouched } from "../../core/bootstrap/standing.ts";
 import { unreachable } from "../../model/assert.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import type { CohortRef } from "../../model/promise.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import type { CohortRef } from "../../model/cohort/promise.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Group } from "../cohorts/group.ts";
 import { recoverCohort } from "./found-anew.ts";

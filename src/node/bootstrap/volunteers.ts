@@ -6,11 +6,11 @@ import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-pol
 import { resourceRefusal } from "../../core/placement/quote.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
-import { misfit } from "../../model/place.ts";
-import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
-import { callNeedsOf } from "../../model/template.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import { misfit } from "../../model/scheduling/constraints.ts";
+import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { callNeedsOf } from "../../model/deployment/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";

@@ -4,7 +4,7 @@ import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { TransportError } from "../../ports/transport.ts";
 import { methods } from "../../wire/calls.ts";
 import { sha256Hex } from "../../wire/digest.ts";

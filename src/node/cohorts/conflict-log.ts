@@ -1,4 +1,4 @@
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { Logger } from "../../ports/logger.ts";
 
 /**

@@ -3,8 +3,8 @@
  * debugging.
  */
 import type { ConsensusEvent } from "../../core/consensus/event.ts";
-import type { Charter } from "../../model/charter.ts";
-import { deploymentName } from "../../model/spec.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Logger } from "../../ports/logger.ts";
 
 /**

@@ -6,8 +6,8 @@ import { jsonAs } from "../../wire/codec.ts";
 import { promiseViewsSchema } from "../../wire/views.ts";
 import type { PendingCall, Group } from "./group.ts";
 import type { Peers } from "../peers/peers.ts";
-import { ackTimeoutMs } from "../../model/route.ts";
-import { replicasMax } from "../../model/spec.ts";
+import { ackTimeoutMs } from "../../model/watch/route.ts";
+import { replicasMax } from "../../model/deployment/spec.ts";
 
 export interface PendingCallPorts {
   readonly peers: Peers;

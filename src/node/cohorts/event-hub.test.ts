@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { EventHub } from "./event-hub.ts";
 
 const event = (index: number): HistoryEvent => ({

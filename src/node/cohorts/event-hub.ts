@@ -2,7 +2,7 @@
  * Publishes history events to subscribers. A slow subscriber is disconnected so that memory use stays
  * bounded.
  */
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 
 /** Maximum number of events that a subscriber may lag behind before it is disconnected. */
 const backlogMax = 4_096;

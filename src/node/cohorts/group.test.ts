@@ -6,7 +6,7 @@ import type { Message } from "../../core/consensus/message.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
 import { createSpreadPolicy } from "../../core/placement/policy.ts";
 import { createRng } from "../../core/rng.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
@@ -15,7 +15,7 @@ import { Group } from "./group.ts";
 import { Groups } from "./groups.ts";
 import { logDefaults } from "../log-options.ts";
 import { Turn } from "../turn/turn.ts";
-import { singleContainer } from "../../model/template.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 import { defined } from "../../model/assert.ts";
 
 const hex = (digit: string): string => digit.repeat(32);

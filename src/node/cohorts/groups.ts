@@ -3,7 +3,7 @@ import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import * as v from "valibot";
 import { assert, defined } from "../../model/assert.ts";
-import { compareCharters, type Charter } from "../../model/charter.ts";
+import { compareCharters, type Charter } from "../../model/cohort/charter.ts";
 import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import { isUntouched } from "../../core/bootstrap/standing.ts";
 import { acceptsRollback } from "../../core/bootstrap/voter.ts";

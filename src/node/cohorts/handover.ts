@@ -2,11 +2,11 @@
  * Handover before a node leaves the fleet. A deployment that would lose quorum without the node gets other
  * voters and, if necessary, another leader.
  */
-import { advise, briefly } from "../../model/advice-words.ts";
+import { advise, briefly } from "../../model/problems/advice-text.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { deploymentName } from "../../model/spec.ts";
-import type { MemberRecord } from "../../model/member.ts";
-import type { Problem } from "../../model/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { withEffectiveStatus } from "../fleet/fleet-picture.ts";
@@ -14,7 +14,7 @@ import { requestView } from "./ask-for-view.ts";
 import type { Group } from "./group.ts";
 import type { Groups } from "./groups.ts";
 import type { Peers } from "../peers/peers.ts";
-import { formatCohortName, storeLabelPrefix } from "../../model/store.ts";
+import { formatCohortName, storeLabelPrefix } from "../../model/storage/store.ts";
 
 export interface HandoverPorts {
   readonly clock: Clock;

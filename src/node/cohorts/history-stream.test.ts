@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { openHistory, type HistoryPorts } from "./history-stream.ts";
 

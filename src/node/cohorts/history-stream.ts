@@ -1,12 +1,12 @@
 /** A cohort's history as a stream: stored events first, then live events, without duplicates. */
 import * as v from "valibot";
 import type { HistoryQuery } from "../../api/deployments.ts";
-import { advise } from "../../model/advice-words.ts";
-import type { Charter } from "../../model/charter.ts";
-import type { HistoryEvent } from "../../model/event.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { GroupId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { eventsMethod } from "../../wire/stream-headers.ts";

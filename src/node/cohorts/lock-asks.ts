@@ -2,7 +2,13 @@
  * Lock claims sent to a leader. As with leases, a quorum confirms the leadership before the cohort decides.
  */
 import type { CohortInput } from "../../core/cohort/messages.ts";
-import { lockBeatMs, waitersMax, type Claim, type ClaimResponse, type Locks } from "../../model/lock.ts";
+import {
+  lockBeatMs,
+  waitersMax,
+  type Claim,
+  type ClaimResponse,
+  type Locks,
+} from "../../model/storage/lock.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 
 interface Deciders {

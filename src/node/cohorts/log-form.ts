@@ -7,7 +7,7 @@ import { decodeState, encodeState } from "../../core/cohort/state-codec.ts";
 import type { ConfChange, MemberChange } from "../../core/consensus/confchange/conf-change.ts";
 import type { ConsensusEffect, PersistEffect } from "../../core/consensus/effect.ts";
 import type { Entry, Snapshot } from "../../core/consensus/entry.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { StoreWrite } from "../../ports/store.ts";
 import { cohortCommandSchema, cohortStateSchema } from "../../wire/cohort.ts";
 import { decodeAs, encode } from "../../wire/codec.ts";

@@ -1,12 +1,12 @@
 /** Errors and fallback views for a cohort whose leader does not respond. */
-import { advise, briefly } from "../../model/advice-words.ts";
-import type { Advice } from "../../model/advice.ts";
-import type { Charter } from "../../model/charter.ts";
+import { advise, briefly } from "../../model/problems/advice-text.ts";
+import type { Advice } from "../../model/problems/advice.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import type { UnknownDeployment } from "../../model/listed-deployment.ts";
+import type { UnknownDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { RouteFailure } from "./steward-route.ts";
 import { nodeNameOf, type FleetView } from "./views.ts";
 

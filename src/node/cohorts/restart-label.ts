@@ -2,8 +2,8 @@
  * The label that the first release added to a template to restart a deployment. Stored specs still have it. A
  * deployment with this label counts as equal to its manifest.
  */
-import { hashAlone } from "../../model/spec-version.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import { hashAlone } from "../../model/deployment/spec-version.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { templateHashOf } from "../../wire/digest.ts";
 
 const restartLabel = "muster.restarted";

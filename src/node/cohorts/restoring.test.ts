@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
-import { singleContainer } from "../../model/template.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { restoreFleet } from "./restoring.ts";

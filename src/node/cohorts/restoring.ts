@@ -4,12 +4,12 @@
  */
 import type { AccessView } from "../../model/permissions/access.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import type { NamedQuota } from "../../model/quota/quota.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { deleteRestored, type Restored, type SavedDeployment } from "../identity/restored.ts";
-import type { SavedStore } from "../../model/store.ts";
+import type { SavedStore } from "../../model/storage/store.ts";
 
 const concurrency = 32;
 /**

@@ -3,8 +3,8 @@ import { isPlaceholder, isOpen, runWithResult } from "../../core/cohort/jobs/run
 import type { NodeId } from "../../model/ids.ts";
 import { jobDefaults, type JobView, type RunsView, type RunView } from "../../model/jobs/job.ts";
 import type { JobState, KeptRun } from "../../model/jobs/job-state.ts";
-import { unmetRun } from "../../model/jobs/job-trouble.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import { unmetRun } from "../../model/jobs/job-problems.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 
 type NameOf = (node: NodeId) => string;
 

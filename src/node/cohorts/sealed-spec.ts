@@ -2,15 +2,15 @@
  * Seals the secret files of a declared spec before it enters the log, and fills in omitted content from the
  * current spec.
  */
-import { programsDigestOf } from "../../model/programs.ts";
+import { programsDigestOf } from "../../model/deployment/programs.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Confinement } from "../../model/permissions/confinement.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { reachOf } from "../../model/network/reach.ts";
 import { bytesOfContent, contentOfBytes, type FileContent } from "../../model/container/file-content.ts";
 import { isSealed, withFiles } from "../../model/container/secret-file.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import type { SpecVersion } from "../../model/spec-version.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import type { SpecVersion } from "../../model/deployment/spec-version.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 

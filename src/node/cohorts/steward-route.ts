@@ -2,7 +2,7 @@
  * Routes a request from any node to a cohort's leader. It tries the leader known to the local member, then
  * hints, then the voters.
  */
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import { mayRespond, type FleetView } from "./views.ts";

@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
 import { initialCohortState } from "../../core/cohort/bootstrap.ts";
 import type { CohortState, PromiseRecord } from "../../core/cohort/state.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { GroupStatus } from "./group-status.ts";
 import { cohortView, deploymentView, nodeNameOf, type FleetView } from "./views.ts";
-import { singleContainer } from "../../model/template.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 
 const hex = (digit: string): string => digit.repeat(32);
 const [a, b, c] = [hex("a"), hex("b"), hex("c")];

@@ -1,7 +1,7 @@
 /** Pure functions that convert a cohort member's state into API views. */
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
-import { helpsField, type Advice } from "../../model/advice.ts";
+import { helpsField, type Advice } from "../../model/problems/advice.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import type { GroupStatus } from "./group-status.ts";
 import { jobView } from "./run-views.ts";
@@ -14,11 +14,11 @@ import { isRunning, type CohortState, type PromiseRecord } from "../../core/coho
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
-import type { NodeMarks } from "../../model/node-marks.ts";
-import { keepingNumber } from "../../model/scale.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
+import { keepingNumber } from "../../model/deployment/autoscaling.ts";
 import { demandOf, limitsOf } from "../../model/quota/quota.ts";
-import { constraintParts, misfit } from "../../model/place.ts";
+import { constraintParts, misfit } from "../../model/scheduling/constraints.ts";
 import type {
   CohortView,
   DeploymentView,
@@ -29,10 +29,16 @@ import type {
   ReplicaView,
   RolloutView,
 } from "../../model/views.ts";
-import { configNamesOf } from "../../model/config.ts";
-import { deploymentName, type ReplicaTemplate } from "../../model/spec.ts";
+import { configNamesOf } from "../../model/storage/config.ts";
+import { deploymentName, type ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { heldFor, waitingUpdate } from "../../core/cohort/versions/held-update.ts";
-import { formatImages, keepsData, portsOf, requestOf, versionContents } from "../../model/template.ts";
+import {
+  formatImages,
+  keepsData,
+  portsOf,
+  requestOf,
+  versionContents,
+} from "../../model/deployment/template.ts";
 
 /** What the node knows about the fleet, for names and statuses. */
 export interface FleetView {

@@ -1,7 +1,7 @@
 /** User requests whose log entry is being replicated. Several callers may wait for the same request ID. */
 import type { WriteReceipt } from "../../core/cohort/state.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 
 type WriteResult = Outcome<WriteReceipt, Problem>;
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { GroupPeers } from "./mates.ts";

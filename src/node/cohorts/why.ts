@@ -9,8 +9,8 @@ import {
   formatWaitingForData,
   type Obstacle,
   type Why,
-} from "../../model/obstacle.ts";
-import { deploymentName } from "../../model/spec.ts";
+} from "../../model/scheduling/unschedulable.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 
 export function whyOf(state: CohortState, obstacles: readonly Obstacle[]): readonly Why[] {
   return obstacles.flatMap((obstacle): readonly Why[] => {

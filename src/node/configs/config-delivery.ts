@@ -1,8 +1,14 @@
 /** Delivery of a new version of a config or secret to the deployments that use it, with retries for leaders that did not respond. */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { copyOf, isReloaded, isSameContent, type ConfigCopy, type NotifiedUser } from "../../model/config.ts";
-import { byField } from "../../model/event.ts";
-import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import {
+  copyOf,
+  isReloaded,
+  isSameContent,
+  type ConfigCopy,
+  type NotifiedUser,
+} from "../../model/storage/config.ts";
+import { byField } from "../../model/cohort/event.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/digest.ts";

@@ -12,7 +12,7 @@ import type {
 import type { WriteOptions } from "../../api/writes.ts";
 import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import type { Members } from "../../core/cohort/messages.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import {
   configBytesMax,
   configVersionsMax,
@@ -25,7 +25,7 @@ import {
   type ConfigUser,
   type ConfigVersion,
   type ConfigView,
-} from "../../model/config.ts";
+} from "../../model/storage/config.ts";
 import {
   bytesOfContent,
   contentIn,
@@ -33,12 +33,12 @@ import {
   isBase64,
   type FileContent,
 } from "../../model/container/file-content.ts";
-import { byField } from "../../model/event.ts";
+import { byField } from "../../model/cohort/event.ts";
 import { ok, refused } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { behindProblem, protocolOfCopies } from "../../model/protocol.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { behindProblem, protocolOfCopies } from "../../model/fleet/protocol.ts";
 import type { Confinement } from "../../model/permissions/confinement.ts";
-import { isKnown, unknownProblem, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { replacementProblem, type PromisesOn } from "./replaced-users.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { DeploymentRequests } from "../requests/deployment-requests.ts";

@@ -11,9 +11,9 @@ import {
   configVersionsMax,
   type ConfigCopy,
   type ConfigVersion,
-} from "../../model/config.ts";
+} from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { countSchema, millisSchema } from "../../wire/scalars.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import type { ConfigValues } from "./config-values.ts";

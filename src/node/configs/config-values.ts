@@ -4,9 +4,9 @@
  */
 import type { StoresApi } from "../../api/stores.ts";
 import type { WriteOptions } from "../../api/writes.ts";
-import { configStoreName as name } from "../../model/config.ts";
+import { configStoreName as name } from "../../model/storage/config.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 
 type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;

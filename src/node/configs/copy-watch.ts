@@ -3,7 +3,7 @@
  * the deployment, and every ten minutes. A config version whose delivery failed is therefore still rolled
  * out.
  */
-import { newerCopiesFor } from "../../model/config.ts";
+import { newerCopiesFor } from "../../model/storage/config.ts";
 import type { GroupId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";

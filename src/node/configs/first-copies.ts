@@ -3,7 +3,7 @@
  * are ignored, because a sealed value could belong to someone else.
  */
 import type { DeploymentsApi } from "../../api/deployments.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import {
   configNamesOf,
   copiesLengthMax,
@@ -12,10 +12,10 @@ import {
   variableFrom,
   withoutCopies,
   type ConfigCopy,
-} from "../../model/config.ts";
+} from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { copyFrom, type ConfigRepository } from "./config-shelf.ts";
 
 export interface FirstCopiesPorts {

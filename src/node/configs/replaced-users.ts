@@ -1,9 +1,9 @@
 /** The check for files that a new version of a config or secret would destroy, because it replaces the replicas that use it. */
-import { copyOf, isReloaded, isSameContent, type ConfigCopy } from "../../model/config.ts";
+import { copyOf, isReloaded, isSameContent, type ConfigCopy } from "../../model/storage/config.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
-import type { Problem } from "../../model/problem.ts";
-import { uncheckedDataProblem, unnamedDataProblem } from "../../model/unnamed-data.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { uncheckedDataProblem, unnamedDataProblem } from "../../model/storage/unnamed-data.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import type { LivePromises } from "../promises/promise-gathering.ts";
 

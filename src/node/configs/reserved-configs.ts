@@ -2,11 +2,11 @@
  * The configs and secrets that only an operator may change, because their content can end up in a container
  * with host access.
  */
-import { configNamesOf } from "../../model/config.ts";
-import type { Problem } from "../../model/problem.ts";
+import { configNamesOf } from "../../model/storage/config.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { machineProblem } from "../../model/permissions/confinement.ts";
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
 /**

@@ -3,14 +3,14 @@
  * and the replica's node finds the container's latest run.
  */
 import type { ContainerChoice } from "../../api/containers.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { machineProblem, viewProblem, unknownReachProblem } from "../../model/permissions/confinement.ts";
-import { hashAlone } from "../../model/spec-version.ts";
+import { hashAlone } from "../../model/deployment/spec-version.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { ProblemError, type Problem } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { mainContainer } from "../../model/template.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { mainContainer } from "../../model/deployment/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 

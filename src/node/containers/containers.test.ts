@@ -9,8 +9,8 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { withoutReadiness } from "../../../test/without-readiness.ts";
 import { defined } from "../../model/assert.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import type { Problem, ProblemCode } from "../../model/problem.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
+import type { Problem, ProblemCode } from "../../model/problems/problem.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { RuntimeError, type ContainerRuntime } from "../../ports/container-runtime.ts";
 
 const key = { namespace: "default", name: "web" };

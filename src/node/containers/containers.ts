@@ -4,16 +4,16 @@
  */
 import type { ContainersApi, ContainerChoice, LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../../model/container/exec.ts";
 import type { Confinement } from "../../model/permissions/confinement.ts";
-import { askedRestartCause } from "../../model/promise.ts";
+import { askedRestartCause } from "../../model/cohort/promise.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { PastUsageQuery, PastUsageView } from "../../model/usage/past-usage.ts";
-import { ProblemError, type Problem } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeUsageView, UsageView } from "../../model/usage/usage.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { methods } from "../../wire/calls.ts";

@@ -1,6 +1,6 @@
 /** Copies tar archives into and out of containers on any node. */
 import * as v from "valibot";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";

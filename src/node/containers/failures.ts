@@ -1,7 +1,7 @@
 /** Maps container errors to API problems, identically for every node and every operation. */
-import { advise } from "../../model/advice-words.ts";
-import { helpsField } from "../../model/advice.ts";
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import { helpsField } from "../../model/problems/advice.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { reasonOf, RuntimeError, type RuntimeErrorInfo } from "../../ports/container-runtime.ts";
 import { TransportError } from "../../ports/transport.ts";
 

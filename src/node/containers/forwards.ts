@@ -5,7 +5,7 @@
 import type { ExecSession } from "../../model/container/exec.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { replicaAddress } from "../../model/network/address.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import { decodeAs } from "../../wire/codec.ts";

@@ -9,7 +9,7 @@ import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import { RuntimeError, type ContainerRuntime } from "../../ports/container-runtime.ts";

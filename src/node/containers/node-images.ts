@@ -5,8 +5,8 @@
 import type { ImageEvent, ImagesApi } from "../../api/images.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { keptImages } from "../../core/cohort/versions/pins.ts";
-import { advise } from "../../model/advice-words.ts";
-import type { Advised } from "../../model/advice.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import type { Advised } from "../../model/problems/advice.ts";
 import type {
   Image,
   ImageDetails,
@@ -16,12 +16,12 @@ import type {
 } from "../../model/images/image.ts";
 import { withLoadHint } from "../../model/images/missing-image.ts";
 import { pinnedReference } from "../../model/images/pin.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
-import type { Problem } from "../../model/problem.ts";
-import { ProblemError } from "../../model/problem.ts";
-import type { PullPolicy } from "../../model/spec.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { PullPolicy } from "../../model/deployment/spec.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { imagesOf } from "../../model/template.ts";
+import { imagesOf } from "../../model/deployment/template.ts";
 import {
   ImageError,
   type ImageErrorInfo,

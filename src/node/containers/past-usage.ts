@@ -3,7 +3,7 @@
  * nodes on request. Steps follow the monotonic clock and are sent as ages, so a wrong or adjusted wall clock
  * cannot shift samples against each other.
  */
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import {
   pastStepMs,
   pastSteps,

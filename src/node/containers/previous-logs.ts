@@ -3,11 +3,11 @@
  * longer exist and its node may not be in the deployment's cohort.
  */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
-import { advise, briefly } from "../../model/advice-words.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import { advise, briefly } from "../../model/problems/advice-text.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { methods } from "../../wire/calls.ts";
 import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";

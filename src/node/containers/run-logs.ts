@@ -5,14 +5,14 @@
  */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { joined } from "../../format/counting.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
-import { hasFailed } from "../../model/jobs/job-trouble.ts";
+import { hasFailed } from "../../model/jobs/job-problems.ts";
 import { outputBytesKept, type RunsView, type RunView } from "../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";

@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import type { ExecSession } from "../../model/container/exec.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import { execInputSchema, execOutputSchema } from "../../wire/stream-headers.ts";

@@ -2,8 +2,8 @@
 import type { ExecRequest, ExecSession, TerminalSize } from "../../model/container/exec.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { PromiseId } from "../../model/ids.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { mainContainer } from "../../model/template.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { mainContainer } from "../../model/deployment/template.ts";
 import { RuntimeError, type ContainerRuntime } from "../../ports/container-runtime.ts";
 import { decodeAs } from "../../wire/codec.ts";
 import { attachHeaderSchema, attachMethod, execHeaderSchema, execMethod } from "../../wire/stream-headers.ts";

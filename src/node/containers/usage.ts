@@ -5,8 +5,8 @@ import {
   replicaLabel,
 } from "../../core/supervisor/containers/container-ids.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
-import { mainContainerName } from "../../model/template.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import { mainContainerName } from "../../model/deployment/template.ts";
 import type { ContainerUsageView, MachineUsage, NodeUsageView, UsageView } from "../../model/usage/usage.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime, ContainerUsage } from "../../ports/container-runtime.ts";

@@ -1,5 +1,5 @@
 import type { NodeId } from "../../model/ids.ts";
-import type { OldCopyView } from "../../model/move.ts";
+import type { OldCopyView } from "../../model/storage/volume-move.ts";
 import type { VolumeView } from "../../model/views.ts";
 import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";

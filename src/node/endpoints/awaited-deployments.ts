@@ -1,11 +1,11 @@
 /** Reports the progress of dependencies to the deployment leaders on this node that are waiting for them. */
 import type { Followed } from "../../core/endpoints/machine.ts";
 import type { DeploymentId, DeploymentName, GroupId } from "../../model/ids.ts";
-import type { Prerequisites, Standing } from "../../model/order.ts";
+import type { Prerequisites, Standing } from "../../model/deployment/start-order.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
-import type { AwaitedVersions } from "../../model/version-order.ts";
+import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 
 export interface AwaitedPorts {
   follow(deployment: DeploymentId): void;

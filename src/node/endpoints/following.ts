@@ -19,7 +19,7 @@ import {
   type Listing,
 } from "../../core/endpoints/protocol.ts";
 import { createRng } from "../../core/rng.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";

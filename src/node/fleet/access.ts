@@ -19,7 +19,7 @@ import {
 import type { Caller } from "../../model/permissions/caller.ts";
 import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../model/permissions/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "./fleet-record.ts";

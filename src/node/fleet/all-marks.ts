@@ -1,8 +1,8 @@
 /** Forwards a change of labels and taints to the node concerned. Each node stores its own. */
 import type { MarkedNode } from "../../api/fleet.ts";
-import type { MarksChange } from "../../model/node-marks.ts";
+import type { MarksChange } from "../../model/fleet/labels-and-taints.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { methods } from "../../wire/calls.ts";
 import type { OwnLabels } from "./own-marks.ts";
 import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./tell-node.ts";

@@ -3,7 +3,7 @@
  * machine under maintenance may restart several times.
  */
 import * as v from "valibot";
-import type { Availability } from "../../model/member.ts";
+import type { Availability } from "../../model/fleet/member.ts";
 import { availabilitySchema } from "../../wire/membership.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 

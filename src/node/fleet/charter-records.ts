@@ -5,8 +5,8 @@
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { firstEntryOf } from "../../core/directory/kinds/namespaces.ts";
 import type { DirectoryRecord, RecordRef } from "../../core/directory/record.ts";
-import { firstOf, lineageOf, type Charter } from "../../model/charter.ts";
-import { isStore, storeKeyOf, storePrefix } from "../../model/store.ts";
+import { firstOf, lineageOf, type Charter } from "../../model/cohort/charter.ts";
+import { isStore, storeKeyOf, storePrefix } from "../../model/storage/store.ts";
 import { namespaceKeyOf } from "../../wire/digest.ts";
 
 /** The single record that lists all namespaces. */

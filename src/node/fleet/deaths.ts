@@ -4,7 +4,7 @@
  */
 import type { Instant } from "../../core/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { Clock } from "../../ports/clock.ts";
 

@@ -18,9 +18,9 @@ import {
 } from "../../core/directory/record.ts";
 import { rowsOf } from "../../core/directory/rows.ts";
 import { createRng } from "../../core/rng.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";

@@ -3,8 +3,8 @@
  * revocations. Reachable members are notified immediately. A member that missed the revocation, or joined
  * later, queries a few others before it admits a machine.
  */
-import { advise } from "../../model/advice-words.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { InvitesView } from "../../model/views.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";

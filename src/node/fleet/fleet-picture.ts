@@ -4,10 +4,10 @@
  */
 import type { Candidate, Members, NamedNode } from "../../core/cohort/messages.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberCondition, MemberMeta, MemberRecord } from "../../model/member.ts";
-import { marksBytesMax, type NodeMarks } from "../../model/node-marks.ts";
-import { isBehind, isOutdated } from "../../model/protocol.ts";
-import type { Resources } from "../../model/spec.ts";
+import type { MemberCondition, MemberMeta, MemberRecord } from "../../model/fleet/member.ts";
+import { marksBytesMax, type NodeMarks } from "../../model/fleet/labels-and-taints.ts";
+import { isBehind, isOutdated } from "../../model/fleet/protocol.ts";
+import type { Resources } from "../../model/deployment/spec.ts";
 import type { AgentOptions } from "../options.ts";
 import { bytesOf } from "./own-marks.ts";
 

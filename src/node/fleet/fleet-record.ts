@@ -10,7 +10,7 @@ import { kinds, type Entries, type RecordKind } from "../../core/directory/kinds
 import { directoryDefaults } from "../../core/directory/protocol.ts";
 import { entriesMax, recordHash, recordOf, type RecordRef } from "../../core/directory/record.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { copyMethodOf } from "../../wire/directory.ts";
 import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";

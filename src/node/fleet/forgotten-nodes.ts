@@ -4,12 +4,12 @@
  * keys in gossip and fetches them. docs/internals/protocols/trust.md has the invariants.
  */
 import type { ForgetOptions, ForgottenView } from "../../api/fleet.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { isKnownTo, type ForgottenNode, type KeyChain } from "../../model/key-chain.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import { isKnownTo, type ForgottenNode, type KeyChain } from "../../model/fleet/key-chain.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";

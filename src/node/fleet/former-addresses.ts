@@ -4,7 +4,7 @@
  * address periodically, as it does for lost members, until a member is known there.
  */
 import * as v from "valibot";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { Address, PeerAddress, Transport } from "../../ports/transport.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 

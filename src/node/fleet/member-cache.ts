@@ -3,7 +3,7 @@
  * missing.
  */
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";

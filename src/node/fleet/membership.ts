@@ -16,7 +16,7 @@ import type {
 } from "../../core/membership/protocol.ts";
 import type { MembershipOptions } from "../../core/membership/options.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberMeta, MemberRecord } from "../../model/member.ts";
+import type { MemberMeta, MemberRecord } from "../../model/fleet/member.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";

@@ -2,14 +2,14 @@
  * Gossip of this node's metadata. Changes of free resources are debounced and deduplicated. A change of
  * condition, such as leaving or a stall, is sent immediately.
  */
-import type { Resources } from "../../model/spec.ts";
+import type { Resources } from "../../model/deployment/spec.ts";
 import {
   usualBlocks,
   type MemberCondition,
   type MemberMeta,
   type HostNetworkMeta,
-} from "../../model/member.ts";
-import type { NodeMarks } from "../../model/node-marks.ts";
+} from "../../model/fleet/member.ts";
+import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { gossipedMeta, gossipedMarks } from "./fleet-picture.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { withUniqueNames } from "./names.ts";
 
 const meta = {

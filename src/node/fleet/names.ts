@@ -1,6 +1,6 @@
 /** Unique node names, even if several machines have the same host name. */
 import { shortId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 
 /**
  * Makes duplicate names unique. The plain name goes to the only live member that has it or, if none is live,

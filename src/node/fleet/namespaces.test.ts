@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import type { RecordKind } from "../../core/directory/kinds/table.ts";
 import { entriesIn, recordOf, type RecordRef } from "../../core/directory/record.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import { groupIdOf } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";

@@ -11,12 +11,12 @@ import type { NamespacesApi } from "../../api/namespaces.ts";
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { firstEntryOf, toggled, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../core/directory/kinds/table.ts";
-import { advise } from "../../model/advice-words.ts";
-import type { Charter } from "../../model/charter.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { methods } from "../../wire/calls.ts";
 import { namespaceNumberOf, sha256Hex } from "../../wire/digest.ts";
 import { knownNamespacesSchema, type KnownNamespaces } from "../../wire/directory.ts";
@@ -27,7 +27,7 @@ import { indexEntryOf, indexRefOf, namespacesRef } from "./charter-records.ts";
 import { KnownEntries } from "./known-entries.ts";
 import type { Membership } from "./membership.ts";
 import { namespacesIn } from "./legacy-directory/records.ts";
-import { isStore } from "../../model/store.ts";
+import { isStore } from "../../model/storage/store.ts";
 
 /** Maximum time until all nodes have a change: one poll interval plus the response time. */
 export const propagationMs = 10_000;

@@ -5,7 +5,7 @@
  */
 import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 
 export interface NewcomerPorts extends PersistedRecordPorts {

@@ -3,9 +3,9 @@
  * own.
  */
 import type { NodeAvailability } from "../../api/fleet.ts";
-import type { Availability } from "../../model/member.ts";
+import type { Availability } from "../../model/fleet/member.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { methods } from "../../wire/calls.ts";
 import type { OwnAvailability } from "./availability.ts";
 import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./tell-node.ts";

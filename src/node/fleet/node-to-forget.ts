@@ -1,9 +1,9 @@
 /** Resolves the machine that a user wants to forget, and checks that it may be forgotten. Pure. */
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { idPattern, shortId, type NodeId } from "../../model/ids.ts";
-import { nodesNamed, type MemberRecord } from "../../model/member.ts";
+import { nodesNamed, type MemberRecord } from "../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 
 interface Named {
   readonly id: NodeId;

@@ -7,8 +7,8 @@
  */
 import type { FullState, Message } from "../../core/membership/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
-import { isOutdated, formatOutdated } from "../../model/protocol.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import { isOutdated, formatOutdated } from "../../model/fleet/protocol.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Transport, TransportHandlers } from "../../ports/transport.ts";
 import { encode } from "../../wire/codec.ts";

@@ -2,8 +2,8 @@
  * This node's condition, derived from user settings (availability, labels, taints) and from the health of its
  * store.
  */
-import type { MemberCondition } from "../../model/member.ts";
-import type { NodeMarks } from "../../model/node-marks.ts";
+import type { MemberCondition } from "../../model/fleet/member.ts";
+import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
 import { OwnAvailability, type OwnAvailabilityPorts } from "./availability.ts";
 import { OwnLabels } from "./own-marks.ts";
 import { StoreStall } from "./standstill.ts";

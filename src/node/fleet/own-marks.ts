@@ -10,9 +10,9 @@ import {
   noChange,
   type MarksChange,
   type NodeMarks,
-} from "../../model/node-marks.ts";
+} from "../../model/fleet/labels-and-taints.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { marksChangeSchema } from "../../wire/membership.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 

@@ -5,8 +5,8 @@
 import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { behindProblem, wildcardQuotaSince } from "../../model/protocol.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { behindProblem, wildcardQuotaSince } from "../../model/fleet/protocol.ts";
 import {
   isBounding,
   isEmptyQuota,

@@ -2,7 +2,7 @@
  * The condition to gossip while this node's store refuses writes. Probes do not detect this: the node
  * responds, but cannot commit, start or stop anything.
  */
-import type { MemberCondition } from "../../model/member.ts";
+import type { MemberCondition } from "../../model/fleet/member.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 /**

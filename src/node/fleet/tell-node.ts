@@ -1,9 +1,9 @@
 /** Sends a user's change of a node setting to that node, which stores it itself. */
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { nodesNamed, type MemberRecord } from "../../model/member.ts";
+import { nodesNamed, type MemberRecord } from "../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Membership } from "./membership.ts";
 

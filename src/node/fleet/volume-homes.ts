@@ -17,10 +17,10 @@
 import { reachMax, type VolumeHome } from "../../core/directory/kinds/volume-location.ts";
 import type { RecordRef } from "../../core/directory/record.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
-import type { Refusal } from "../../model/placement.ts";
-import { ProblemError } from "../../model/problem.ts";
-import type { SharedVolume } from "../../model/template.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import type { Refusal } from "../../model/scheduling/offers.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { SharedVolume } from "../../model/deployment/template.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { VolumeError } from "../../ports/volume-store.ts";
 import { methods } from "../../wire/calls.ts";

@@ -3,7 +3,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import { createRootCertificate, issueNodeCertificate } from "./certificates.ts";
 import { IdentityError } from "./identity-error.ts";
 import { saveIdentity, type Identity, type IdentityFiles } from "./identity.ts";
-import type { Authority } from "../../model/key-chain.ts";
+import type { Authority } from "../../model/fleet/key-chain.ts";
 import { createKeyPem, nodeIdOfKey, publicKeyOf } from "./keys.ts";
 
 interface FleetOptions {

@@ -1,7 +1,7 @@
 /** Maps identity errors to the problem codes and hints that the user sees. */
-import { advise } from "../../model/advice-words.ts";
-import type { Advised } from "../../model/advice.ts";
-import { ProblemError, type ProblemCode } from "../../model/problem.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import type { Advised } from "../../model/problems/advice.ts";
+import { ProblemError, type ProblemCode } from "../../model/problems/problem.ts";
 import type { IdentityError } from "./identity-error.ts";
 
 const problemOfIdentity: Readonly<Record<IdentityError["code"], ProblemCode>> = {

@@ -18,9 +18,9 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
-import { commandName } from "../../model/advice-words.ts";
+import { commandName } from "../../model/problems/advice-text.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { rootsOf, type Authority, type KeyChain } from "../../model/key-chain.ts";
+import { rootsOf, type Authority, type KeyChain } from "../../model/fleet/key-chain.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { keyChainSchema } from "../../wire/key-chain.ts";
 import { IdentityError } from "./identity-error.ts";

@@ -9,7 +9,7 @@
  */
 import type { KeyObject } from "node:crypto";
 import * as v from "valibot";
-import { commandName } from "../../model/advice-words.ts";
+import { commandName } from "../../model/problems/advice-text.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MadeInvite } from "../../model/views.ts";
 import type { Address } from "../../ports/transport.ts";

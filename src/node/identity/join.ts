@@ -4,15 +4,15 @@
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { errorMessage } from "../../model/error-message.ts";
-import { formatOutdated } from "../../model/protocol.ts";
-import { commandName } from "../../model/advice-words.ts";
+import { formatOutdated } from "../../model/fleet/protocol.ts";
+import { commandName } from "../../model/problems/advice-text.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Address, PeerAddress } from "../../ports/transport.ts";
 import { nodeIdOf } from "../../wire/digest.ts";
 import { issueNodeCertificate } from "./certificates.ts";
 import { keyChainSchema } from "../../wire/key-chain.ts";
 import { defined } from "../../model/assert.ts";
-import { forgottenIn, type KeyChain } from "../../model/key-chain.ts";
+import { forgottenIn, type KeyChain } from "../../model/fleet/key-chain.ts";
 import {
   fingerprintOf,
   issuerOf,

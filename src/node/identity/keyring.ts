@@ -10,7 +10,7 @@ import {
   type Authority,
   type ForgottenNode,
   type KeyChain,
-} from "../../model/key-chain.ts";
+} from "../../model/fleet/key-chain.ts";
 import { markOf } from "../../wire/key-chain.ts";
 
 export interface KeyringPorts {

@@ -1,8 +1,8 @@
 /** Determines a node's identity at startup: it is an existing member, joins a fleet, or creates one. */
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { defined } from "../../model/assert.ts";
-import { rootsOf } from "../../model/key-chain.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { rootsOf } from "../../model/fleet/key-chain.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { PeerAddress } from "../../ports/transport.ts";

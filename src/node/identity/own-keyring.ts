@@ -1,5 +1,5 @@
 /** The production keyring, which generates real keys and stores them with the node's identity. */
-import type { KeyChain } from "../../model/key-chain.ts";
+import type { KeyChain } from "../../model/fleet/key-chain.ts";
 import { issueNodeCertificate } from "./certificates.ts";
 import { createAuthority } from "./found.ts";
 import { saveKeyChanges, type Identity } from "./identity.ts";

@@ -2,7 +2,7 @@ import { afterAll, expect, test } from "bun:test";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { singleContainer } from "../../model/template.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 import { createFleet } from "./found.ts";
 import { markIdentityAsClone, loadIdentity, saveIdentity } from "./identity.ts";
 import { deleteRestored, readRestored, restoredFiles } from "./restored.ts";

@@ -9,14 +9,14 @@ import * as v from "valibot";
 import type { AccessView } from "../../model/permissions/access.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { NamedQuota } from "../../model/quota/quota.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { accountSchema, grantFieldsSchema } from "../../wire/access.ts";
 import { runFields } from "../../wire/job.ts";
 import { pinsSchema, specSchema } from "../../wire/nouns.ts";
 import { quotaFieldsOf } from "../../wire/quota.ts";
 import { countSchema, nameSchema } from "../../wire/scalars.ts";
 import { identityDirectory } from "./identity.ts";
-import type { SavedStore } from "../../model/store.ts";
+import type { SavedStore } from "../../model/storage/store.ts";
 import { savedStoreSchema } from "./saved-store.ts";
 
 /** A deployment as its leader reported it for a backup. */

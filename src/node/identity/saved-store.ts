@@ -1,6 +1,6 @@
 /** Schema of a store in a backup or a pending restore. */
 import * as v from "valibot";
-import { valueKeyPattern, type SavedStore } from "../../model/store.ts";
+import { valueKeyPattern, type SavedStore } from "../../model/storage/store.ts";
 import { countSchema, nameSchema } from "../../wire/scalars.ts";
 import type { Checked } from "../../wire/template.ts";
 

@@ -1,7 +1,7 @@
 /** Metrics about an agent, its fleet and its cohorts. */
 import { freeOf, type PromiseTableSummary } from "../../core/placement/promise-table.ts";
 import { single, type MetricFamily, type MetricSample } from "../../model/usage/metric.ts";
-import { instancePhases, type InstancePhase } from "../../model/promise.ts";
+import { instancePhases, type InstancePhase } from "../../model/cohort/promise.ts";
 import type { NodeView, StatusView } from "../../model/views.ts";
 import type { GroupStatus } from "../cohorts/group-status.ts";
 

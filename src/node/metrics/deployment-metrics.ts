@@ -3,12 +3,12 @@
  * there is no leader.
  */
 import type { CohortState } from "../../core/cohort/state.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { hasFailed } from "../../model/jobs/job-trouble.ts";
+import { hasFailed } from "../../model/jobs/job-problems.ts";
 import type { Run } from "../../model/jobs/job.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
-import { withProblems, type DiagnosedDeployment } from "../../model/trouble.ts";
+import { withProblems, type DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
 import { deploymentView, type FleetView } from "../cohorts/views.ts";
 
 interface Cohort {

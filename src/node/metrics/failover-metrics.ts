@@ -2,7 +2,7 @@
  * Metrics for the last failover of each deployment that this node leads, derived from the incidents in its
  * history.
  */
-import type { HistoryEvent } from "../../model/event.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { incidentsOf } from "../../format/timeline/incidents.ts";
 

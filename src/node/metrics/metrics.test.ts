@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type { Image } from "../../model/images/image.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
-import type { InstancePhase, InstanceReport } from "../../model/promise.ts";
+import type { InstancePhase, InstanceReport } from "../../model/cohort/promise.ts";
 import { ImageError, type ImageExchange, type ImageStore } from "../../ports/image-store.ts";
 import type { Store } from "../../ports/store.ts";
 import { agentMetrics } from "./agent-metrics.ts";

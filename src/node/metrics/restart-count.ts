@@ -1,6 +1,6 @@
 import type { PromiseId } from "../../model/ids.ts";
 import { single, type MetricFamily } from "../../model/usage/metric.ts";
-import type { InstanceReport } from "../../model/promise.ts";
+import type { InstanceReport } from "../../model/cohort/promise.ts";
 
 /**
  * Counts instance restarts on this node since the agent started. A report has only the count of one promise,

@@ -4,9 +4,9 @@
  * leaders are slow.
  */
 import { scrapePlaceOf } from "../../model/usage/scrape-target.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { withTimeout } from "../turn/within.ts";

@@ -1,7 +1,7 @@
 /** The availability of key-value stores, as a metric. */
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { isStore, storeKeyOf, storeName } from "../../model/store.ts";
+import { isStore, storeKeyOf, storeName } from "../../model/storage/store.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { NodeView } from "../../model/views.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { MemberMeta, MemberRecord, MemberStatus } from "../../model/member.ts";
+import type { MemberMeta, MemberRecord, MemberStatus } from "../../model/fleet/member.ts";
 import { machineTargets } from "./targets.ts";
 
 const unstarted: MemberMeta = { freeCpuMillis: 0, freeMemoryBytes: 0, protocolVersions: [3, 3] };

@@ -1,6 +1,6 @@
 /** Prometheus service discovery targets for the fleet's machines and replicas. Pure. */
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { scrapePlaceOf, type TargetGroup } from "../../model/usage/scrape-target.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { fleetZone } from "../names/readings.ts";

@@ -5,7 +5,7 @@
 import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { single, type MetricFamily, type MetricLabels } from "../../model/usage/metric.ts";
-import type { ContainerReport } from "../../model/promise.ts";
+import type { ContainerReport } from "../../model/cohort/promise.ts";
 import type { ContainerCounters, ContainerUsageView, MachineUsage } from "../../model/usage/usage.ts";
 
 const microsPerSecond = 1e6;

@@ -2,8 +2,8 @@
 import { volumeKey, type ArrivalStep } from "../../core/moving/move-records.ts";
 import type { StepResult } from "../../core/moving/protocol.ts";
 import { formatMemory } from "../../format/bytes.ts";
-import { removeVolumeCommand } from "../../model/advice-words.ts";
-import { isOver, formatVolumeName, type Move } from "../../model/move.ts";
+import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
+import { isOver, formatVolumeName, type Move } from "../../model/storage/volume-move.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";

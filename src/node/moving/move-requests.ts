@@ -1,12 +1,12 @@
 /** The API for volume moves. The node that receives a request forwards it to the node that has the data. */
 import type { MoveRequester, MovesApi } from "../../api/volumes.ts";
 import { isRevocable, type Departure } from "../../core/moving/departure.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { joined } from "../../format/counting.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { byField } from "../../model/event.ts";
+import { byField } from "../../model/cohort/event.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { nodesNamed, type MemberRecord } from "../../model/member.ts";
+import { nodesNamed, type MemberRecord } from "../../model/fleet/member.ts";
 import {
   formatVolumeName,
   type MoveSet,
@@ -14,10 +14,10 @@ import {
   type MoveRequest,
   type MovesView,
   type MoveView,
-} from "../../model/move.ts";
+} from "../../model/storage/volume-move.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { ProblemError, type Problem } from "../../model/problem.ts";
-import { unknownProblem } from "../../model/listed-deployment.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { TransportError } from "../../ports/transport.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";

@@ -5,8 +5,8 @@
 import { stageOf, type Departure } from "../../core/moving/departure.ts";
 import { arrivalSteps, type ArrivalStep } from "../../core/moving/move-records.ts";
 import type { NodeStatusOf, Step } from "../../core/moving/protocol.ts";
-import { volumeLabel, type MoveSetVolume, type MoveView } from "../../model/move.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { volumeLabel, type MoveSetVolume, type MoveView } from "../../model/storage/volume-move.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { methods } from "../../wire/calls.ts";
 import { nodeNameOf } from "../cohorts/views.ts";
 import { VolumeCopies } from "../containers/volume-copies.ts";

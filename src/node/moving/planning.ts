@@ -4,18 +4,18 @@
  */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { moveSetOf } from "../../core/moving/move-set.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MoveSet, MoveSetVolume, MoveRequest } from "../../model/move.ts";
-import { isEverywhere } from "../../model/place.ts";
-import { ProblemError } from "../../model/problem.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
+import type { MoveSet, MoveSetVolume, MoveRequest } from "../../model/storage/volume-move.ts";
+import { isEverywhere } from "../../model/scheduling/constraints.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { viewProblem, type Confinement } from "../../model/permissions/confinement.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { sharedVolumesOf } from "../../model/template.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { sharedVolumesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { allKnown, unknownProblem, type ListedDeployment } from "../../model/listed-deployment.ts";
-import { unnamedDataProblem } from "../../model/unnamed-data.ts";
+import { allKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { unnamedDataProblem } from "../../model/storage/unnamed-data.ts";
 import { unnamedDataOf, type UnnamedDataRuntime } from "../promises/unnamed-data.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";

@@ -1,12 +1,12 @@
 /** Selects the target node of a move, by requesting offers as a deployment leader would. */
-import { commandName } from "../../model/advice-words.ts";
+import { commandName } from "../../model/problems/advice-text.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Offer } from "../../model/placement.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { callNeedsOf } from "../../model/template.ts";
+import type { Offer } from "../../model/scheduling/offers.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { callNeedsOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";

@@ -4,10 +4,10 @@ import type { WriteOptions } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
 import type { DataMove } from "../../core/cohort/scheduling/data-moves.ts";
 import { joined } from "../../format/counting.ts";
-import { byField } from "../../model/event.ts";
-import type { Move } from "../../model/move.ts";
+import { byField } from "../../model/cohort/event.ts";
+import type { Move } from "../../model/storage/volume-move.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 
 export interface NotifyCohortsPorts {

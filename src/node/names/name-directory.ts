@@ -1,6 +1,6 @@
 /** The data source for DNS responses: the deployments that this node follows, and its own replicas. */
 import type { AddressFamily } from "../../model/network/endpoints.ts";
-import type { PortSpec } from "../../model/spec.ts";
+import type { PortSpec } from "../../model/deployment/spec.ts";
 
 export interface NamedReplica {
   readonly replica: number;

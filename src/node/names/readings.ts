@@ -6,7 +6,7 @@
  * Short names are resolved directly, because C libraries differ in when they append search domains. For
  * example, musl never does for a name with a dot.
  */
-import { protocols, type Protocol } from "../../model/spec.ts";
+import { protocols, type Protocol } from "../../model/deployment/spec.ts";
 
 export const fleetZone = "muster.internal";
 export const kubernetesZone = "svc.cluster.local";

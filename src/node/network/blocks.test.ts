@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Ipv4Range } from "../../model/network/ipv4-range.ts";
-import { usualBlocks } from "../../model/member.ts";
+import { usualBlocks } from "../../model/fleet/member.ts";
 import { blockOf, formatBlock, chooseBlock, defaultRange } from "./blocks.ts";
 
 const node = "00000000000000000000000000000000";

@@ -11,7 +11,7 @@ import {
   parseIpv4,
   type Ipv4Range,
 } from "../../model/network/ipv4-range.ts";
-import { usualBlocks } from "../../model/member.ts";
+import { usualBlocks } from "../../model/fleet/member.ts";
 
 export const blockSize = 512;
 

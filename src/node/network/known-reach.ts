@@ -6,7 +6,7 @@
 import * as v from "valibot";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../model/ids.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Overlay } from "../../ports/overlay.ts";
 import { idSchema, nameSchema, reachEntries } from "../../wire/scalars.ts";
 import type { Followed, Following } from "../endpoints/following.ts";

@@ -10,8 +10,8 @@ import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts"
 import type { Instant } from "../../core/machine.ts";
 import { addressFamilies, type AddressFamily } from "../../model/network/endpoints.ts";
 import type { PromiseId } from "../../model/ids.ts";
-import type { PortSpec } from "../../model/spec.ts";
-import { portsOf } from "../../model/template.ts";
+import type { PortSpec } from "../../model/deployment/spec.ts";
+import { portsOf } from "../../model/deployment/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Fabric, Listener } from "../../ports/fabric.ts";
 import type { Logger } from "../../ports/logger.ts";

@@ -10,11 +10,11 @@ import type { Instant } from "../../core/machine.ts";
 import type { MembershipEvent } from "../../core/membership/protocol.ts";
 import type { TakenPort } from "../../core/placement/promise-table.ts";
 import { fleetNetwork } from "../../model/network/address.ts";
-import type { Advised } from "../../model/advice.ts";
+import type { Advised } from "../../model/problems/advice.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Ipv4Range } from "../../model/network/ipv4-range.ts";
-import type { MemberRecord } from "../../model/member.ts";
-import type { PortSpec } from "../../model/spec.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import type { PortSpec } from "../../model/deployment/spec.ts";
 import type { NameServer } from "../../ports/name-server.ts";
 import type {
   OtherBlocks,

@@ -5,9 +5,9 @@ import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
-import { formatHostPort, type HostPort } from "../../model/network/port-place.ts";
-import { isEverywhere } from "../../model/place.ts";
-import { portsOf, resolversOf } from "../../model/template.ts";
+import { formatHostPort, type HostPort } from "../../model/network/host-port.ts";
+import { isEverywhere } from "../../model/scheduling/constraints.ts";
+import { portsOf, resolversOf } from "../../model/deployment/template.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 
 /**

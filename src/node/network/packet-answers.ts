@@ -1,6 +1,6 @@
 /** Serves this node's part of a packet trace. Requests identify replicas by address. */
 import type * as v from "valibot";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { stepAdvice } from "../../model/network/network-views.ts";
 import type { Endpoint, Fabric } from "../../ports/fabric.ts";
 import type { PacketTraceRequest, PacketStep } from "../../ports/overlay.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { MemberRecord, MemberStatus } from "../../model/member.ts";
+import type { MemberRecord, MemberStatus } from "../../model/fleet/member.ts";
 import { PeerTable } from "./peer-table.ts";
 
 const self = "0".repeat(32);

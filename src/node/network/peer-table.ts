@@ -4,7 +4,7 @@
  */
 import { isIP } from "node:net";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { OverlayPeer } from "../../ports/overlay.ts";
 import type { Address } from "../../ports/transport.ts";
 import type { OtherClaim } from "./block-claim.ts";

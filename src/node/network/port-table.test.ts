@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { placeOf } from "../../model/network/port-place.ts";
-import type { PortSpec } from "../../model/spec.ts";
+import { placeOf } from "../../model/network/host-port.ts";
+import type { PortSpec } from "../../model/deployment/spec.ts";
 import { PortTable, type PortClaimant } from "./port-table.ts";
 
 const http: PortSpec = { container: 80, published: 8_080, protocol: "tcp" };

@@ -7,8 +7,8 @@ import { isFixed, type TakenPort } from "../../core/placement/promise-table.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { isCovered } from "../../model/network/port-claims.ts";
-import { portsConflict, placeOf, type HostPort } from "../../model/network/port-place.ts";
-import type { PortSpec } from "../../model/spec.ts";
+import { portsConflict, placeOf, type HostPort } from "../../model/network/host-port.ts";
+import type { PortSpec } from "../../model/deployment/spec.ts";
 
 /** The fields of a deployment that determine port ownership. */
 export type PortClaimant = Pick<

@@ -7,7 +7,7 @@ import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import { isCaller } from "../../model/network/reach.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { addressOfReverse, isReverseIn, reverseNameOf } from "../names/reverse-names.ts";
 

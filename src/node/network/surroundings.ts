@@ -2,8 +2,8 @@
  * Monitors the parts of the host network that affect the fleet: networks that address blocks must avoid, and
  * firewalls. There is no change notification, so they are polled every few seconds.
  */
-import { advise } from "../../model/advice-words.ts";
-import type { Advised } from "../../model/advice.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import type { Advised } from "../../model/problems/advice.ts";
 import {
   contains,
   formatIpv4Range,
@@ -12,7 +12,7 @@ import {
   parseIpv4Range,
   type Ipv4Range,
 } from "../../model/network/ipv4-range.ts";
-import { gossipedNetworksMax, type MemberRecord } from "../../model/member.ts";
+import { gossipedNetworksMax, type MemberRecord } from "../../model/fleet/member.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { OtherBlocks, Overlay } from "../../ports/overlay.ts";
 import type { MetaGossip } from "../fleet/meta-gossip.ts";

@@ -5,13 +5,13 @@
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { TraceRequest } from "../../api/network.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { callersOf } from "../../model/programs.ts";
+import { callersOf } from "../../model/deployment/programs.ts";
 import { nodeAddress } from "../../model/network/address.ts";
-import { advise, commandName } from "../../model/advice-words.ts";
-import type { Advised } from "../../model/advice.ts";
+import { advise, commandName } from "../../model/problems/advice-text.ts";
+import type { Advised } from "../../model/problems/advice.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { nodesNamed, type MemberRecord } from "../../model/member.ts";
-import { labelOf } from "../../model/label.ts";
+import { nodesNamed, type MemberRecord } from "../../model/fleet/member.ts";
+import { labelOf } from "../../model/deployment/dns-label.ts";
 import {
   stepAdvice,
   type TraceStepView,
@@ -19,9 +19,9 @@ import {
   type PacketPort,
 } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { isCaller, type Reach } from "../../model/network/reach.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import type { PacketTarget } from "../../ports/overlay.ts";
 import { methods } from "../../wire/calls.ts";

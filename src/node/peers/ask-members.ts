@@ -2,7 +2,7 @@
  * Fans a request out to every member, for fleet-wide views that users request. The cost grows with the number
  * of machines.
  */
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 
 /**
  * A member that does not respond in this time is listed as unreachable, so that the user sees what is

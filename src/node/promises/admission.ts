@@ -6,10 +6,10 @@ import type { PromiseRow, PromiseTableSummary } from "../../core/placement/promi
 import { displacedBy } from "../../core/placement/preemption.ts";
 import { admit } from "../../core/placement/quote.ts";
 import type { PromiseId } from "../../model/ids.ts";
-import type { Refusal } from "../../model/placement.ts";
-import type { CohortRef, PromiseTerms } from "../../model/promise.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { needsOf } from "../../model/template.ts";
+import type { Refusal } from "../../model/scheduling/offers.ts";
+import type { CohortRef, PromiseTerms } from "../../model/cohort/promise.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { needsOf } from "../../model/deployment/template.ts";
 import type { Reservations } from "./kept-rooms.ts";
 
 export interface AdmissionTerms {

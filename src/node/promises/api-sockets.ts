@@ -4,10 +4,10 @@
  */
 import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
 import type { PromiseId } from "../../model/ids.ts";
-import type { InstanceReport, PromiseTerms } from "../../model/promise.ts";
+import type { InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
 import { socketDirectoryInside, socketName, type ProgramReplica } from "../../model/permissions/program.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { needsImages } from "../../model/template.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { needsImages } from "../../model/deployment/template.ts";
 import type { ContainerSpec } from "../../ports/container-runtime.ts";
 
 export interface SocketServer {

@@ -5,10 +5,10 @@
 import type { SupervisorInput } from "../../core/supervisor/protocol.ts";
 import type { PromiseTableSummary, TakenPort } from "../../core/placement/promise-table.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
-import type { Refusal } from "../../model/placement.ts";
-import type { CohortRef, PromiseTerms } from "../../model/promise.ts";
-import type { PortSpec } from "../../model/spec.ts";
-import { portNeedsOf, sharedVolumesOf } from "../../model/template.ts";
+import type { Refusal } from "../../model/scheduling/offers.ts";
+import type { CohortRef, PromiseTerms } from "../../model/cohort/promise.ts";
+import type { PortSpec } from "../../model/deployment/spec.ts";
+import { portNeedsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";

@@ -20,10 +20,10 @@ import {
 } from "../../core/placement/promise-table.ts";
 import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
-import type { NodeMarks } from "../../model/node-marks.ts";
-import type { NodePolicy } from "../../model/node-policy.ts";
-import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/promise.ts";
-import type { Resources } from "../../model/spec.ts";
+import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
+import type { NodePolicy } from "../../model/fleet/node-policy.ts";
+import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
+import type { Resources } from "../../model/deployment/spec.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { Prober } from "../../ports/prober.ts";
 import type { StoreWrite } from "../../ports/store.ts";

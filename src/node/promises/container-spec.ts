@@ -2,9 +2,9 @@
 import { containerLabels, endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
 import type { ContainerRun } from "../../core/supervisor/protocol.ts";
 import type { Image } from "../../model/images/image.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
-import type { ContainerTemplate, RuntimeSettings } from "../../model/spec.ts";
-import { machineNamespacesOf, sharedOf, type MachineNamespace } from "../../model/template.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import type { ContainerTemplate, RuntimeSettings } from "../../model/deployment/spec.ts";
+import { machineNamespacesOf, sharedOf, type MachineNamespace } from "../../model/deployment/template.ts";
 import type { ContainerMount, ContainerSpec } from "../../ports/container-runtime.ts";
 import { searchDomainsOf } from "../names/readings.ts";
 import { placeOfVolume } from "./volume-places.ts";

@@ -4,7 +4,7 @@
  * /proc/PID/root. A user with the editor role could open the raw disk this way.
  */
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
-import type { ReplicaTemplate } from "../../model/spec.ts";
+import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import type { ContainerSpec } from "../../ports/container-runtime.ts";
 
 const mknodCapability = "MKNOD";

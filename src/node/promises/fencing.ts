@@ -2,9 +2,9 @@
  * Passes the fencing token to a leased instance. Systems that the instance writes to can then reject writes
  * with an older token.
  */
-import { fencingToken } from "../../model/lease.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
-import { needsImages } from "../../model/template.ts";
+import { fencingToken } from "../../model/cohort/lease.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { needsImages } from "../../model/deployment/template.ts";
 import type { ContainerSpec } from "../../ports/container-runtime.ts";
 
 export const tokenVariable = "MUSTER_FENCING_TOKEN";

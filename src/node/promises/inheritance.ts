@@ -3,9 +3,9 @@
  * its predecessor. During a network partition, however, the predecessor may still be alive. A node then stays
  * with the predecessor until the two cohorts merge (docs/internals/protocols/bootstrap.md).
  */
-import type { HeldInstance } from "../../model/ancestry.ts";
+import type { HeldInstance } from "../../model/cohort/ancestry.ts";
 import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
-import type { CohortRef } from "../../model/promise.ts";
+import type { CohortRef } from "../../model/cohort/promise.ts";
 import { hasLeader } from "../cohorts/is-led.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "./book.ts";

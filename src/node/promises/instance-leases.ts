@@ -7,8 +7,8 @@ import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts"
 import type { SupervisorEffect } from "../../core/supervisor/protocol.ts";
 import type { Instant } from "../../core/machine.ts";
 import type { GroupId, PromiseId } from "../../model/ids.ts";
-import { leaseMs } from "../../model/lease.ts";
-import type { CohortRef, PromiseTerms } from "../../model/promise.ts";
+import { leaseMs } from "../../model/cohort/lease.ts";
+import type { CohortRef, PromiseTerms } from "../../model/cohort/promise.ts";
 import type { Guard } from "../../ports/guard.ts";
 import type { Logger } from "../../ports/logger.ts";
 

@@ -5,9 +5,9 @@
 import type { Instant } from "../../core/machine.ts";
 import type { PromiseRow, KeptCapacity } from "../../core/placement/promise-table.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../model/ids.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { requestOf } from "../../model/template.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { requestOf } from "../../model/deployment/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 export interface ReservationsPorts {

@@ -4,7 +4,7 @@
  * enter a cohort's log, snapshot or backup.
  */
 import type { PromiseEntryView, HeldContainer } from "../../core/supervisor/protocol.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
 import type { DeploymentId, PromiseId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";

@@ -5,7 +5,7 @@
  */
 import type { PromiseEntryView, SupervisorInput } from "../../core/supervisor/protocol.ts";
 import type { Instant } from "../../core/machine.ts";
-import { areSameCounts, formatLimitHits } from "../../model/limit-hits.ts";
+import { areSameCounts, formatLimitHits } from "../../model/problems/limit-hits.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";

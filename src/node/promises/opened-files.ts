@@ -1,9 +1,9 @@
 /**
  * Decrypts secret files, and resolves variables and files from configs, into the form that the runtime needs.
  */
-import { bareLine, copyOf, kindOf, type ConfigCopy } from "../../model/config.ts";
+import { bareLine, copyOf, kindOf, type ConfigCopy } from "../../model/storage/config.ts";
 import { contentIn, contentOfBytes } from "../../model/container/file-content.ts";
-import type { ContainerTemplate, FileSpec } from "../../model/spec.ts";
+import type { ContainerTemplate, FileSpec } from "../../model/deployment/spec.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 
 type Copies = readonly ConfigCopy[] | undefined;

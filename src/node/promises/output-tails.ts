@@ -4,7 +4,7 @@
  */
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { outputBytesKept } from "../../model/jobs/job.ts";
-import type { InstanceReport } from "../../model/promise.ts";
+import type { InstanceReport } from "../../model/cohort/promise.ts";
 import type { CrashOutputPorts } from "./last-words.ts";
 
 const readTimeoutMs = 2_000;

@@ -3,11 +3,11 @@
  * moved since.
  */
 import type { PromiseTableRecord } from "../../core/supervisor/protocol.ts";
-import { commandName } from "../../model/advice-words.ts";
+import { commandName } from "../../model/problems/advice-text.ts";
 import type { Image } from "../../model/images/image.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../model/images/pin.ts";
-import type { ContainerTemplate } from "../../model/spec.ts";
-import { needsImages } from "../../model/template.ts";
+import type { ContainerTemplate } from "../../model/deployment/spec.ts";
+import { needsImages } from "../../model/deployment/template.ts";
 import { ImageError, type ImageStore } from "../../ports/image-store.ts";
 
 type Wanted = Pick<ContainerTemplate, "image" | "pull">;

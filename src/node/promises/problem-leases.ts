@@ -10,9 +10,9 @@ import {
   problemTtlMs,
   type ProblemReceipt,
   type ProblemReport,
-} from "../../model/reported-problems.ts";
+} from "../../model/problems/reported-problems.ts";
 import type { ProgramReplica } from "../../model/permissions/program.ts";
-import { deploymentName } from "../../model/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 export interface ProblemLeasePorts {

@@ -1,6 +1,6 @@
 import type { Members } from "../../core/cohort/messages.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { PromiseView } from "../../model/views.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";

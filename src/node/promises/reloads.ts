@@ -6,11 +6,17 @@
 import { ownerOf } from "../../core/supervisor/containers/container-ids.ts";
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import type { Instant } from "../../core/machine.ts";
-import { copyOf, newerCopiesFor, reloadedCopies, withCopies, type ConfigCopy } from "../../model/config.ts";
+import {
+  copyOf,
+  newerCopiesFor,
+  reloadedCopies,
+  withCopies,
+  type ConfigCopy,
+} from "../../model/storage/config.ts";
 import { signalNumberOf } from "../../model/container/signal.ts";
 import type { GroupId, PromiseId } from "../../model/ids.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
-import type { ContainerTemplate } from "../../model/spec.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import type { ContainerTemplate } from "../../model/deployment/spec.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";

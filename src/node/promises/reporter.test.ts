@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { CohortRef, InstanceReport } from "../../model/promise.ts";
+import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Transport } from "../../ports/transport.ts";

@@ -3,9 +3,9 @@
  * supervisor resends unacknowledged reports. Each cohort has at most one call in flight. Reports that arrive
  * meanwhile are batched, keeping only the latest for each promise.
  */
-import { isDeposedBy, isOtherThan, type Charter } from "../../model/charter.ts";
+import { isDeposedBy, isOtherThan, type Charter } from "../../model/cohort/charter.ts";
 import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
-import type { CohortRef, InstanceReport } from "../../model/promise.ts";
+import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Peers } from "../peers/peers.ts";

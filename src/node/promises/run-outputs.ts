@@ -5,8 +5,8 @@
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
 import type { PromiseId } from "../../model/ids.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
-import { mainContainer } from "../../model/template.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { mainContainer } from "../../model/deployment/template.ts";
 import type { StoreWrite } from "../../ports/store.ts";
 import { encode, jsonAs } from "../../wire/codec.ts";
 import { keptOutputSchema, type HeldTry, type KeptOutput, type RunKey } from "../../wire/run-outputs.ts";

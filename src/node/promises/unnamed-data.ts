@@ -1,6 +1,6 @@
-/** Finds the unnamed data (`model/unnamed-data.ts`) of a replica on this node. */
+/** Finds the unnamed data (`model/storage/unnamed-data.ts`) of a replica on this node. */
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
-import { unnamedPathsMax, type UnnamedDataHolder } from "../../model/unnamed-data.ts";
+import { unnamedPathsMax, type UnnamedDataHolder } from "../../model/storage/unnamed-data.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 
 export type UnnamedDataRuntime = Pick<ContainerRuntime, "writtenVolumes">;

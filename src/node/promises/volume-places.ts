@@ -1,8 +1,8 @@
 /**
  * Resolves a volume mount to a volume of the replica's deployment, or to a shared volume of its namespace.
  */
-import type { PromiseTerms } from "../../model/promise.ts";
-import { volumeName, type VolumeMount } from "../../model/template.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { volumeName, type VolumeMount } from "../../model/deployment/template.ts";
 import type { VolumeOwner } from "../../ports/volume-store.ts";
 import { deploymentIdOf, volumeIdOf } from "../../wire/digest.ts";
 

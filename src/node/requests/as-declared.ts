@@ -1,6 +1,6 @@
 /** Returns a deployment as its users declared it, without the values that the fleet added. */
-import { isEverywhere } from "../../model/place.ts";
-import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { isEverywhere } from "../../model/scheduling/constraints.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { withoutRestart } from "../cohorts/restart-label.ts";
 
 export function asDeclared(view: ListedDeployment): ListedDeployment {

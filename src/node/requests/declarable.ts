@@ -1,8 +1,8 @@
 /** Returns why the fleet cannot accept this spec, regardless of existing deployments. */
-import type { MemberRecord } from "../../model/member.ts";
-import type { Problem } from "../../model/problem.ts";
-import { behindProblem, protocolOfSpec } from "../../model/protocol.ts";
-import { replicasMax, type DeploymentSpec } from "../../model/spec.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { behindProblem, protocolOfSpec } from "../../model/fleet/protocol.ts";
+import { replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { membersBehind } from "../fleet/fleet-picture.ts";
 
 export function specAcceptanceProblem(

@@ -2,9 +2,9 @@
  * Reads a deployment's state from its leader, or else from the local member. Without either, the state is
  * unknown.
  */
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { ListedDeployment } from "../../model/listed-deployment.ts";
+import type { ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { requestView } from "../cohorts/ask-for-view.ts";

@@ -21,13 +21,13 @@ import {
   unknownReachProblem,
   type Confinement,
 } from "../../model/permissions/confinement.ts";
-import type { Charter } from "../../model/charter.ts";
-import { byField, type HistoryEvent } from "../../model/event.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import { byField, type HistoryEvent } from "../../model/cohort/event.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
 import type { ResolvedTag } from "../../model/images/pin.ts";
-import { givenUpProblem, type Problem } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { isSameVersion } from "../../model/spec-version.ts";
+import { givenUpProblem, type Problem } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { isSameVersion } from "../../model/deployment/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../model/views.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
 import { requestChange, attemptId } from "../cohorts/ask-for-change.ts";
@@ -56,8 +56,8 @@ import { asDeclared } from "./as-declared.ts";
 import { resolveTags, firstPins, nextPins, type CurrentDeployment, type TagsPorts } from "./tags.ts";
 import { cohortView, type FleetView } from "../cohorts/views.ts";
 import { requestOffers } from "../bootstrap/volunteers.ts";
-import { orderOf } from "../../model/version-order.ts";
-import { isKnown, unknownProblem, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { orderOf } from "../../model/deployment/update-order.ts";
+import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { withSource } from "./one-offs.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {

@@ -1,6 +1,6 @@
 /** API requests about this node and its fleet. */
 import type { FleetApi, ForgetOptions, InviteRequest } from "../../api/fleet.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { TargetGroup } from "../../model/usage/scrape-target.ts";
 import type { NodeView, PromiseView, StatusView } from "../../model/views.ts";
@@ -32,7 +32,7 @@ import { NodeAvailabilities } from "../fleet/node-availabilities.ts";
 import { withEffectiveStatus } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { OwnLabels } from "../fleet/own-marks.ts";
-import { isStore } from "../../model/store.ts";
+import { isStore } from "../../model/storage/store.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
   readonly membership: Pick<

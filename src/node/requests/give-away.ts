@@ -2,7 +2,7 @@
  * The first step of leaving the fleet: waiting until this node's replicas are serving on other nodes, where
  * that is possible.
  */
-import { canOverlap } from "../../model/template.ts";
+import { canOverlap } from "../../model/deployment/template.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 

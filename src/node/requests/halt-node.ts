@@ -5,7 +5,7 @@
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { supervisorDefaults } from "../../core/supervisor/options.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { haltCause } from "../../model/promise.ts";
+import { haltCause } from "../../model/cohort/promise.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { withdrawAllReplicas, type WithdrawPorts } from "./take-out-all.ts";

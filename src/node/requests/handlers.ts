@@ -1,6 +1,6 @@
 /** The handlers of RPCs from other nodes. */
 import type * as v from "valibot";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import { isFromLeader, type Message } from "../../core/consensus/message.ts";
 import { deploymentOf, epochOf, type GroupId, type NodeId } from "../../model/ids.ts";
 import type { PromiseView } from "../../model/views.ts";

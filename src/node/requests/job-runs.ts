@@ -2,10 +2,10 @@
 import { noJobProblem } from "../../core/cohort/jobs/apply-job.ts";
 import type { RunsView } from "../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
-import type { Charter } from "../../model/charter.ts";
-import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import { noSteward } from "../cohorts/no-steward.ts";

@@ -1,6 +1,6 @@
 /** The steps before the agent exits: none, halting the containers, or leaving the fleet. */
 import type { FleetApi } from "../../api/fleet.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { OwnCondition } from "../fleet/own-condition.ts";
 import type { Following } from "../endpoints/following.ts";

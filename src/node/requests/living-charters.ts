@@ -1,9 +1,9 @@
 /** Lists the deployments that exist. */
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { Directory } from "../fleet/directory.ts";
 import { lookUp } from "./look-up.ts";
-import { isStore } from "../../model/store.ts";
+import { isStore } from "../../model/storage/store.ts";
 
 type Ports = Parameters<typeof lookUp>[0] & {
   readonly directory: Pick<Directory, "deploymentsOf">;

@@ -5,11 +5,11 @@
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import { directoryDefaults } from "../../core/directory/protocol.ts";
-import { advise, brieflyForEach } from "../../model/advice-words.ts";
-import { compareCharters, type Charter } from "../../model/charter.ts";
+import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
+import { compareCharters, type Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import type { Directory, LookedUp } from "../fleet/directory.ts";
 import type { Membership } from "../fleet/membership.ts";

@@ -3,22 +3,22 @@
  * directory.
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { advise, briefly, removeVolumeCommand } from "../../model/advice-words.ts";
-import { nodesNamed } from "../../model/member.ts";
+import { advise, briefly, removeVolumeCommand } from "../../model/problems/advice-text.ts";
+import { nodesNamed } from "../../model/fleet/member.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import {
   allVolumeMountsOf,
   keepsData,
   keepsOwnData,
   sharedVolumesOf,
   type SharedVolume,
-} from "../../model/template.ts";
+} from "../../model/deployment/template.ts";
 import type { VolumeView } from "../../model/views.ts";
-import type { Advised } from "../../model/advice.ts";
-import { removeDataAdvice } from "../../model/obstacle.ts";
+import type { Advised } from "../../model/problems/advice.ts";
+import { removeDataAdvice } from "../../model/scheduling/unschedulable.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import { volumesOn } from "../containers/volumes-on.ts";
 import type { DataLocations } from "../fleet/data-places.ts";

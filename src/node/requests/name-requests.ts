@@ -1,12 +1,12 @@
 /** Resolves a DNS name as a replica would, for `muster resolve`. */
 import { isIP } from "node:net";
-import { advise } from "../../model/advice-words.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { NameView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import type { DnsRecord } from "../../wire/dns-message.ts";
 import type { Membership } from "../fleet/membership.ts";

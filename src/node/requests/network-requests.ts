@@ -1,7 +1,7 @@
 /** API requests about the network between machines. */
 import type { TraceRequest, NetworkApi } from "../../api/network.ts";
-import { advise } from "../../model/advice-words.ts";
-import { helpsField } from "../../model/advice.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import { helpsField } from "../../model/problems/advice.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type {
   AbsentPortView,
@@ -13,8 +13,8 @@ import type {
   TraceView,
 } from "../../model/network/network-views.ts";
 import { refused, type Outcome } from "../../model/outcome.ts";
-import { absentPlaces } from "../../model/network/port-place.ts";
-import type { Problem } from "../../model/problem.ts";
+import { absentPlaces } from "../../model/network/host-port.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import type { OverlayPath } from "../../ports/overlay.ts";
 import { methods } from "../../wire/calls.ts";

@@ -1,11 +1,11 @@
 /** API requests and RPCs for this node's volumes. */
 import type { VolumesApi, VolumeKey } from "../../api/volumes.ts";
-import { advise, commandName } from "../../model/advice-words.ts";
-import type { PromiseTerms } from "../../model/promise.ts";
+import { advise, commandName } from "../../model/problems/advice-text.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { DeploymentId } from "../../model/ids.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { allVolumeMountsOf, type SharedVolume, type VolumeMount } from "../../model/template.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { allVolumeMountsOf, type SharedVolume, type VolumeMount } from "../../model/deployment/template.ts";
 import type { VolumesView, VolumeView } from "../../model/views.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -19,7 +19,7 @@ import { queryMembers } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { placeOfVolume, sharedOwner } from "../promises/volume-places.ts";
 import { oldCopiesOn, volumesOn } from "../containers/volumes-on.ts";
-import type { MoveSetVolume, OldCopyView } from "../../model/move.ts";
+import type { MoveSetVolume, OldCopyView } from "../../model/storage/volume-move.ts";
 
 export interface NodeVolumesPorts {
   readonly volumes: VolumeStore;

@@ -1,10 +1,10 @@
 /** Validation of a one-off, and the data that it inherits from its source deployment. */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { Confinement } from "../../model/permissions/confinement.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { keepsOwnData } from "../../model/template.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { keepsOwnData } from "../../model/deployment/template.ts";
 import { sealedSpec } from "../cohorts/sealed-spec.ts";
 import { sourceProblem } from "../containers/chosen-container.ts";
 import type { DataLocations } from "../fleet/data-places.ts";

@@ -3,10 +3,10 @@
  * volume, because the first replica would otherwise create an empty one.
  */
 import type { DeploymentId } from "../../model/ids.ts";
-import { awayDataAdvice } from "../../model/obstacle.ts";
-import type { Problem } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../model/spec.ts";
-import { allVolumeMountsOf, sharedVolumesOf } from "../../model/template.ts";
+import { awayDataAdvice } from "../../model/scheduling/unschedulable.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../model/deployment/spec.ts";
+import { allVolumeMountsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
 import { methods } from "../../wire/calls.ts";
 import type { DataLocations } from "../fleet/data-places.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";

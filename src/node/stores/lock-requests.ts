@@ -3,9 +3,9 @@
  * streams the results.
  */
 import type { LockRequest } from "../../api/stores.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { leaseMs } from "../../model/lease.ts";
+import { leaseMs } from "../../model/cohort/lease.ts";
 import {
   lockBeatMs,
   lockConfirmMs,
@@ -13,15 +13,15 @@ import {
   lockReadersMax,
   locksMax,
   waitersMax,
-} from "../../model/lock.ts";
-import type { Claim, ClaimResponse, Holding, Leaving, LockLine } from "../../model/lock.ts";
+} from "../../model/storage/lock.ts";
+import type { Claim, ClaimResponse, Holding, Leaving, LockLine } from "../../model/storage/lock.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/calls.ts";
 import { callSteward, type StewardResponse, type StewardRoutePorts } from "../cohorts/steward-route.ts";
-import { storeName, type StoreKey } from "../../model/store.ts";
+import { storeName, type StoreKey } from "../../model/storage/store.ts";
 import { failedCall } from "../cohorts/ask-for-change.ts";
 import type { StoreRoute } from "./store-route.ts";
 import type { Peers } from "../peers/peers.ts";

@@ -7,11 +7,11 @@ import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import type { StoreChange, StoreState } from "../../core/cohort/store/state.ts";
 import { changeStore } from "../../core/cohort/store/change.ts";
 import { emptyStore } from "../../core/cohort/store/state.ts";
-import { compareCharters, type Charter } from "../../model/charter.ts";
+import { compareCharters, type Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { givenUpProblem, type Problem } from "../../model/problem.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import { givenUpProblem, type Problem } from "../../model/problems/problem.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import {
   cohortKeyOf,
   isStore,
@@ -20,8 +20,8 @@ import {
   type StoreFreshness,
   type StoreKey,
   type ValueWritten,
-} from "../../model/store.ts";
-import { singleContainer } from "../../model/template.ts";
+} from "../../model/storage/store.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";

@@ -1,7 +1,7 @@
 /** User-facing errors of stores. */
-import { advise, brieflyForEach } from "../../model/advice-words.ts";
-import type { Charter } from "../../model/charter.ts";
-import type { Problem } from "../../model/problem.ts";
+import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import {
   recoveryLoss,
   storeKeyOf,
@@ -10,7 +10,7 @@ import {
   writeBurstMax,
   writesPerSecond,
   type StoreKey,
-} from "../../model/store.ts";
+} from "../../model/storage/store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 
 export function noStore(store: StoreKey): Problem {

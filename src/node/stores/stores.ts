@@ -5,7 +5,7 @@
 import type { StoresApi } from "../../api/stores.ts";
 import { LockRequests } from "./lock-requests.ts";
 import { bytesIn, type StoredValue } from "../../core/cohort/store/state.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import {
   storeKeyOf,
@@ -16,7 +16,7 @@ import {
   type StoreKey,
   type StoreView,
   type ValueView,
-} from "../../model/store.ts";
+} from "../../model/storage/store.ts";
 import { requestChange } from "../cohorts/ask-for-change.ts";
 import { callStewardForUser } from "../cohorts/steward-route.ts";
 import { nodeNameOf } from "../cohorts/views.ts";

@@ -13,7 +13,7 @@ import type {
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { WatchKind, WatchLine } from "../../model/watch.ts";
+import type { WatchKind, WatchLine } from "../../model/watch/stream.ts";
 import type { Membership } from "../fleet/membership.ts";
 import { digestOf } from "./cohort-bulletin.ts";
 import { WatchQueries, type WatchQueriesPorts } from "./inquiries.ts";

@@ -2,7 +2,7 @@
 import { originOf } from "../../core/watch/position.ts";
 import { namespaceIn, type DirectoryLookup, type HistoryRead } from "../../core/watch/protocol.ts";
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Excerpt } from "../../model/bulletin.ts";
+import type { Excerpt } from "../../model/watch/status-update.ts";
 import { methods } from "../../wire/calls.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import { indexRefOf, namespacesRef } from "../fleet/charter-records.ts";

@@ -4,7 +4,7 @@
  */
 import { excerptOf } from "../../core/watch/bookmark.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import type { StatusUpdate } from "../../model/bulletin.ts";
+import type { StatusUpdate } from "../../model/watch/status-update.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";
@@ -17,7 +17,7 @@ import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 import { Notifier } from "./bell.ts";
 import { keptHistoryOf, statusUpdateOf } from "./cohort-bulletin.ts";
-import { isStore } from "../../model/store.ts";
+import { isStore } from "../../model/storage/store.ts";
 
 /** Debounce delay: changes within this time share a frame. */
 const debounceMs = 50;

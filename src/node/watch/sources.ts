@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import type { WatchInput } from "../../core/watch/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { jsonAs } from "../../wire/codec.ts";

@@ -4,7 +4,7 @@
  * search for them.
  */
 import type { DeploymentName } from "../../model/ids.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { idOfName } from "../../wire/digest.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { Directory } from "../fleet/directory.ts";

@@ -3,12 +3,12 @@
  * changes into their streams. Stores are few and small, so their leaders do not track watchers.
  */
 import { ValueFeed, type StoreState } from "../../core/watch/value-feed.ts";
-import type { Charter } from "../../model/charter.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
 import type { GroupId } from "../../model/ids.ts";
 import { ok } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problem.ts";
-import { storeKeyOf, storeName } from "../../model/store.ts";
-import type { SyncedLine, Versions, WatchLine } from "../../model/watch.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { storeKeyOf, storeName } from "../../model/storage/store.ts";
+import type { SyncedLine, Versions, WatchLine } from "../../model/watch/stream.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { StoreRoute } from "../stores/store-route.ts";

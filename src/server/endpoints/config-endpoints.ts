@@ -3,7 +3,7 @@
  * in the query or the body.
  */
 import * as v from "valibot";
-import type { ConfigKind } from "../../model/config.ts";
+import type { ConfigKind } from "../../model/storage/config.ts";
 import { configNameSchema } from "../../wire/template.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { integerInRange } from "../body-values.ts";

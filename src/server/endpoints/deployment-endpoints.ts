@@ -1,11 +1,11 @@
 /** Endpoints that create, change and inspect deployments. */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { hasWithheld, withheld } from "../../model/permissions/withheld.ts";
-import { parseVersionTag, versionTag, type SpecVersion } from "../../model/spec-version.ts";
-import { withProblems } from "../../model/trouble.ts";
-import { withPlaceholders } from "../../model/listed-deployment.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { hasWithheld, withheld } from "../../model/permissions/redaction.ts";
+import { parseVersionTag, versionTag, type SpecVersion } from "../../model/deployment/spec-version.ts";
+import { withProblems } from "../../model/problems/diagnosis.ts";
+import { withPlaceholders } from "../../model/deployment/listed-deployment.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import {
   eventsQuery,

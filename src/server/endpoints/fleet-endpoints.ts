@@ -1,5 +1,5 @@
 /** Endpoints for the responding node and its fleet. */
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import {
   availabilityBody,
   downSchema,

@@ -1,7 +1,7 @@
 /** Endpoints for the locks of a store. */
 import * as v from "valibot";
-import { lockHolderPattern, lockNamePattern, lockNameRule } from "../../model/lock.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { lockHolderPattern, lockNamePattern, lockNameRule } from "../../model/storage/lock.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { queryFlag } from "../bodies.ts";

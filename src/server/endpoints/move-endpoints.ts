@@ -2,9 +2,9 @@
  * Endpoints for volume moves between machines. A move runs asynchronously, and the caller polls its progress.
  */
 import * as v from "valibot";
-import { byField } from "../../model/event.ts";
+import { byField } from "../../model/cohort/event.ts";
 import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
-import { replicasMax } from "../../model/spec.ts";
+import { replicasMax } from "../../model/deployment/spec.ts";
 import { nameSchema, nodeText } from "../bodies.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { integerInRange } from "../body-values.ts";

@@ -2,7 +2,7 @@ import { afterAll, expect, test } from "bun:test";
 import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
-import { problemTtlMs } from "../../model/reported-problems.ts";
+import { problemTtlMs } from "../../model/problems/reported-problems.ts";
 import { rootCaller } from "../../model/permissions/caller.ts";
 import { programCaller } from "../../model/permissions/program.ts";
 

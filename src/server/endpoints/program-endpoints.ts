@@ -1,10 +1,10 @@
 /** Endpoints at which a program reports its own problems and gauges. */
 import * as v from "valibot";
-import { ProblemError } from "../../model/problem.ts";
-import { problemLimits, problemTtlMs } from "../../model/reported-problems.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { problemLimits, problemTtlMs } from "../../model/problems/reported-problems.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import type { ProgramReplica } from "../../model/permissions/program.ts";
-import { sanitize } from "../../model/unseen.ts";
+import { sanitize } from "../../model/sanitize.ts";
 import {
   gaugeLimits,
   gaugeNamePattern,

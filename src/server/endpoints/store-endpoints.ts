@@ -1,7 +1,7 @@
 /** Endpoints for stores and their values. */
-import { parseHolding } from "../../model/lock.ts";
+import { parseHolding } from "../../model/storage/lock.ts";
 import * as v from "valibot";
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import {
   valueBytesMax,
   valueKeyLengthMax,
@@ -11,7 +11,7 @@ import {
   type ReadValue,
   type ValueConditions,
   type ValueWritten,
-} from "../../model/store.ts";
+} from "../../model/storage/store.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { checked, queryFlag, nameSchema } from "../bodies.ts";

@@ -1,9 +1,9 @@
 /** The watch endpoints, which stream changes to the fleet's state. */
-import { ProblemError } from "../../model/problem.ts";
-import { programName } from "../../model/programs.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { programName } from "../../model/deployment/programs.ts";
 import { hasRole, type Caller } from "../../model/permissions/caller.ts";
 import * as v from "valibot";
-import { watchKinds, type WatchLine, type WatchRequest } from "../../model/watch.ts";
+import { watchKinds, type WatchLine, type WatchRequest } from "../../model/watch/stream.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import type { Checked, FieldsOf } from "../../wire/template.ts";
 import { closedObject } from "../../manifest/validation/check.ts";

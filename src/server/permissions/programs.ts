@@ -2,11 +2,11 @@
  * Authorization rules for programs, on top of their role. A program has extra permissions for its own
  * deployment and store, and with `api: self` it has no others.
  */
-import { ProblemError } from "../../model/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { formatCaller } from "../../model/permissions/access.ts";
 import { hasRole, type Caller } from "../../model/permissions/caller.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
-import type { WatchLine } from "../../model/watch.ts";
+import type { WatchLine } from "../../model/watch/stream.ts";
 import type { ObservedRoute } from "../witness.ts";
 import { programRefusal, requirePermission } from "./refusals.ts";
 

@@ -15,7 +15,7 @@ import type { PromiseRow, PromiseTableSummary } from "../../core/placement/promi
 import { explain } from "../../core/placement/explain.ts";
 import { quote } from "../../core/placement/quote.ts";
 import { takenPortsProblem } from "../../model/network/port-claims.ts";
-import type { PlacementRequest } from "../../model/placement.ts";
+import type { PlacementRequest } from "../../model/scheduling/offers.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import { InstanceProbes, type InstanceProbesPorts } from "../../node/promises/instance-probes.ts";
 import { Reservations } from "../../node/promises/kept-rooms.ts";

@@ -3,8 +3,8 @@
  * on the shape of the data and not on the route, so new routes and fields are covered automatically.
  */
 import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/permissions/caller.ts";
-import { withheld, withheldHashes, withheldQuotes, withheldSpec } from "../../model/permissions/withheld.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
+import { withheld, withheldHashes, withheldQuotes, withheldSpec } from "../../model/permissions/redaction.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 
 /**
  * Patterns for messages that name another deployment because it holds a port, has an anti-affinity rule, or

@@ -3,8 +3,8 @@
  * so they reveal nothing about them.
  */
 import { formatCaller } from "../../model/permissions/access.ts";
-import { advise } from "../../model/advice-words.ts";
-import type { Advice } from "../../model/advice.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import type { Advice } from "../../model/problems/advice.ts";
 import {
   hasNamespace,
   hasRole,
@@ -16,7 +16,7 @@ import {
   type Role,
 } from "../../model/permissions/caller.ts";
 import { isSelfOnly, type ApiScope } from "../../model/permissions/program.ts";
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 
 const rules: Readonly<Record<Need, string>> = {
   look: "viewing requires the viewer role",

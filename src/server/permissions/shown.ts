@@ -6,7 +6,7 @@ import { hasNamespace, type Caller } from "../../model/permissions/caller.ts";
 import { pulledName, splitVersion } from "../../model/images/image-name.ts";
 import type { MetricFamily, MetricLabels } from "../../model/usage/metric.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
-import { imagesOf } from "../../model/template.ts";
+import { imagesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { otherDeployment } from "./redact.ts";
 

@@ -2,12 +2,12 @@
  * Wraps the store API for a caller who is not an operator. Every request except the list has its namespace in
  * the path, where it was already checked.
  */
-import { configStoreName } from "../../model/config.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { configStoreName } from "../../model/storage/config.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { hasNamespace, type Caller } from "../../model/permissions/caller.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
-import { deploymentName } from "../../model/spec.ts";
-import { pauseKey, removalMarkerKey, type StoreKey } from "../../model/store.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { pauseKey, removalMarkerKey, type StoreKey } from "../../model/storage/store.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { refusalFor, requirePermission } from "./refusals.ts";
 

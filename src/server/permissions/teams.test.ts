@@ -7,7 +7,7 @@ import { userAt, type User } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { rootCaller } from "../../model/permissions/caller.ts";
-import { undeclaredVersion } from "../../model/version-order.ts";
+import { undeclaredVersion } from "../../model/deployment/update-order.ts";
 import { exitCodes } from "../../cli/terminal/failure.ts";
 
 const node = await createMemoryNode({ nodes: 3 });

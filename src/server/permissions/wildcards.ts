@@ -3,8 +3,8 @@
  * namespaces, so an operator must allow it.
  */
 import { wildcardsOf } from "../../model/ingress/claims.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 
 /**

@@ -2,7 +2,7 @@
  * The API socket of one replica. Any client that connects is treated as that replica, or as the user that it
  * names with `Muster-As` or `Muster-Token`.
  */
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { AuditLog } from "../users/call-log.ts";

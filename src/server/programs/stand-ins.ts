@@ -6,8 +6,8 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import type { AccessApi } from "../../api/access.ts";
-import { advise } from "../../model/advice-words.ts";
-import { ProblemError } from "../../model/problem.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { accountPattern, formatCaller, covers, type Grant } from "../../model/permissions/access.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import { tokenHeader, unknownTokenProblem } from "../../model/permissions/token.ts";

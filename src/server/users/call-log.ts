@@ -2,7 +2,7 @@
  * The audit log for one user or program: one line for each change, each container access and each refused
  * request.
  */
-import type { Problem } from "../../model/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { withoutTokens } from "../../model/permissions/token.ts";
 import type { LogFields, Logger } from "../../ports/logger.ts";
 import type { ObservedRoute } from "../witness.ts";

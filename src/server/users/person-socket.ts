@@ -4,7 +4,7 @@
  */
 import { setMaxListeners } from "node:events";
 import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { ApiServer, Authenticator } from "../requests.ts";
 import type { RequestObserverFactory } from "../witness.ts";

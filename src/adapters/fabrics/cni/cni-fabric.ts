@@ -24,7 +24,7 @@ import { join } from "node:path";
 import * as v from "valibot";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { AddressFamily } from "../../../model/network/endpoints.ts";
-import type { HostPort } from "../../../model/network/port-place.ts";
+import type { HostPort } from "../../../model/network/host-port.ts";
 import {
   FabricError,
   type Endpoint,

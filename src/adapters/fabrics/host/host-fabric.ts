@@ -24,8 +24,8 @@
 import { join } from "node:path";
 import { assert } from "../../../model/assert.ts";
 import type { AddressFamily } from "../../../model/network/endpoints.ts";
-import type { HostPort } from "../../../model/network/port-place.ts";
-import type { Protocol } from "../../../model/spec.ts";
+import type { HostPort } from "../../../model/network/host-port.ts";
+import type { Protocol } from "../../../model/deployment/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Endpoint, EndpointSpec, Fabric, Listener } from "../../../ports/fabric.ts";
 import type { Logger } from "../../../ports/logger.ts";

@@ -3,7 +3,7 @@
  * tables.
  */
 import { join } from "node:path";
-import type { Protocol } from "../../../model/spec.ts";
+import type { Protocol } from "../../../model/deployment/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Listener } from "../../../ports/fabric.ts";

@@ -4,7 +4,7 @@
  */
 import { runProgram } from "../../../linux/run-program.ts";
 import { replicaGateway, type Endpoint } from "../../../ports/fabric.ts";
-import type { PortSpec } from "../../../model/spec.ts";
+import type { PortSpec } from "../../../model/deployment/spec.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "./kernel/addresses.ts";
 
 export interface NftTableOptions {

@@ -7,7 +7,7 @@
  */
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { commandName } from "../../../model/advice-words.ts";
+import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
 import { dropTable, elementsOf, nodeTableRules, publicationSets, type NftTableOptions } from "./nft-table.ts";

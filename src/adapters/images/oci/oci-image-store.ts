@@ -23,7 +23,7 @@ import { join } from "node:path";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
-import type { PullPolicy } from "../../../model/spec.ts";
+import type { PullPolicy } from "../../../model/deployment/spec.ts";
 import {
   ImageError,
   type ImageExchange,

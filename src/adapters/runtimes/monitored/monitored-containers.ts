@@ -11,7 +11,7 @@ import { setImmediate } from "node:timers/promises";
 import { Semaphore } from "../../../linux/semaphore.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import type { LogLine } from "../../../model/container/log-line.ts";
-import type { LimitCounts } from "../../../model/limit-hits.ts";
+import type { LimitCounts } from "../../../model/problems/limit-hits.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import {
   RuntimeError,
@@ -56,7 +56,7 @@ import { isProcessOf, SIGKILL } from "./processes.ts";
 import { asRuntimeError, describeFailure, failed, notRunning, unavailable } from "./runtime-failure.ts";
 import { attachTo } from "./sessions/attach.ts";
 import { tearDown } from "./teardown.ts";
-import type { FileSpec } from "../../../model/spec.ts";
+import type { FileSpec } from "../../../model/deployment/spec.ts";
 import { writtenVolumes } from "./bundle/written-volumes.ts";
 import { rewriteFile } from "./bundle/declared-file.ts";
 

@@ -6,8 +6,8 @@
 import { readdirSync, statSync } from "node:fs";
 import { join, posix } from "node:path";
 import * as v from "valibot";
-import { commandName } from "../../../model/advice-words.ts";
-import type { Advice } from "../../../model/advice.ts";
+import { commandName } from "../../../model/problems/advice-text.ts";
+import type { Advice } from "../../../model/problems/advice.ts";
 import { isMountTree } from "./mounts/staging.ts";
 
 export type CopyLocation =

@@ -126,7 +126,7 @@ async function startFailure(id: string, local: LocalProcess, program: string): P
   let output = "";
   for await (const chunk of local.output) output += decoder.decode(chunk.data);
   // When gVisor cannot load a program it closes the streams, and so loses its own error message.
-  // Do not reword "exec: ": agents of every release redact by this text (model/permissions/withheld.ts).
+  // Do not reword "exec: ": agents of every release redact by this text (model/permissions/redaction.ts).
   if (output === "" && (await local.exited) === endedBySigpipe)
     return describeFailure(id, "exec", `exec: "${program}": not found, or not executable`);
   const failure = describeFailure(id, "exec", output.trim());

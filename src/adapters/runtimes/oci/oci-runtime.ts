@@ -2,7 +2,7 @@
 import { basename } from "node:path";
 import { readIfExists } from "../../../linux/files.ts";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
-import { helpsField } from "../../../model/advice.ts";
+import { helpsField } from "../../../model/problems/advice.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";

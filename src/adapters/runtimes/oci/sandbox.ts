@@ -11,7 +11,7 @@
 import { existsSync, mkdirSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
-import { sharedMemoryBytesDefault } from "../../../model/template.ts";
+import { sharedMemoryBytesDefault } from "../../../model/deployment/template.ts";
 import type { BundleMetas } from "../monitored/bundle/metadata-cache.ts";
 import { listIds } from "../monitored/bundle/layout.ts";
 import type { KernelMounts } from "./mounts/kernel-mounts.ts";

@@ -1,6 +1,6 @@
 /** Converts a container spec to a launch request, or to an error message for the user. */
 import type { ExecRequest } from "../../../model/container/exec.ts";
-import { treeNeedsOf } from "../../../model/template.ts";
+import { treeNeedsOf } from "../../../model/deployment/template.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import { resolveImageUser } from "../monitored/process-config/image-user.ts";
 import {

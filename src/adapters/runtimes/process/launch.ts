@@ -82,7 +82,7 @@ function launch(request: LaunchRequest): never {
   libc.syscall(closeRangeNumber, 3, 0xffff_ffff, closeRangeOnExec);
   const [path = cString(""), ...argv] = strings;
   check(
-    // Do not reword: agents of every release redact by this text (model/permissions/withheld.ts).
+    // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
     `exec: "${request.args[0] ?? request.path}"`,
     libc.execve(ptr(path), ptr(pointers(argv)), ptr(pointers(lines))),
   );

@@ -9,7 +9,7 @@ const pathDefault = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 
 /** `env` holds `NAME=value` entries. A relative path is resolved against the working directory. */
 export function findProgram(program: string, env: readonly string[], workingDirectory: string): ProgramPath {
-  // Do not reword "exec: ": agents of every release redact by this text (model/permissions/withheld.ts).
+  // Do not reword "exec: ": agents of every release redact by this text (model/permissions/redaction.ts).
   if (program.includes("/")) {
     const path = isAbsolute(program) ? program : join(workingDirectory, program);
     const detail = whyNot(path);

@@ -6,7 +6,7 @@ import { X509Certificate } from "node:crypto";
 import { networkInterfaces } from "node:os";
 import { assert, defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { forgottenIn, isKnownTo, rootsOf, type KeyChain } from "../../../model/key-chain.ts";
+import { forgottenIn, isKnownTo, rootsOf, type KeyChain } from "../../../model/fleet/key-chain.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import {
   TransportError,

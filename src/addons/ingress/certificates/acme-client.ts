@@ -7,7 +7,7 @@
  */
 import type { Client } from "acme-client";
 import { readAtMost } from "../../../client/bounded-input.ts";
-import { sanitize } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 import { retryAfterMs } from "./decide.ts";
 import { codeOf } from "./dns.ts";
 import type { Settings } from "./parameters.ts";

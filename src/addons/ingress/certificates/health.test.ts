@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { readSites } from "../../../model/ingress/site.ts";
-import type { Json } from "../../../model/programs.ts";
+import type { Json } from "../../../model/deployment/programs.ts";
 import { CertificateHealth, certificateGauges } from "./health.ts";
 import { problemAfterMs } from "./notes.ts";
 import { settingsOf } from "./parameters.ts";

@@ -1,6 +1,6 @@
 /** The problems and gauges that each replica reports about the certificates that it serves. */
 import type { Site } from "../../../model/ingress/site.ts";
-import type { ProgramProblem } from "../../../model/reported-problems.ts";
+import type { ProgramProblem } from "../../../model/problems/reported-problems.ts";
 import type { Gauge } from "../../../model/usage/program-gauge.ts";
 import { hostsNeedingCertificates } from "./challenges.ts";
 import { whyUnissuable } from "./decide.ts";

@@ -2,7 +2,7 @@
  * The notes that the lock holder publishes: why each host is waiting for a certificate, and whether that has
  * become a problem.
  */
-import { valueBytesMax } from "../../../model/store.ts";
+import { valueBytesMax } from "../../../model/storage/store.ts";
 import type { Step } from "./decide.ts";
 import type { Note } from "./served.ts";
 

@@ -7,7 +7,7 @@
 import { generateKeyPairSync } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Client, Order } from "acme-client";
-import type { Holding } from "../../../model/lock.ts";
+import type { Holding } from "../../../model/storage/lock.ts";
 import { AuthorityError, loadAcme, type Authority } from "./acme-client.ts";
 import { renewalMs, type Method } from "./decide.ts";
 import type { Dns } from "./dns.ts";

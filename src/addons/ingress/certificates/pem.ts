@@ -2,7 +2,7 @@
  * Parses a user's PEM file into a key and certificate chain, normalized to the format that HAProxy accepts.
  */
 import { createPrivateKey, X509Certificate, type KeyObject } from "node:crypto";
-import { sanitize } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 import { namesCovering, formatUtcTime } from "./served.ts";
 
 export interface ReadPair {

@@ -6,7 +6,7 @@ import { withLock, type HeldLock } from "../../../client/locks/with-lock.ts";
 import { sleep } from "../../../client/sleep.ts";
 import { httpsPort } from "../../../model/ingress/site.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { storeBytesMax, storeKeysMax, storeName } from "../../../model/store.ts";
+import { storeBytesMax, storeKeysMax, storeName } from "../../../model/storage/store.ts";
 import type { RunContext } from "../../addon.ts";
 import { Authority, AuthorityError } from "./acme-client.ts";
 import { afterSelfCheck, coversNames, cleanupActionOf, nextStep, ordersWindowMs } from "./decide.ts";

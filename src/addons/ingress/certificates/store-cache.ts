@@ -4,9 +4,9 @@
  */
 import { sleep } from "../../../client/sleep.ts";
 import type { StoreClient } from "../../../client/store-client.ts";
-import type { Holding } from "../../../model/lock.ts";
-import { ProblemError } from "../../../model/problem.ts";
-import type { StoreKey } from "../../../model/store.ts";
+import type { Holding } from "../../../model/storage/lock.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import type { StoreKey } from "../../../model/storage/store.ts";
 import { keyOf, kindOf, readStored, type Kind, type Stored } from "./stored.ts";
 
 export type Values = Pick<StoreClient, "values" | "get" | "put" | "remove">;

@@ -4,7 +4,7 @@
  */
 import { createHash, createPublicKey } from "node:crypto";
 import * as v from "valibot";
-import { valueKeyLengthMax } from "../../../model/store.ts";
+import { valueKeyLengthMax } from "../../../model/storage/store.ts";
 
 /** The lock whose holder is the only controller that contacts the CA. */
 export const orderLock = "order";

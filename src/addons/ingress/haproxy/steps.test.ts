@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { routeOf } from "../../../../test/integration/real-haproxy.ts";
-import type { Json } from "../../../model/programs.ts";
-import type { Route } from "../../../model/route.ts";
+import type { Json } from "../../../model/deployment/programs.ts";
+import type { Route } from "../../../model/watch/route.ts";
 import { listeningFault, listeningOf } from "../listening.ts";
 import { settle } from "../../../model/ingress/owners.ts";
 import { claimsOf, desiredStateOf, type DesiredState } from "../desired-state.ts";

@@ -2,7 +2,7 @@
  * Authentication for the web dashboard. A login link's key is exchanged once for a session token, and only
  * the server's own origin may send requests.
  */
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 
 export const sessionLimits = { links: 16, linkMs: 15 * 60_000, sessions: 32 };
 

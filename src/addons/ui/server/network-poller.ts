@@ -4,7 +4,7 @@
  */
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
-import type { WatchLine } from "../../../model/watch.ts";
+import type { WatchLine } from "../../../model/watch/stream.ts";
 import { networkEveryMs, DashboardState, type NetworkLine } from "../state/dashboard-state.ts";
 
 /** An empty status that clears an earlier reading. `undefined` would be lost in JSON. */

@@ -4,7 +4,7 @@
 import * as v from "valibot";
 import { AgentUnreachable } from "../../../client/failures.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { ProblemError, type Problem } from "../../../model/problem.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { DashboardOptions } from "../dashboard-options.ts";
 import type { Named } from "../page-messages.ts";
 

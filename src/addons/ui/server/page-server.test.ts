@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 import { withCommandPrefixes } from "../command-prefixes.ts";
 import { pageBytesMax, subprotocol, type DashboardUser } from "../page-messages.ts";

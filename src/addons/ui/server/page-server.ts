@@ -1,7 +1,7 @@
 /** The server of `muster ui --web`. The static files are public, and all fleet data requires a session. */
 import type { Server } from "bun";
 import * as v from "valibot";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import { pageBytesMax } from "../page-messages.ts";
 import { isLoopbackHost, isCrossOrigin, Sessions } from "./authentication.ts";
 import { fileHandler, json, errorResponse } from "./responses.ts";

@@ -3,7 +3,7 @@
  * ingress.
  */
 import type { Server, ServerWebSocket, WebSocketHandler } from "bun";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import { pageBytesMax, subprotocol } from "../page-messages.ts";
 import { json } from "./responses.ts";
 import type { SharedWatch } from "./shared-watch.ts";

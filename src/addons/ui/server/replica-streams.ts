@@ -1,6 +1,6 @@
 /** Relays log and shell streams between a page's WebSocket and the API client. */
 import * as v from "valibot";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import type { StreamEnd, PageLogLine } from "../page-messages.ts";
 import type { PageSocket } from "./page-socket.ts";
 import { countSchema, namedEntries, nameSchema, parsed, authorize, type PageAccess } from "./page-access.ts";

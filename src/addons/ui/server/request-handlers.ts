@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import { pageBytesMax, type Named, type PageRequests } from "../page-messages.ts";
 import { countSchema, namedEntries, parsed, authorize, type PageAccess } from "./page-access.ts";
 

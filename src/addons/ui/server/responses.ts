@@ -1,5 +1,5 @@
 /** The HTTP responses of both dashboard servers. Every response has the security headers. */
-import type { Problem, ProblemCode } from "../../../model/problem.ts";
+import type { Problem, ProblemCode } from "../../../model/problems/problem.ts";
 import { securityHeaders } from "./authentication.ts";
 import type { PageFiles } from "./page-files.ts";
 

@@ -6,9 +6,9 @@
  */
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
-import { watchBeatMs, type WatchRequest } from "../../../model/watch.ts";
+import { watchBeatMs, type WatchRequest } from "../../../model/watch/stream.ts";
 import { commandPrefixesOf } from "../command-prefixes.ts";
 import { IngressPoller } from "../ingress-poller.ts";
 import type { FleetLine, DashboardUser } from "../page-messages.ts";

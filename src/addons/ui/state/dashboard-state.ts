@@ -3,7 +3,7 @@
  * `viewModelOf` turns it into a view model.
  */
 import type { IngressReading } from "../../../client/ingress/overview.ts";
-import type { HistoryEvent } from "../../../model/event.ts";
+import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../../model/ids.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
 import type { Incident } from "../../../format/timeline/incident.ts";
@@ -17,7 +17,7 @@ import type {
   NodeLine,
   WatchedDeployment,
   WatchLine,
-} from "../../../model/watch.ts";
+} from "../../../model/watch/stream.ts";
 
 /**
  * The network status, which the watch does not include. While `needsNetwork` is true, a dashboard polls it

@@ -20,11 +20,11 @@ import {
   type Help,
   type Need,
   type DeploymentProblem,
-} from "../../../model/trouble.ts";
-import { sanitize } from "../../../model/unseen.ts";
+} from "../../../model/problems/diagnosis.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
 import type { NodeView, ReplicaView } from "../../../model/views.ts";
-import type { WatchedDeployment } from "../../../model/watch.ts";
+import type { WatchedDeployment } from "../../../model/watch/stream.ts";
 import { formatPublishedPorts } from "../../../format/published-ports.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
 import type { DashboardState } from "./dashboard-state.ts";

@@ -11,7 +11,7 @@ import {
 } from "../../../client/ingress/overview.ts";
 import { ingressProblems, type IngressProblem } from "../../../client/ingress/problems.ts";
 import { ingressName } from "../../../model/ingress/status.ts";
-import type { WatchedDeployment } from "../../../model/watch.ts";
+import type { WatchedDeployment } from "../../../model/watch/stream.ts";
 import type { DeploymentRow, ProblemRow } from "./deployment-row.ts";
 import type { DashboardState } from "./dashboard-state.ts";
 

@@ -1,9 +1,9 @@
 /** The view model of a job, shared by both dashboards. All texts are sanitized. */
 import { formatAge } from "../../../format/duration.ts";
 import { formatRunResult } from "../../../format/job-status.ts";
-import { hasFailed } from "../../../model/jobs/job-trouble.ts";
+import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import type { JobView, RunView } from "../../../model/jobs/job.ts";
-import { sanitize } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 
 export interface JobRow {
   /** A phrase that follows the job's name, such as `runs on a schedule` or `is stopped`. */

@@ -6,7 +6,7 @@ import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { formatStatus } from "../../../format/deployment-status.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
-import { problemsOf } from "../../../model/trouble.ts";
+import { problemsOf } from "../../../model/problems/diagnosis.ts";
 import { eventsKeptMax, DashboardState } from "./dashboard-state.ts";
 import { viewModelOf, type FleetViewModel } from "./view-model.ts";
 

@@ -5,8 +5,8 @@
 import { formatAge } from "../../../format/duration.ts";
 import { counted, joined } from "../../../format/counting.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { deploymentName, type Resources } from "../../../model/spec.ts";
-import { sanitize } from "../../../model/unseen.ts";
+import { deploymentName, type Resources } from "../../../model/deployment/spec.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 import type { NodeView } from "../../../model/views.ts";
 import {
   byName,

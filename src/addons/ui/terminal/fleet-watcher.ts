@@ -2,7 +2,7 @@
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
-import type { WatchKind } from "../../../model/watch.ts";
+import type { WatchKind } from "../../../model/watch/stream.ts";
 import type { DashboardOptions } from "../dashboard-options.ts";
 import { IngressPoller } from "../ingress-poller.ts";
 import { eventsKeptMax, networkEveryMs, DashboardState } from "../state/dashboard-state.ts";

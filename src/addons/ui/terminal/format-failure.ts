@@ -1,5 +1,5 @@
 import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 
 /** Formats an agent or connection error as one line. Any other error is a bug, and is rethrown. */
 export function formatFailure(error: unknown): string {

@@ -4,7 +4,7 @@
  * Styles are stored next to the text and never in it, and `span` sanitizes every text. User input therefore
  * cannot reach the terminal as an escape sequence. Widths are in columns, not characters.
  */
-import { sanitize } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 
 export type Style = "bold" | "dim" | "bad" | "chosen";
 

@@ -1,6 +1,6 @@
 /** The key handler: computes the next state, and an optional effect, from an input. */
 import { hasRole, leastRole } from "../../../model/permissions/caller.ts";
-import { replicasMax } from "../../../model/spec.ts";
+import { replicasMax } from "../../../model/deployment/spec.ts";
 import type { DeploymentRow } from "../state/deployment-row.ts";
 import type { Input } from "./keys.ts";
 import { logsOf, searched, stepInLogs } from "./logs/log-keys.ts";
@@ -19,7 +19,7 @@ import {
   type State,
 } from "./state.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
-import { formatAutoscaled } from "../../../model/scale.ts";
+import { formatAutoscaled } from "../../../model/deployment/autoscaling.ts";
 
 export interface Stepped {
   readonly state: State;

@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { rounds } from "../../../../test/rounds.ts";
 import type { ReplicaView } from "../../../model/views.ts";
-import type { WatchedDeployment, WatchLine } from "../../../model/watch.ts";
+import type { WatchedDeployment, WatchLine } from "../../../model/watch/stream.ts";
 import { DashboardState } from "../state/dashboard-state.ts";
 import { viewModelOf } from "../state/view-model.ts";
 import { truncate, textOf, widthOf } from "./line.ts";

@@ -2,7 +2,7 @@
  * Admission control for tokens. The agent authenticates every request, so this file only rate-limits unknown
  * tokens to protect it. A token that the agent has accepted is never delayed by unknown ones.
  */
-import { ProblemError, type Problem } from "../../../model/problem.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { tokenPattern } from "../../../model/permissions/token.ts";
 import { bearerOf, digestOf } from "../server/authentication.ts";
 import type { CreateTokenHolder, TokenHolder } from "./token-holder.ts";

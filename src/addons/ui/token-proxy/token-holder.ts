@@ -8,7 +8,7 @@ import { withHostFlag } from "../../../client/connection/host-flag-hints.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { forHolderOf } from "../../../client/connection/connector.ts";
-import { ProblemError, type Problem } from "../../../model/problem.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { tokenHeader, unknownTokenProblem } from "../../../model/permissions/token.ts";
 import { suggestedCommands } from "../command-prefixes.ts";
 import { SharedWatch } from "../server/shared-watch.ts";

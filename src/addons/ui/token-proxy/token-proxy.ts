@@ -6,7 +6,7 @@
  * `TokenHolder`, which attaches the caller's token.
  */
 import type { Server } from "bun";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import { isCrossOrigin } from "../server/authentication.ts";
 import { fileHandler, json, errorResponse } from "../server/responses.ts";
 import type { PageFiles } from "../server/page-files.ts";

@@ -1,6 +1,6 @@
 /** Proxies an `exec`, `attach` or `forward` WebSocket between a client and the agent, with backpressure. */
 import type { Server, ServerWebSocket } from "bun";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import { firstMessageMs, type SocketHandlers } from "../server/page-session.ts";
 import type { TokenHolder } from "./token-holder.ts";
 

@@ -3,7 +3,7 @@
  * management.
  */
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { sanitize } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 import { Changes } from "./changes.tsx";
 import { DeploymentPage, NoDeployment } from "./deployment/deployment-page.tsx";
 import { FleetPage } from "./fleet/fleet-page.tsx";

@@ -4,8 +4,8 @@
  * Streams use WebSockets, because a browser allows only six HTTP connections per server across all tabs. A
  * seventh tab would wait forever.
  */
-import { ProblemError, type Problem } from "../../../model/problem.ts";
-import { watchSilenceMs } from "../../../model/watch.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
+import { watchSilenceMs } from "../../../model/watch/stream.ts";
 import {
   pageBytesMax,
   subprotocol,

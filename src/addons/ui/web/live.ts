@@ -1,6 +1,6 @@
 /** A hook that provides the fleet's current state to the page. */
 import { useEffect, useState } from "preact/hooks";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import type { DashboardUser } from "../page-messages.ts";
 import { DashboardState } from "../state/dashboard-state.ts";
 import { viewModelOf, type FleetViewModel } from "../state/view-model.ts";

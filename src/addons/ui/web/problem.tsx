@@ -4,10 +4,10 @@
  */
 import type { ComponentChildren } from "preact";
 import { formatHelp } from "../../../format/deployment-status.ts";
-import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
-import type { Advice } from "../../../model/advice.ts";
-import type { Help } from "../../../model/trouble.ts";
-import { sanitize } from "../../../model/unseen.ts";
+import { adviceCommands, commandOf } from "../../../model/problems/advice-text.ts";
+import type { Advice } from "../../../model/problems/advice.ts";
+import type { Help } from "../../../model/problems/diagnosis.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 import type { DeploymentRow, ProblemRow } from "../state/deployment-row.ts";
 import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";

@@ -1,6 +1,6 @@
 /** Turns CLI messages, which have no capital letter or full stop, into sentences for the page. */
-import type { Problem } from "../../../model/problem.ts";
-import { sanitize } from "../../../model/unseen.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 
 /** Capitalizes text that does not begin with a name. A `muster` command stays in lower case. */
 export function capitalize(words: string): string {

@@ -1,6 +1,6 @@
 /** The sign-in page, shown to a browser without a valid session or token. */
 import { useRef, useState } from "preact/hooks";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import { hasToken, isAtIngress, submitToken } from "./connection.ts";
 import { formatProblemSentences } from "./sentences.ts";
 import { Command } from "./widgets.tsx";

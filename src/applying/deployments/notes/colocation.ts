@@ -2,9 +2,9 @@
  * Notes on co-location. A shared volume lives on one node, so all deployments that are linked by shared
  * volumes must run on that node.
  */
-import { isEverywhere } from "../../../model/place.ts";
-import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
-import { sharedVolumesOf } from "../../../model/template.ts";
+import { isEverywhere } from "../../../model/scheduling/constraints.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { sharedVolumesOf } from "../../../model/deployment/template.ts";
 import type { Key } from "../../kind.ts";
 import type { Note } from "../../note.ts";
 import type { ExistingSpecs } from "../existing-specs.ts";

@@ -2,11 +2,11 @@
  * Warnings about valid but unreachable published ports: no node has their address, or a firewall drops their
  * traffic.
  */
-import { absentPlaces, placeOf, type HostPort } from "../../../model/network/port-place.ts";
+import { absentPlaces, placeOf, type HostPort } from "../../../model/network/host-port.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { portsOf } from "../../../model/template.ts";
-import { ofFirewalls } from "../../../model/trouble.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { portsOf } from "../../../model/deployment/template.ts";
+import { ofFirewalls } from "../../../model/problems/diagnosis.ts";
 import { fleetNetworkView, isPublished } from "../../../client/queries/diagnosis-context.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Note } from "../../note.ts";

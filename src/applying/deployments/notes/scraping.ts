@@ -3,7 +3,7 @@
  * free text and the user may mean something else.
  */
 import { scrapePlaceOf } from "../../../model/usage/scrape-target.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { Note } from "../../note.ts";
 
 export function scrapeNotes({ template }: DeploymentSpec): readonly Note[] {

@@ -2,8 +2,8 @@
  * `muster compose config`, the only `docker compose` subcommand without another equivalent in Muster. The
  * other subcommands fail with a hint that names the equivalent.
  */
-import { deploymentsIn } from "../../../model/declaration.ts";
-import { imagesOf, mainContainer, pidsDefault } from "../../../model/template.ts";
+import { deploymentsIn } from "../../../model/deployment/declaration.ts";
+import { imagesOf, mainContainer, pidsDefault } from "../../../model/deployment/template.ts";
 import { pidsLimitNote } from "../../../manifest/compose/services/deploy/deploy.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { showManifests } from "./manifest.ts";

@@ -5,7 +5,7 @@ import { readDeclarations, defaultComposeFiles } from "../../../applying/files.t
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { parseName } from "../../../manifest/values/fields.ts";
 import { formatPlace } from "../../../manifest/manifest.ts";
-import { withoutControlChars } from "../../../model/unseen.ts";
+import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { flag } from "../../terminal/flags.ts";

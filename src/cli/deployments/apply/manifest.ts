@@ -1,10 +1,10 @@
 /** `muster manifest`, and the manifest output that other commands share. */
-import { deploymentsIn, type Declaration } from "../../../model/declaration.ts";
+import { deploymentsIn, type Declaration } from "../../../model/deployment/declaration.ts";
 import { hasSecrets, visibleContent } from "../../../model/container/secret-file.ts";
-import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { kindOf } from "../../../applying/kinds.ts";
 import { manifestText } from "../../../manifest/manifest-text.ts";
-import { withoutControlChars } from "../../../model/unseen.ts";
+import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { applicationOption, envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
 import { connect, givenNamespace, show, type Program } from "../../root.ts";

@@ -1,12 +1,12 @@
 /** Formats the notes of `apply` and `plan` for the command line. */
-import { deploymentName } from "../../../model/spec.ts";
-import { stopsFirstWarning } from "../../../model/stop-first.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { stopsFirstWarning } from "../../../model/deployment/stop-first.ts";
 import type { Key, Write } from "../../../applying/kind.ts";
 import type { Note } from "../../../applying/note.ts";
 import { formatBlock } from "../../../client/ingress/blocked-names.ts";
 import { formatSymptom, formatProblem } from "../../../format/deployment-status.ts";
 import type { CliContext } from "../../terminal/console.ts";
-import { commandOf } from "../../../model/advice-words.ts";
+import { commandOf } from "../../../model/problems/advice-text.ts";
 
 const together = new Intl.ListFormat("en-GB");
 

@@ -1,4 +1,4 @@
-import { deploymentName } from "../../../model/spec.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Change } from "../../../applying/kind.ts";
 import { kindOf } from "../../../applying/kinds.ts";
 import { plan } from "../../../applying/plan.ts";

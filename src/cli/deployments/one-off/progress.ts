@@ -1,8 +1,8 @@
 /** Determines the progress and the result of a one-off for its caller. */
 import type { DeploymentKey } from "../../../api/deployments.ts";
-import { ProblemError } from "../../../model/problem.ts";
-import { deploymentName } from "../../../model/spec.ts";
-import { problemsOf, type DeploymentProblem } from "../../../model/trouble.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { problemsOf, type DeploymentProblem } from "../../../model/problems/diagnosis.ts";
 import type { ReplicaView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { formatSymptom } from "../../../format/deployment-status.ts";

@@ -1,8 +1,8 @@
 /** Runs a one-off from its declaration to its deletion, attached to the caller's console. */
 import type { ExecSession } from "../../../model/container/exec.ts";
-import { ProblemError } from "../../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
-import { mainContainer } from "../../../model/template.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { mainContainer } from "../../../model/deployment/template.ts";
 import type { ReplicaView } from "../../../model/views.ts";
 import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
@@ -14,7 +14,7 @@ import { copyLogs } from "./logged-output.ts";
 import { exitCodeOf, progressOf } from "./progress.ts";
 import { waitForSourceVolumes } from "./source-volumes.ts";
 import type { OneOffRun } from "./spec.ts";
-import { withoutControlChars } from "../../../model/unseen.ts";
+import { withoutControlChars } from "../../../model/sanitize.ts";
 
 const signalNumbers = { SIGINT: 2, SIGKILL: 9, SIGTERM: 15 } as const;
 /** Progress is printed only if the start takes longer than this. */

@@ -2,9 +2,9 @@
  * Makes `run --from` wait for a new replica of the source deployment, because that replica determines which
  * node has the volumes.
  */
-import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
-import { keepsData } from "../../../model/template.ts";
-import { problemsOf } from "../../../model/trouble.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { keepsData } from "../../../model/deployment/template.ts";
+import { problemsOf } from "../../../model/problems/diagnosis.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { formatSymptom } from "../../../format/deployment-status.ts";
 import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";

@@ -4,9 +4,14 @@
  */
 import { imageAsWritten } from "../../../model/images/own-image.ts";
 import type { Pin } from "../../../model/images/pin.ts";
-import { constraintParts, type Place } from "../../../model/place.ts";
-import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
-import { allVolumeMountsOf, boundPathsOf, keepsData, mainContainer } from "../../../model/template.ts";
+import { constraintParts, type Place } from "../../../model/scheduling/constraints.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import {
+  allVolumeMountsOf,
+  boundPathsOf,
+  keepsData,
+  mainContainer,
+} from "../../../model/deployment/template.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { deploymentFields } from "../../../manifest/tables/deployment-fields.ts";

@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import { contentOfBytes } from "../../../model/container/file-content.ts";
 import { readText } from "../../../manifest/yaml/decoding.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { contentLengthMax, parseFilePlace } from "../../../manifest/values/container.ts";
 import { formatPath, type PathKey } from "../../../manifest/field-path.ts";
 import { namePattern, textLengthMax, invalidTextReason } from "../../../manifest/values/fields.ts";

@@ -2,7 +2,7 @@
  * The flags of `muster run`. Most are generated from the manifest's field tables, and a few are defined here.
  */
 import { Option } from "@commander-js/extra-typings";
-import { restartPolicies } from "../../../model/spec.ts";
+import { restartPolicies } from "../../../model/deployment/spec.ts";
 import { parseFilePlace, parseRestart } from "../../../manifest/values/container.ts";
 import { parseName } from "../../../manifest/values/fields.ts";
 import { parseDuration } from "../../../manifest/values/quantity.ts";

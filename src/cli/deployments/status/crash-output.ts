@@ -6,10 +6,10 @@ import { stripVTControlCharacters } from "node:util";
 import type { LogQuery } from "../../../api/containers.ts";
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
-import { deploymentName } from "../../../model/spec.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { withoutControlChars } from "../../../model/unseen.ts";
+import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 
 const linesMax = 5;

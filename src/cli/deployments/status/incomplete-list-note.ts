@@ -1,6 +1,6 @@
 /** Prints a note below a list that may be incomplete because some deployments have no responding leader. */
-import { isKnown, type ListedDeployment } from "../../../model/listed-deployment.ts";
-import { deploymentName } from "../../../model/spec.ts";
+import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { CliContext } from "../../terminal/console.ts";
 
 export async function noteUnknown(

@@ -5,7 +5,7 @@ import { expect, test } from "bun:test";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { defined } from "../../../model/assert.ts";
-import { problemsOf } from "../../../model/trouble.ts";
+import { problemsOf } from "../../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { formatStatus } from "../../../format/deployment-status.ts";
 

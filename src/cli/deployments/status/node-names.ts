@@ -1,6 +1,6 @@
 /** Maps a node ID to the node's name. */
 import { shortId, type NodeId } from "../../../model/ids.ts";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import { Interrupted } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 

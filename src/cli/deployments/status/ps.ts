@@ -1,6 +1,6 @@
 import { formatPublishedPorts } from "../../../format/published-ports.ts";
-import { formatImages, portsOf } from "../../../model/template.ts";
-import { withProblems, type DiagnosedDeployment } from "../../../model/trouble.ts";
+import { formatImages, portsOf } from "../../../model/deployment/template.ts";
+import { withProblems, type DiagnosedDeployment } from "../../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { circumstancesOf } from "../../../client/queries/diagnosis-context.ts";
@@ -9,8 +9,8 @@ import { connect, show, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { formatReason } from "../../../format/event-cause.ts";
-import { formatDeclinedCopies } from "../../../model/config.ts";
-import { withPlaceholders } from "../../../model/listed-deployment.ts";
+import { formatDeclinedCopies } from "../../../model/storage/config.ts";
+import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 
 export function registerPs(program: Program, context: CliContext): void {
   program

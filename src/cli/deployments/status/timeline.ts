@@ -1,9 +1,9 @@
 /** `muster events --timeline`: groups the events of deployments into incidents. */
 import { formatOffset, formatElapsed } from "../../../format/duration.ts";
-import type { HistoryEvent } from "../../../model/event.ts";
+import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { Incident, NodeNames } from "../../../format/timeline/incident.ts";
 import { incidentsOf } from "../../../format/timeline/incidents.ts";
-import { sanitize } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 
 /** Returns the incidents of all deployments in `events`, ordered by time. */
 export function timelineOf(events: readonly HistoryEvent[], names: NodeNames): readonly Incident[] {

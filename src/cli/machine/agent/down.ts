@@ -1,6 +1,6 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import type { NodeView } from "../../../model/views.ts";
 import { hasIdentity } from "../../../node/data-directory.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";

@@ -5,7 +5,7 @@
 import { isAbsolute, resolve } from "node:path";
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import { noUsersDirectory, usersDirectoryDefault } from "../../../api/socket-names.ts";
 import { closedObject } from "../../../manifest/validation/check.ts";
 import { checkDocument } from "../../../manifest/validation/errors.ts";

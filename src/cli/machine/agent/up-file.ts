@@ -3,7 +3,7 @@
  * larger than all other settings code.
  */
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import { checkDocument } from "../../../manifest/validation/errors.ts";
 import { manifestProblem } from "../../../manifest/manifest.ts";
 import { readSource, type Fault } from "../../../manifest/yaml/source.ts";

@@ -6,7 +6,7 @@ import { hostname } from "node:os";
 import { formatBytes } from "../../../format/bytes.ts";
 import { formatCpu } from "../../../format/cpu.ts";
 import { formatIpv4Range } from "../../../model/network/ipv4-range.ts";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import { defaultRange } from "../../../node/network/blocks.ts";
 import type { NodeOptions } from "../../../node/options.ts";
 import { usersDirectoryDefault } from "../../../api/socket-names.ts";

@@ -10,7 +10,7 @@ import type { Api } from "../../../server/server.ts";
 import { checkSocketPath, isListening } from "../../../server/socket-file.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import type { RestoredFleet } from "../../../backup/restored-fleet.ts";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import { shortId } from "../../../model/ids.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";

@@ -14,7 +14,7 @@ import {
 import { dirname, resolve } from "node:path";
 import type { AccessView } from "../../../model/permissions/access.ts";
 import { pinsField } from "../../../model/images/pin.ts";
-import { ProblemError, type Problem } from "../../../model/problem.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { NamedQuota } from "../../../model/quota/quota.ts";
 import { issuerOf, loadIdentity } from "../../../node/identity/identity.ts";
 import type { SavedDeployment } from "../../../node/identity/restored.ts";
@@ -25,8 +25,8 @@ import type { CliContext, Remote } from "../../terminal/console.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { readPassphrase } from "./passphrase.ts";
-import type { SavedStore } from "../../../model/store.ts";
-import { isKnown, type ListedDeployment } from "../../../model/listed-deployment.ts";
+import type { SavedStore } from "../../../model/storage/store.ts";
+import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { savedStores } from "../../../backup/saved-stores.ts";
 
 /**

@@ -1,5 +1,5 @@
 import { resolve } from "node:path";
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import { hasIdentity } from "../../../node/data-directory.ts";
 import { RestoredFleet } from "../../../backup/restored-fleet.ts";
 import { readPassphrase } from "./passphrase.ts";

@@ -1,8 +1,8 @@
 /** The `muster node drain` check for files that the drain would destroy. */
-import { isSameName } from "../../../model/member.ts";
-import { ProblemError } from "../../../model/problem.ts";
-import { deploymentName } from "../../../model/spec.ts";
-import { uncheckedDataProblem, unnamedDataProblem } from "../../../model/unnamed-data.ts";
+import { isSameName } from "../../../model/fleet/member.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { uncheckedDataProblem, unnamedDataProblem } from "../../../model/storage/unnamed-data.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { unresponsiveNodes } from "../../../client/queries/unresponsive-nodes.ts";
 import { dataReason, heldOn } from "../../../client/waiting/drained.ts";

@@ -1,6 +1,6 @@
 /** `muster node forget`: permanently removes a machine from the fleet. */
 import type { ForgottenView } from "../../../api/fleet.ts";
-import { nodesNamed } from "../../../model/member.ts";
+import { nodesNamed } from "../../../model/fleet/member.ts";
 import type { NodeView } from "../../../model/views.ts";
 import { connect, show } from "../../root.ts";
 import { storesNeeding, formatStores } from "../../../client/queries/store-quorum.ts";

@@ -1,7 +1,7 @@
 /** `muster node ...`: drains, cordons, labels, taints and permanently removes machines. */
 import type { NodeAvailability } from "../../../api/fleet.ts";
-import { noChange, type MarksChange } from "../../../model/node-marks.ts";
-import { isKnown } from "../../../model/listed-deployment.ts";
+import { noChange, type MarksChange } from "../../../model/fleet/labels-and-taints.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { refuseUnnamedData } from "./drain-data-check.ts";
 import { discardOption } from "../../terminal/discard-option.ts";
 import { DrainWatch } from "../../../client/waiting/drain-watch.ts";

@@ -1,9 +1,9 @@
 import { formatBytes } from "../../../format/bytes.ts";
 import { formatCpu } from "../../../format/cpu.ts";
 import { shortId } from "../../../model/ids.ts";
-import { isOutdated, formatOutdated } from "../../../model/protocol.ts";
+import { isOutdated, formatOutdated } from "../../../model/fleet/protocol.ts";
 import type { NodeView } from "../../../model/views.ts";
-import { withoutControlChars } from "../../../model/unseen.ts";
+import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { connect, show, type Program } from "../../root.ts";
 import { formatTable } from "../../terminal/table.ts";

@@ -4,9 +4,9 @@
  * first, then promises.
  */
 import { defined, unreachable } from "../../../model/assert.ts";
-import type { Charter } from "../../../model/charter.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
-import type { CohortRef } from "../../../model/promise.ts";
+import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";
 import {

@@ -11,7 +11,7 @@ import {
   isOtherThan,
   type Charter,
   type Rank,
-} from "../../../model/charter.ts";
+} from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 
 /** A local member's view of its cohort. */

@@ -9,14 +9,14 @@
  *   own.
  * - R7: A cohort does not yield to a cohort whose state most of its voters have lost.
  */
-import { branchOf, commonVersion, groupsBefore, isRelated } from "../../../model/ancestry.ts";
+import { branchOf, commonVersion, groupsBefore, isRelated } from "../../../model/cohort/ancestry.ts";
 import {
   compareCharters,
   isDeposedBy,
   isDescendant,
   rankOfCharter,
   type Charter,
-} from "../../../model/charter.ts";
+} from "../../../model/cohort/charter.ts";
 import type { GroupId } from "../../../model/ids.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";

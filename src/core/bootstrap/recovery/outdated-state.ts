@@ -8,8 +8,8 @@
  * - R8: A node with newer state than most voters asks the leader to start a new epoch, which outranks all
  *   earlier state.
  */
-import { lacksDeclared } from "../../../model/ancestry.ts";
-import { isDescendant, type Charter } from "../../../model/charter.ts";
+import { lacksDeclared } from "../../../model/cohort/ancestry.ts";
+import { isDescendant, type Charter } from "../../../model/cohort/charter.ts";
 import { deploymentOf } from "../../../model/ids.ts";
 import type { RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";

@@ -5,11 +5,11 @@
  * The machine keeps no copy of the node's members and promises. Each response includes the node's current
  * state of the cohort, so no decision uses state from before a wait.
  */
-import type { BranchState, HeldInstance } from "../../../model/ancestry.ts";
-import type { Charter } from "../../../model/charter.ts";
+import type { BranchState, HeldInstance } from "../../../model/cohort/ancestry.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../../model/ids.ts";
-import type { CohortRef } from "../../../model/promise.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { CohortRef } from "../../../model/cohort/promise.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { KeptMember } from "./leftovers.ts";
 import type { KeptLog } from "./lost-voters.ts";
 

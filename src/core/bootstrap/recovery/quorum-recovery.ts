@@ -13,7 +13,7 @@
  * - A10: If the cohort has no leader during a voter change, losing the majority of either the old or the new
  *   voters counts as quorum loss.
  */
-import { compareCharters, type Charter } from "../../../model/charter.ts";
+import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";

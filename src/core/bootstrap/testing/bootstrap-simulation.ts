@@ -4,7 +4,7 @@
  * one node may lose power. There are no network partitions.
  */
 import { defined } from "../../../model/assert.ts";
-import type { Charter } from "../../../model/charter.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { DirectoryMachine } from "../../directory/machine.ts";
 import { directoryDefaults, type DirectoryInput } from "../../directory/protocol.ts";

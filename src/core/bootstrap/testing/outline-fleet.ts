@@ -3,9 +3,9 @@
  * that it reaches, if they are a majority. Every node is a directory node. Standings use the production code.
  */
 import { defined } from "../../../model/assert.ts";
-import { compareCharters, type Charter } from "../../../model/charter.ts";
+import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
-import type { CohortRef } from "../../../model/promise.ts";
+import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { Rng } from "../../rng.ts";
 import type { LocalCohortState, Member, VoterResponse } from "../recovery/protocol.ts";
 import { firstStanding, isConfirmed, standingAfter, type Standing } from "../standing.ts";

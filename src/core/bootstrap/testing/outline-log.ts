@@ -2,13 +2,19 @@
  * A simplified cohort log, with the fields that the recovery machine sees and the specs that the log has
  * accepted.
  */
-import { branchOf, commonVersion, hasMet, lineAfter, type BranchState } from "../../../model/ancestry.ts";
+import {
+  branchOf,
+  commonVersion,
+  hasMet,
+  lineAfter,
+  type BranchState,
+} from "../../../model/cohort/ancestry.ts";
 import { defined } from "../../../model/assert.ts";
-import type { Charter } from "../../../model/charter.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
 import { groupIdOf, type NodeId } from "../../../model/ids.ts";
-import type { CohortRef } from "../../../model/promise.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { singleContainer } from "../../../model/template.ts";
+import type { CohortRef } from "../../../model/cohort/promise.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import type { LineageChange, LineageState } from "../recovery/protocol.ts";
 
 export const deployment = "d".repeat(32);

@@ -10,7 +10,7 @@ import {
   isDescendant,
   rankOfCharter,
   type Charter,
-} from "../../../model/charter.ts";
+} from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { Rng } from "../../rng.ts";
 import { RecoveryMachine } from "../recovery/machine.ts";

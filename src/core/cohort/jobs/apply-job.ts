@@ -4,9 +4,9 @@
  */
 import type { RunChange } from "../../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
-import type { InstanceReport } from "../../../model/promise.ts";
-import { deploymentName } from "../../../model/spec.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import type { InstanceReport } from "../../../model/cohort/promise.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Draft } from "../log/draft.ts";
 import { note } from "../log/draft.ts";
 import { isWaiting } from "../dependencies.ts";

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { jobDefaults, type JobSpec } from "../../../model/jobs/job.ts";
-import type { InstanceReport } from "../../../model/promise.ts";
+import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { applyCommand } from "../log/apply.ts";
 import { charterWithDeclaration } from "../charter.ts";
 import type { StewardChange, UserChange } from "../log/commands.ts";

@@ -1,6 +1,6 @@
 /** A job's progress, for the deployments and clients that wait for it. */
 import type { JobState, KeptRun } from "../../../model/jobs/job-state.ts";
-import type { Progress } from "../../../model/order.ts";
+import type { Progress } from "../../../model/deployment/start-order.ts";
 import { isPlaceholder, runWithResult } from "./runs.ts";
 
 /** Returns the latest run of this template. Runs of earlier templates are irrelevant. */

@@ -2,10 +2,10 @@
  * Carries a job across cohorts: after quorum loss, after a restore from backup, and when the two sides of a
  * partition merge.
  */
-import type { Branch } from "../../../model/ancestry.ts";
+import type { Branch } from "../../../model/cohort/ancestry.ts";
 import type { Run } from "../../../model/jobs/job.ts";
 import { noRuns, type JobState, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
-import { hashAlone } from "../../../model/spec-version.ts";
+import { hashAlone } from "../../../model/deployment/spec-version.ts";
 import type { Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
 import { bounded, isPlaceholder, isOpen, revise } from "./runs.ts";

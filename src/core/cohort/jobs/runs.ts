@@ -1,6 +1,6 @@
 /** A job's list of runs: how runs are queued, started and ended, and which ones are kept. */
 import { defined } from "../../../model/assert.ts";
-import { byField } from "../../../model/event.ts";
+import { byField } from "../../../model/cohort/event.ts";
 import { runsKept, type JobSpec, type Run, type RunCause, type RunResult } from "../../../model/jobs/job.ts";
 import { noRuns, type JobState, type KeptRun } from "../../../model/jobs/job-state.ts";
 import { note, type Draft } from "../log/draft.ts";

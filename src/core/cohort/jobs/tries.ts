@@ -10,8 +10,8 @@ import {
   type ContainerReport,
   type InstanceReport,
   type PromiseTerms,
-} from "../../../model/promise.ts";
-import type { ContainerTemplate, ReplicaTemplate } from "../../../model/spec.ts";
+} from "../../../model/cohort/promise.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { Draft } from "../log/draft.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { amendRun, closeRun, jobOf, runWithResult } from "./runs.ts";

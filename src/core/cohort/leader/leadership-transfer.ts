@@ -4,7 +4,7 @@
  * a transfer, and every transfer is delayed.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import type { Resources } from "../../../model/spec.ts";
+import type { Resources } from "../../../model/deployment/spec.ts";
 import type { Instant } from "../../machine.ts";
 import type { Candidate } from "../messages.ts";
 import { staggerOf } from "../scheduling/balance.ts";

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { leaseWaitMs } from "../../../model/lease.ts";
-import { absentSeq } from "../../../model/promise.ts";
-import { singleContainer } from "../../../model/template.ts";
+import { leaseWaitMs } from "../../../model/cohort/lease.ts";
+import { absentSeq } from "../../../model/cohort/promise.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import { Harness, running, specOf } from "../testing/harness.ts";
 
 const exclusive = { ...specOf(2), guarantee: "exclusive" } as const;

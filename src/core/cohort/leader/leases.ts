@@ -7,7 +7,7 @@
  * clocks are never compared.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { leaseWaitMs } from "../../../model/lease.ts";
+import { leaseWaitMs } from "../../../model/cohort/lease.ts";
 import type { Instant } from "../../machine.ts";
 import { hasRun } from "../scheduling/data-nodes.ts";
 import { bootstrapTerm } from "../bootstrap.ts";

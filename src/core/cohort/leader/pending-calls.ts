@@ -5,7 +5,7 @@
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
-import type { PromiseTerms } from "../../../model/promise.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName } from "../fleet.ts";
 import { termsOfTry } from "../jobs/tries.ts";
@@ -13,7 +13,7 @@ import type { CohortState, PromiseRecord } from "../state.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
 import { keptImages, lacksPins, pinsOfAward } from "../versions/pins.ts";
 import { portWaitOf } from "../versions/port-wait.ts";
-import { reloadedCopies } from "../../../model/config.ts";
+import { reloadedCopies } from "../../../model/storage/config.ts";
 import type { CohortCommand } from "../log/commands.ts";
 
 interface Sent {

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import type { InstancePhase } from "../../../model/promise.ts";
+import type { InstancePhase } from "../../../model/cohort/promise.ts";
 import { initialCohortState } from "../bootstrap.ts";
 import { reconcile } from "./reconcile.ts";
 import type { CohortState, PromiseRecord, PromiseStage } from "../state.ts";
-import { singleContainer } from "../../../model/template.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 
 type Shape = [replica: number, version: "old" | "new", how: InstancePhase | PromiseStage, node?: string];
 

@@ -4,9 +4,9 @@
  * it has nothing to log.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { areSameCounts } from "../../../model/limit-hits.ts";
-import type { InstanceReport } from "../../../model/promise.ts";
-import { areSameProblems } from "../../../model/reported-problems.ts";
+import { areSameCounts } from "../../../model/problems/limit-hits.ts";
+import type { InstanceReport } from "../../../model/cohort/promise.ts";
+import { areSameProblems } from "../../../model/problems/reported-problems.ts";
 import { isSpent } from "../run-once.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
 import type { StewardStep } from "./steward-step.ts";

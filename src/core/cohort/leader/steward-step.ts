@@ -1,6 +1,6 @@
 /** The context that the leader's components share during one step. */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import type { CohortRef } from "../../../model/promise.ts";
+import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import type { OwnChange, StewardChange } from "../log/commands.ts";
 import type { KnownFleet } from "../fleet.ts";

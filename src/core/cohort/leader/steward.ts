@@ -6,11 +6,11 @@
 import { LockManager } from "../locks/lock-manager.ts";
 import type { Calendar } from "../../../model/jobs/job.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { absentSeq, type InstanceReport } from "../../../model/promise.ts";
-import type { Refusal } from "../../../model/placement.ts";
-import { keepsData } from "../../../model/template.ts";
-import { parallelOf } from "../../../model/update.ts";
-import { isEverywhere, placeText } from "../../../model/place.ts";
+import { absentSeq, type InstanceReport } from "../../../model/cohort/promise.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
+import { keepsData } from "../../../model/deployment/template.ts";
+import { parallelOf } from "../../../model/deployment/update-policy.ts";
+import { isEverywhere, placeText } from "../../../model/scheduling/constraints.ts";
 import type { Instant } from "../../machine.ts";
 import { Balance } from "../scheduling/balance.ts";
 import { Scheduler } from "../scheduling/scheduler.ts";

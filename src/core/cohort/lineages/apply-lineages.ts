@@ -1,15 +1,15 @@
 /** Merges a yielding lineage of the deployment into this one: its spec changes and its running replicas. */
 import type { JobState } from "../../../model/jobs/job-state.ts";
-import { commandOf } from "../../../model/advice-words.ts";
-import type { Advice } from "../../../model/advice.ts";
-import type { Ancestor } from "../../../model/charter.ts";
+import { commandOf } from "../../../model/problems/advice-text.ts";
+import type { Advice } from "../../../model/problems/advice.ts";
+import type { Ancestor } from "../../../model/cohort/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
-import type { InstanceReport } from "../../../model/promise.ts";
-import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
-import { changesBeside } from "../../../model/spec-changes.ts";
-import { isSameVersion } from "../../../model/spec-version.ts";
-import { formatImages, keepsData } from "../../../model/template.ts";
+import type { InstanceReport } from "../../../model/cohort/promise.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { changesBeside } from "../../../model/deployment/spec-changes.ts";
+import { isSameVersion } from "../../../model/deployment/spec-version.ts";
+import { formatImages, keepsData } from "../../../model/deployment/template.ts";
 import type { UserChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import { mergeJob } from "../jobs/recovery.ts";
@@ -18,9 +18,9 @@ import { beginDeletion, changeSpec, firstRollout } from "../log/spec-change.ts";
 import { isOccupying, isRunning, isServing, type PromiseRecord } from "../state.ts";
 import { addPins, settlePins } from "../versions/pins.ts";
 import { boundedVersions, type FormerVersion } from "../versions/versions.ts";
-import { commonVersion, hasMet, type HeldInstance } from "../../../model/ancestry.ts";
+import { commonVersion, hasMet, type HeldInstance } from "../../../model/cohort/ancestry.ts";
 import { dropUpdate } from "../versions/held-update.ts";
-import { isAutoscaled, formatScale } from "../../../model/scale.ts";
+import { isAutoscaled, formatScale } from "../../../model/deployment/autoscaling.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 

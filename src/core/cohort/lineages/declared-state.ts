@@ -1,6 +1,6 @@
 /** Rebuilds a cohort's spec from its directory record, when the members have forgotten it or are lost. */
 import { defined } from "../../../model/assert.ts";
-import type { Charter, Fallback } from "../../../model/charter.ts";
+import type { Charter, Fallback } from "../../../model/cohort/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { UserChange } from "../log/commands.ts";

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { pinsField, type Pin } from "../../../model/images/pin.ts";
 import { jobDefaults } from "../../../model/jobs/job.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { singleContainer } from "../../../model/template.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import { applyCommand } from "../log/apply.ts";
 import { asLogged } from "../log/entry-flags.ts";
 import type { RequestStamp, UserChange } from "../log/commands.ts";
@@ -11,7 +11,7 @@ import { initialCohortState } from "../bootstrap.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import type { CohortState } from "../state.ts";
 import { specOf } from "../testing/harness.ts";
-import { branchOf, commonVersion } from "../../../model/ancestry.ts";
+import { branchOf, commonVersion } from "../../../model/cohort/ancestry.ts";
 import { recoveredState } from "./recovered-state.ts";
 
 const deployment = "d".repeat(32);

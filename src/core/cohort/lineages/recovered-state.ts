@@ -3,13 +3,13 @@
  * state of the previous cohort. Promises stay on their nodes, and the new leader breaks those of lost nodes
  * as usual.
  */
-import type { Ancestry } from "../../../model/charter.ts";
+import type { Ancestry } from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
-import { deploymentName } from "../../../model/spec.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import { bootstrapIndex, bootstrapTerm } from "../bootstrap.ts";
 import { jobRecovered } from "../jobs/recovery.ts";
 import type { CohortState } from "../state.ts";
-import { lineAfter } from "../../../model/ancestry.ts";
+import { lineAfter } from "../../../model/cohort/ancestry.ts";
 
 export interface RecoveryParams {
   readonly group: GroupId;

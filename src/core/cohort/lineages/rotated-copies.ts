@@ -3,11 +3,11 @@
  * store decides which version is current. Their hashes can still differ, because each update puts its number
  * into the hash and they may have updated in different steps.
  */
-import { commonVersion } from "../../../model/ancestry.ts";
-import { newerCopiesFor } from "../../../model/config.ts";
+import { commonVersion } from "../../../model/cohort/ancestry.ts";
+import { newerCopiesFor } from "../../../model/storage/config.ts";
 import { pinFor } from "../../../model/images/pin.ts";
-import { changesBeside } from "../../../model/spec-changes.ts";
-import { hashAlone, isSameVersion, numberInHash } from "../../../model/spec-version.ts";
+import { changesBeside } from "../../../model/deployment/spec-changes.ts";
+import { hashAlone, isSameVersion, numberInHash } from "../../../model/deployment/spec-version.ts";
 import type { UserChange } from "../log/commands.ts";
 import type { CohortState } from "../state.ts";
 

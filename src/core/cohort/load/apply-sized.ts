@@ -1,6 +1,6 @@
 /** Applies an autoscaling step to the replicated state. */
 import { counted } from "../../../format/counting.ts";
-import { isAutoscaled, withinRange } from "../../../model/scale.ts";
+import { isAutoscaled, withinRange } from "../../../model/deployment/autoscaling.ts";
 import type { StewardChange } from "../log/commands.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { changeSpec } from "../log/spec-change.ts";

@@ -4,7 +4,7 @@
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pastStepMs, type ContainerPast } from "../../../model/usage/past-usage.ts";
-import { isAutoscaled, reservedCpuOf, type Scale } from "../../../model/scale.ts";
+import { isAutoscaled, reservedCpuOf, type Scale } from "../../../model/deployment/autoscaling.ts";
 import type { Instant } from "../../machine.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";

@@ -3,7 +3,7 @@
  * replicas, which does not depend on their number. Samples from before a step therefore recommend the same
  * count again and never cause a second step.
  */
-import { withinRange, type Scale } from "../../../model/scale.ts";
+import { withinRange, type Scale } from "../../../model/deployment/autoscaling.ts";
 import type { Instant } from "../../machine.ts";
 
 /** A load within this percentage of the target changes nothing. */

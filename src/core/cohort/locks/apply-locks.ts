@@ -1,5 +1,5 @@
 /** The log entry that acquires and releases locks. Renewals are not logged. */
-import type { Claim, Holding, Locks } from "../../../model/lock.ts";
+import type { Claim, Holding, Locks } from "../../../model/storage/lock.ts";
 
 export interface LocksChange {
   readonly kind: "locks";

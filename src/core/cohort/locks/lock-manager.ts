@@ -2,9 +2,9 @@
  * The leader's in-memory view of a store's locks for one term: the wait queue and each holder's lease. The
  * rules K1.. are in docs/internals/protocols/locks.md.
  */
-import { leaseWaitMs } from "../../../model/lease.ts";
-import { lockBeatMs, locksMax, waitersMax } from "../../../model/lock.ts";
-import type { Claim, ClaimResponse, Holding, Leaving, Locks } from "../../../model/lock.ts";
+import { leaseWaitMs } from "../../../model/cohort/lease.ts";
+import { lockBeatMs, locksMax, waitersMax } from "../../../model/storage/lock.ts";
+import type { Claim, ClaimResponse, Holding, Leaving, Locks } from "../../../model/storage/lock.ts";
 import type { Instant } from "../../machine.ts";
 import { earlier } from "../leader/steward-step.ts";
 import type { LocksChange } from "./apply-locks.ts";

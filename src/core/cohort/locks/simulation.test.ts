@@ -5,8 +5,8 @@
  */
 import { expect, test } from "bun:test";
 import { seeds } from "../../../../test/rounds.ts";
-import { leaseMs } from "../../../model/lease.ts";
-import { lockBeatMs, locksMax, waitersMax, type Locks } from "../../../model/lock.ts";
+import { leaseMs } from "../../../model/cohort/lease.ts";
+import { lockBeatMs, locksMax, waitersMax, type Locks } from "../../../model/storage/lock.ts";
 import { createRng } from "../../rng.ts";
 import { applyLocks, type LocksChange } from "./apply-locks.ts";
 import { LockManager } from "./lock-manager.ts";

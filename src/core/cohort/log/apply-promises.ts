@@ -2,12 +2,12 @@
  * Applies the log entries about promises (awards, responses, reports, breaks and releases) to the replicated
  * state.
  */
-import type { HistoryKind } from "../../../model/event.ts";
+import type { HistoryKind } from "../../../model/cohort/event.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { limitHitsOverMs, formatLimitHits, type LimitHits } from "../../../model/limit-hits.ts";
-import type { InstancePhase, InstanceReport } from "../../../model/promise.ts";
+import { limitHitsOverMs, formatLimitHits, type LimitHits } from "../../../model/problems/limit-hits.ts";
+import type { InstancePhase, InstanceReport } from "../../../model/cohort/promise.ts";
 import { unreachable } from "../../../model/assert.ts";
-import { keepsData } from "../../../model/template.ts";
+import { keepsData } from "../../../model/deployment/template.ts";
 import type { StewardChange } from "./commands.ts";
 import { note, slotsWithout, type Draft } from "./draft.ts";
 import { isFilling } from "../scheduling/filling.ts";

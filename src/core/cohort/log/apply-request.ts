@@ -2,15 +2,15 @@
  * Applies user requests to the replicated state. The refusals built here are stored in that state, so their
  * text must stay the same in every release.
  */
-import { advise, briefly } from "../../../model/advice-words.ts";
+import { advise, briefly } from "../../../model/problems/advice-text.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { ok, refused } from "../../../model/outcome.ts";
 import type { Pin } from "../../../model/images/pin.ts";
-import { isEverywhere } from "../../../model/place.ts";
-import type { Problem } from "../../../model/problem.ts";
-import { deploymentName, replicasMax, type DeploymentSpec } from "../../../model/spec.ts";
-import { changesBeside } from "../../../model/spec-changes.ts";
-import { hashAlone, isSameVersion, restartedHash } from "../../../model/spec-version.ts";
+import { isEverywhere } from "../../../model/scheduling/constraints.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { deploymentName, replicasMax, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { changesBeside } from "../../../model/deployment/spec-changes.ts";
+import { hashAlone, isSameVersion, restartedHash } from "../../../model/deployment/spec-version.ts";
 import { endFailure, formerVersion, pause, resume } from "../versions/apply-rollout.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
 import { restrictedChangeProblem, restrictFallback } from "./restricted-change.ts";
@@ -19,7 +19,7 @@ import { applyRunChange } from "../jobs/apply-job.ts";
 import { applyHeld, applyMet } from "../lineages/apply-lineages.ts";
 import { beginDeletion, changeSpec, type SpecChange } from "./spec-change.ts";
 import { isOccupying, isServing, type RequestOutcome, type WriteReceipt } from "../state.ts";
-import { formatImages } from "../../../model/template.ts";
+import { formatImages } from "../../../model/deployment/template.ts";
 import { addPins, pinnedVersion } from "../versions/pins.ts";
 import { beginAfter, isWaiting, versionsAmong } from "../dependencies.ts";
 import {
@@ -29,12 +29,12 @@ import {
   waitingUpdate,
   type HeldUpdate,
 } from "../versions/held-update.ts";
-import { isAutoscaled, formatAutoscaled, keepingNumber } from "../../../model/scale.ts";
+import { isAutoscaled, formatAutoscaled, keepingNumber } from "../../../model/deployment/autoscaling.ts";
 import { applyMove } from "../scheduling/data-moves.ts";
-import { storeKeyOf } from "../../../model/store.ts";
+import { storeKeyOf } from "../../../model/storage/store.ts";
 import { changeStore } from "../store/change.ts";
 import { emptyStore, type StoreChange } from "../store/state.ts";
-import { hasDeclined, withCopies, type ConfigCopy } from "../../../model/config.ts";
+import { hasDeclined, withCopies, type ConfigCopy } from "../../../model/storage/config.ts";
 import { isHashTaken, takeCopies, withKeptCopies } from "../versions/config-copies.ts";
 import { undoTarget } from "../versions/undo.ts";
 

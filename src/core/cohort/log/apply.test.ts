@@ -1,13 +1,13 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { defined } from "../../../model/assert.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { applyCommand } from "./apply.ts";
 import type { CohortCommand, StewardChange, UserChange } from "./commands.ts";
 import { bootstrapIndex, initialCohortState } from "../bootstrap.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import { brokenMax, historyMax, isOccupying, requestsMax, type CohortState } from "../state.ts";
-import { singleContainer } from "../../../model/template.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 
 function specOf(replicas: number, image = "web:1"): DeploymentSpec {
   return {

@@ -3,9 +3,9 @@
  * is deterministic and accepts every entry.
  */
 import { applyLocks } from "../locks/apply-locks.ts";
-import { helpsField } from "../../../model/advice.ts";
+import { helpsField } from "../../../model/problems/advice.ts";
 import { unreachable } from "../../../model/assert.ts";
-import type { HistoryEvent } from "../../../model/event.ts";
+import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import {
   applyAnswer,

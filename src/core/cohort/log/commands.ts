@@ -7,23 +7,23 @@
 import type { RunChange } from "../../../model/jobs/job.ts";
 import type { LocksChange } from "../locks/apply-locks.ts";
 import type { DueChange } from "../jobs/commands.ts";
-import type { Advice } from "../../../model/advice.ts";
+import type { Advice } from "../../../model/problems/advice.ts";
 import type { Confinement } from "../../../model/permissions/confinement.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import type { Obstacle } from "../../../model/obstacle.ts";
-import type { Prerequisites } from "../../../model/order.ts";
+import type { Obstacle } from "../../../model/scheduling/unschedulable.ts";
+import type { Prerequisites } from "../../../model/deployment/start-order.ts";
 import type { Pin } from "../../../model/images/pin.ts";
-import type { Refusal } from "../../../model/placement.ts";
-import type { InstanceReport } from "../../../model/promise.ts";
-import { oldestProtocol, protocolOfCopies, protocolOfSpec } from "../../../model/protocol.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import type { SpecVersion } from "../../../model/spec-version.ts";
-import type { Branch, HeldInstance } from "../../../model/ancestry.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
+import type { InstanceReport } from "../../../model/cohort/promise.ts";
+import { oldestProtocol, protocolOfCopies, protocolOfSpec } from "../../../model/fleet/protocol.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
+import type { Branch, HeldInstance } from "../../../model/cohort/ancestry.ts";
 import type { OtherDeclaration } from "../lineages/apply-lineages.ts";
-import type { AwaitedVersions, DeclaredOrder } from "../../../model/version-order.ts";
+import type { AwaitedVersions, DeclaredOrder } from "../../../model/deployment/update-order.ts";
 import type { DataMove } from "../scheduling/data-moves.ts";
 import type { StoreChange } from "../store/state.ts";
-import type { ConfigCopy } from "../../../model/config.ts";
+import type { ConfigCopy } from "../../../model/storage/config.ts";
 
 /** Fields that every command has. */
 export interface CommandStamp {

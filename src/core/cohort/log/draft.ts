@@ -1,10 +1,10 @@
 /** A mutable copy of the cohort state, used while one command is applied. */
-import { numberInHash } from "../../../model/spec-version.ts";
-import { helpsField, type Advice } from "../../../model/advice.ts";
-import { byField, type HistoryEvent, type HistoryKind } from "../../../model/event.ts";
+import { numberInHash } from "../../../model/deployment/spec-version.ts";
+import { helpsField, type Advice } from "../../../model/problems/advice.ts";
+import { byField, type HistoryEvent, type HistoryKind } from "../../../model/cohort/event.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { awardedHash } from "../../../model/spec-version.ts";
-import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import { awardedHash } from "../../../model/deployment/spec-version.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { isWantedSlot } from "../slots.ts";
 import {
   brokenMax,

@@ -4,8 +4,8 @@ import {
   comparesSettingsSince,
   keepsCopiesSince,
   skipsUsedNumbersSince,
-} from "../../../model/protocol.ts";
-import { numberInHash } from "../../../model/spec-version.ts";
+} from "../../../model/fleet/protocol.ts";
+import { numberInHash } from "../../../model/deployment/spec-version.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { withoutRotation } from "../lineages/rotated-copies.ts";

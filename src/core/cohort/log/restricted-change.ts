@@ -9,9 +9,9 @@ import {
   specProblem,
 } from "../../../model/permissions/confinement.ts";
 import { machineAccessOf } from "../../../model/permissions/machine-access.ts";
-import type { Problem } from "../../../model/problem.ts";
-import { hashAlone } from "../../../model/spec-version.ts";
-import { deploymentName } from "../../../model/spec.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { UserChange } from "./commands.ts";
 import type { Draft } from "./draft.ts";
 import { isOccupying } from "../state.ts";

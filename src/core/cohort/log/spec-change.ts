@@ -1,6 +1,6 @@
 /** Replaces the desired spec: chooses its slots and records the previous version. */
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { keepsData } from "../../../model/template.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { keepsData } from "../../../model/deployment/template.ts";
 import { isAvailableIn, slotsWithout, type Draft } from "./draft.ts";
 import { applyDependencies } from "../dependencies.ts";
 import { slotsThatRan } from "../versions/past-runs.ts";

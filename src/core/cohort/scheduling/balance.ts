@@ -7,9 +7,9 @@
  * replica's node just before each move.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { isEverywhere, misfit, mostPerNode, preference } from "../../../model/place.ts";
-import { deploymentName } from "../../../model/spec.ts";
-import { canOverlap, requestOf } from "../../../model/template.ts";
+import { isEverywhere, misfit, mostPerNode, preference } from "../../../model/scheduling/constraints.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { canOverlap, requestOf } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
 import type { Candidate } from "../messages.ts";
 import { heldInZones } from "./misplaced.ts";

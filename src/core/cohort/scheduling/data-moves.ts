@@ -2,7 +2,7 @@
  * A data move, as reported to the cohort. The two machines decide the move
  * (docs/internals/protocols/moving.md), and the cohort follows.
  */
-import type { HistoryKind } from "../../../model/event.ts";
+import type { HistoryKind } from "../../../model/cohort/event.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { isServing } from "../state.ts";

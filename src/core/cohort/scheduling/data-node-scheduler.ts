@@ -3,8 +3,8 @@
  * requests for offers, which add nothing to the log. It gets another award once its response changes.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import type { OfferResponse, Refusal } from "../../../model/placement.ts";
-import { deploymentName } from "../../../model/spec.ts";
+import type { OfferResponse, Refusal } from "../../../model/scheduling/offers.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Instant } from "../../machine.ts";
 import type { CohortOptions } from "../options.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import { closedRefusalOf, type Refusal } from "../../../model/placement.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { singleContainer } from "../../../model/template.ts";
+import { closedRefusalOf, type Refusal } from "../../../model/scheduling/offers.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import type { UserChange } from "../log/commands.ts";
 import { homesAmong } from "./data-nodes.ts";
 import { Harness, specOf } from "../testing/harness.ts";

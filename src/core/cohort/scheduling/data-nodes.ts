@@ -3,14 +3,14 @@
  * starts only on that node, because an empty directory of the same name would be mistaken for the data. While
  * that node is down, the slot waits.
  */
-import { helpsField } from "../../../model/advice.ts";
+import { helpsField } from "../../../model/problems/advice.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { awayDataAdvice, formatWaitingForData } from "../../../model/obstacle.ts";
-import type { InstancePhase } from "../../../model/promise.ts";
-import type { Refusal } from "../../../model/placement.ts";
-import type { ReplicaTemplate } from "../../../model/spec.ts";
-import { keepsData, keepsOwnData, sharedVolumesOf } from "../../../model/template.ts";
+import { awayDataAdvice, formatWaitingForData } from "../../../model/scheduling/unschedulable.ts";
+import type { InstancePhase } from "../../../model/cohort/promise.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { keepsData, keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { nodeName, type KnownFleet } from "../fleet.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
 import { joined, type Reasons } from "./reasons.ts";

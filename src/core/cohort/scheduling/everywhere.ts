@@ -4,8 +4,8 @@
  * elsewhere.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { isEverywhere, misfit } from "../../../model/place.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
+import { isEverywhere, misfit } from "../../../model/scheduling/constraints.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { StewardChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Candidate } from "../messages.ts";

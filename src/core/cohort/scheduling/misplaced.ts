@@ -4,8 +4,8 @@
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import { misfit, mostPerNode } from "../../../model/place.ts";
-import { deploymentName } from "../../../model/spec.ts";
+import { misfit, mostPerNode } from "../../../model/scheduling/constraints.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { KnownFleet } from "../fleet.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";

@@ -1,6 +1,6 @@
 /** One round of requests for offers. */
 import type { NodeId } from "../../../model/ids.ts";
-import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../../model/placement.ts";
+import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import type { Instant } from "../../machine.ts";
 
 /** Number of extra responses to wait for. With fewer, the nearest nodes would win every award. */

@@ -4,8 +4,8 @@
  * core/placement.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import type { CommonRefusal } from "../../../model/obstacle.ts";
-import type { Offer, PlacementRequest, Refusal } from "../../../model/placement.ts";
+import type { CommonRefusal } from "../../../model/scheduling/unschedulable.ts";
+import type { Offer, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import type { Candidate } from "../messages.ts";
 
 export interface PlacementPolicy {

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import type { Refusal } from "../../../model/placement.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { PreparationAnswer } from "../messages.ts";
 import type { UserChange } from "../log/commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";

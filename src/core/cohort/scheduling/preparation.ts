@@ -9,12 +9,12 @@
  * the spec.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { storedWaitingUpdateText } from "../../../model/obstacle.ts";
+import { storedWaitingUpdateText } from "../../../model/scheduling/unschedulable.ts";
 import { pinsField } from "../../../model/images/pin.ts";
-import type { Refusal } from "../../../model/placement.ts";
-import { isEverywhere, misfit, preference } from "../../../model/place.ts";
-import { deploymentName } from "../../../model/spec.ts";
-import { keepsOwnData, sharedVolumesOf } from "../../../model/template.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
+import { isEverywhere, misfit, preference } from "../../../model/scheduling/constraints.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName } from "../fleet.ts";
 import type { PreparationAnswer } from "../messages.ts";

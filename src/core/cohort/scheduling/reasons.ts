@@ -1,6 +1,6 @@
 /** Reasons why slots stay empty or an update is blocked, as text for the history and as structured data. */
-import { advise } from "../../../model/advice-words.ts";
-import { helpsField, type Advice } from "../../../model/advice.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
+import { helpsField, type Advice } from "../../../model/problems/advice.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
   storedFitNodeText,
@@ -9,9 +9,9 @@ import {
   removeDataAdvice,
   type CommonRefusal,
   type Obstacle,
-} from "../../../model/obstacle.ts";
-import { misfit } from "../../../model/place.ts";
-import type { Refusal } from "../../../model/placement.ts";
+} from "../../../model/scheduling/unschedulable.ts";
+import { misfit } from "../../../model/scheduling/constraints.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
 import { nodeName } from "../fleet.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 

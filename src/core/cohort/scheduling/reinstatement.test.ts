@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import type { InstancePhase } from "../../../model/promise.ts";
-import { singleContainer } from "../../../model/template.ts";
+import type { InstancePhase } from "../../../model/cohort/promise.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import { running, specOf, type Harness } from "../testing/harness.ts";
 
 /** Sets up a broken promise g/2 whose slot fits on no other node and whose node has returned. */

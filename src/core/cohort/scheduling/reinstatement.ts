@@ -4,8 +4,8 @@
  * cause an outage, so they keep running.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { isEverywhere } from "../../../model/place.ts";
-import type { InstanceReport } from "../../../model/promise.ts";
+import { isEverywhere } from "../../../model/scheduling/constraints.ts";
+import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { isWantedSlot } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";

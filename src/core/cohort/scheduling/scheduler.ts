@@ -5,7 +5,7 @@
  * A round's unused offers briefly serve as fallbacks. A node that refuses an award gets a backoff. A
  * scheduling failure is logged once and retried.
  */
-import { helpsField, type Advice } from "../../../model/advice.ts";
+import { helpsField, type Advice } from "../../../model/problems/advice.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
@@ -14,7 +14,7 @@ import {
   type Offer,
   type PlacementRequest,
   type Refusal,
-} from "../../../model/placement.ts";
+} from "../../../model/scheduling/offers.ts";
 import type { Instant } from "../../machine.ts";
 import { OfferRound } from "./offer-round.ts";
 import { DataNodeScheduler } from "./data-node-scheduler.ts";
@@ -26,10 +26,10 @@ import { heldInZones } from "./misplaced.ts";
 import type { CohortOptions } from "../options.ts";
 import type { PlacementPolicy } from "./placement-policy.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import { isNearOthers, misfit } from "../../../model/place.ts";
-import { protocolOfReplica } from "../../../model/protocol.ts";
+import { isNearOthers, misfit } from "../../../model/scheduling/constraints.ts";
+import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
-import { callNeedsOf } from "../../../model/template.ts";
+import { callNeedsOf } from "../../../model/deployment/template.ts";
 
 interface Spare {
   readonly callId: number;

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { storeBytesMax, storeKeysMax, valueBytesMax, writeBurstMax } from "../../../model/store.ts";
+import { storeBytesMax, storeKeysMax, valueBytesMax, writeBurstMax } from "../../../model/storage/store.ts";
 import { changeStore } from "./change.ts";
 import { emptyStore, type StoreState } from "./state.ts";
 import { WriteRate } from "./write-rate.ts";

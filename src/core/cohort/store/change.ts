@@ -3,9 +3,9 @@
  * when the entry is committed. Its refusals are stored in the replicated state, so their text must stay the
  * same in every release.
  */
-import { isHeld, type Locks } from "../../../model/lock.ts";
+import { isHeld, type Locks } from "../../../model/storage/lock.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import {
   storeBytesMax,
   storeKeysMax,
@@ -13,7 +13,7 @@ import {
   type StoreKey,
   type ValueConditions,
   type ValueWritten,
-} from "../../../model/store.ts";
+} from "../../../model/storage/store.ts";
 import {
   bytesIn,
   nextVersion,

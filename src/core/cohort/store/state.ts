@@ -1,5 +1,5 @@
 /** The contents of a store and the changes to it, as plain data for the log and for snapshots. */
-import type { ValueConditions } from "../../../model/store.ts";
+import type { ValueConditions } from "../../../model/storage/store.ts";
 
 export interface StoredValue {
   readonly key: string;

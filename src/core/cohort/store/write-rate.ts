@@ -2,7 +2,7 @@
  * Rate limit for writes to a store's log. It uses the generic cell rate algorithm: a token bucket stored as
  * one number.
  */
-import { writeBurstMax, writesPerSecond } from "../../../model/store.ts";
+import { writeBurstMax, writesPerSecond } from "../../../model/storage/store.ts";
 import type { Instant } from "../../machine.ts";
 
 const gapMs = 1_000 / writesPerSecond;

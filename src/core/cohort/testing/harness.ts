@@ -1,11 +1,11 @@
 /** Test harness for a leader's state machine, with a fake fleet, log and nodes. */
 import { assert, defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import type { NodeMarks } from "../../../model/node-marks.ts";
-import type { OfferResponse, Refusal } from "../../../model/placement.ts";
-import type { InstancePhase, InstanceReport } from "../../../model/promise.ts";
-import type { DeploymentSpec, PortSpec } from "../../../model/spec.ts";
-import { mainContainer, singleContainer } from "../../../model/template.ts";
+import type { NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import type { OfferResponse, Refusal } from "../../../model/scheduling/offers.ts";
+import type { InstancePhase, InstanceReport } from "../../../model/cohort/promise.ts";
+import type { DeploymentSpec, PortSpec } from "../../../model/deployment/spec.ts";
+import { mainContainer, singleContainer } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
 import { createSpreadPolicy } from "../../placement/policy.ts";
 import { createRng } from "../../rng.ts";

@@ -1,8 +1,8 @@
 /**
  * A simulated next protocol version, for testing that a new feature is held back until all nodes support it.
  */
-import { protocolVersions } from "../../../model/protocol.ts";
-import { replicaSince } from "../../../model/spec.ts";
+import { protocolVersions } from "../../../model/fleet/protocol.ts";
+import { replicaSince } from "../../../model/deployment/spec.ts";
 
 export const nextVersion: number = protocolVersions[1] + 1;
 

@@ -4,9 +4,9 @@
  */
 import { defined } from "../../../model/assert.ts";
 import { groupIdOf, type NodeId, type PromiseId } from "../../../model/ids.ts";
-import type { InstancePhase, PromiseTerms } from "../../../model/promise.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { mainContainer } from "../../../model/template.ts";
+import type { InstancePhase, PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { mainContainer } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
 import { createSpreadPolicy } from "../../placement/policy.ts";
 import { admit, quote } from "../../placement/quote.ts";

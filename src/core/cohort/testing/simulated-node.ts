@@ -1,14 +1,14 @@
 /** A node of a simulated cohort. Its promise table survives power losses. */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import type { InstancePhase, InstanceReport, PromiseTerms } from "../../../model/promise.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { InstancePhase, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import {
   containerResourcesDefault,
   mainContainer,
   portsOf,
   requestOf,
   singleContainer,
-} from "../../../model/template.ts";
+} from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
 import type { PromiseTableSummary } from "../../placement/promise-table.ts";
 import type { CohortMachine } from "../machine.ts";

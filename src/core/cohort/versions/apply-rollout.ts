@@ -1,16 +1,16 @@
 /** Applies rollout entries (settle, pause, resume, fail and roll back) to the replicated state. */
-import { advise } from "../../../model/advice-words.ts";
-import type { Advised } from "../../../model/advice.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
+import type { Advised } from "../../../model/problems/advice.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
-import { deploymentName, type ReplicaTemplate } from "../../../model/spec.ts";
-import { versionContents } from "../../../model/template.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { deploymentName, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { versionContents } from "../../../model/deployment/template.ts";
 import { fallbackOf } from "../charter.ts";
 import type { StewardChange } from "../log/commands.ts";
 import { isAvailableIn, note, slotsWithout, type Draft } from "../log/draft.ts";
 import { changeSpec, firstRollout } from "../log/spec-change.ts";
 import { isServing, type CohortState } from "../state.ts";
-import { hasFailed } from "../../../model/jobs/job-trouble.ts";
+import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import { runOfTemplate } from "../jobs/progress.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "./versions.ts";
 import { templateToReturnTo } from "./config-copies.ts";

@@ -13,9 +13,9 @@ import {
   reloadedCopies,
   withCopies,
   type ConfigCopy,
-} from "../../../model/config.ts";
-import type { DeploymentSpec, ReplicaTemplate } from "../../../model/spec.ts";
-import { hashAlone } from "../../../model/spec-version.ts";
+} from "../../../model/storage/config.ts";
+import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { hashAlone } from "../../../model/deployment/spec-version.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { hasUnknownEnd, isServing, type PromiseRecord } from "../state.ts";
 

@@ -2,8 +2,8 @@
  * The leader's controller for a held update. It evaluates the dependency versions received during its term.
  */
 import type { DeploymentName } from "../../../model/ids.ts";
-import { formatWaiting } from "../../../model/order.ts";
-import { verdictOn, type ReportedVersion, type Verdict } from "../../../model/version-order.ts";
+import { formatWaiting } from "../../../model/deployment/start-order.ts";
+import { verdictOn, type ReportedVersion, type Verdict } from "../../../model/deployment/update-order.ts";
 import type { Instant } from "../../machine.ts";
 import { missingMs } from "../dependencies.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";

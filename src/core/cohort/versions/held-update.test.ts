@@ -1,7 +1,11 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { jobDefaults } from "../../../model/jobs/job.ts";
-import { undeclaredVersion, type AwaitedVersion, type ListedVersion } from "../../../model/version-order.ts";
+import {
+  undeclaredVersion,
+  type AwaitedVersion,
+  type ListedVersion,
+} from "../../../model/deployment/update-order.ts";
 import { applyCommand } from "../log/apply.ts";
 import type { UserChange } from "../log/commands.ts";
 import { endpointsOf } from "../endpoints.ts";

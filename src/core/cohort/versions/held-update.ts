@@ -4,10 +4,10 @@
  */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
-import { formatReached, formatWaiting, type Prerequisites } from "../../../model/order.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { formatImages } from "../../../model/template.ts";
-import { isSameAwaited, type AwaitedVersions } from "../../../model/version-order.ts";
+import { formatReached, formatWaiting, type Prerequisites } from "../../../model/deployment/start-order.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { formatImages } from "../../../model/deployment/template.ts";
+import { isSameAwaited, type AwaitedVersions } from "../../../model/deployment/update-order.ts";
 import type { StewardChange } from "../log/commands.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { firstRollout } from "../log/spec-change.ts";

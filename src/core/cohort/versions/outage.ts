@@ -3,8 +3,8 @@
  * timeout for its new replica.
  */
 import { haveSameDigests } from "../../../model/images/pin.ts";
-import { stopsFirstWarning, updateStopsFirst } from "../../../model/stop-first.ts";
-import { hashAlone } from "../../../model/spec-version.ts";
+import { stopsFirstWarning, updateStopsFirst } from "../../../model/deployment/stop-first.ts";
+import { hashAlone } from "../../../model/deployment/spec-version.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 import { haveSameContents } from "./config-copies.ts";

@@ -1,5 +1,5 @@
 /** Derives facts about past replica runs from the history. */
-import type { HistoryEvent } from "../../../model/event.ts";
+import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 
 /** A replica that exits sooner than this has not shown that it works. */

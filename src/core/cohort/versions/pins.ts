@@ -14,8 +14,8 @@ import {
   tagsToResolve,
   type Pin,
 } from "../../../model/images/pin.ts";
-import type { ReplicaTemplate } from "../../../model/spec.ts";
-import { awardedHash, restartedHash, strayHash } from "../../../model/spec-version.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { awardedHash, restartedHash, strayHash } from "../../../model/deployment/spec-version.ts";
 import { note, type Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
 

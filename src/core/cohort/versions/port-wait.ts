@@ -2,8 +2,8 @@
  * Decides which replicas become ready only once their port accepts connections, and how long their nodes wait
  * for that.
  */
-import type { PromiseTerms } from "../../../model/promise.ts";
-import { readyWithinMsDefault } from "../../../model/update.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import { isRunning, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 

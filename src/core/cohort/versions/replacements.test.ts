@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import type { UpdatePolicy } from "../../../model/update.ts";
-import type { Place } from "../../../model/place.ts";
-import { canOverlap, singleContainer } from "../../../model/template.ts";
+import type { UpdatePolicy } from "../../../model/deployment/update-policy.ts";
+import type { Place } from "../../../model/scheduling/constraints.ts";
+import { canOverlap, singleContainer } from "../../../model/deployment/template.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { Harness, running, specOf } from "../testing/harness.ts";
 

@@ -4,7 +4,7 @@
  * slot is closed.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import { canOverlap } from "../../../model/template.ts";
+import { canOverlap } from "../../../model/deployment/template.ts";
 import type { StewardChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Pace } from "../leader/reconcile.ts";

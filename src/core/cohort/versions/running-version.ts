@@ -4,8 +4,8 @@
  * or it would replace them.
  */
 import { haveSameDigests, type Pin } from "../../../model/images/pin.ts";
-import { hashAlone } from "../../../model/spec-version.ts";
-import type { ReplicaTemplate } from "../../../model/spec.ts";
+import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { UserChange } from "../log/commands.ts";
 import { isServing, type CohortState } from "../state.ts";
 import { haveSameContents, withKeptCopies } from "./config-copies.ts";

@@ -1,11 +1,11 @@
 /** Updates of a deployment with one replica that stops first: new secrets, early rollbacks, unknown exit codes and mixed fleets. */
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import type { ConfigCopy } from "../../../model/config.ts";
-import type { InstancePhase, InstanceReport } from "../../../model/promise.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { singleContainer } from "../../../model/template.ts";
-import { readyWithinMsDefault, type UpdatePolicy } from "../../../model/update.ts";
+import type { ConfigCopy } from "../../../model/storage/config.ts";
+import type { InstancePhase, InstanceReport } from "../../../model/cohort/promise.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
+import { readyWithinMsDefault, type UpdatePolicy } from "../../../model/deployment/update-policy.ts";
 import type { UserChange } from "../log/commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { Harness, specOf } from "../testing/harness.ts";

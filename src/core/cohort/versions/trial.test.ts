@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import type { InstancePhase } from "../../../model/promise.ts";
+import type { InstancePhase } from "../../../model/cohort/promise.ts";
 import type { Probes } from "../../../model/container/probe.ts";
-import { singleContainer } from "../../../model/template.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
 import { observationsOf, type Observations } from "./observations.ts";

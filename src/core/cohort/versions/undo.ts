@@ -1,7 +1,7 @@
 /** Computes the template and hash that `rollout undo` restores. */
-import { withCopies } from "../../../model/config.ts";
+import { withCopies } from "../../../model/storage/config.ts";
 import { haveSameDigests } from "../../../model/images/pin.ts";
-import { hashAlone, restartedHash } from "../../../model/spec-version.ts";
+import { hashAlone, restartedHash } from "../../../model/deployment/spec-version.ts";
 import type { Draft } from "../log/draft.ts";
 import { haveSameContents, templateToReturnTo } from "./config-copies.ts";
 import { runningHash } from "./running-version.ts";

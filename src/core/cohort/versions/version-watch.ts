@@ -7,9 +7,9 @@
  * version a second time.
  */
 import { startupAllowanceMs } from "../../../model/container/probe.ts";
-import { failedContainer } from "../../../model/promise.ts";
-import { deploymentName } from "../../../model/spec.ts";
-import { readyWithinMsDefault } from "../../../model/update.ts";
+import { failedContainer } from "../../../model/cohort/promise.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import type { Instant } from "../../machine.ts";
 import { isOwnSlot } from "../slots.ts";
 import { isAvailable, isServing, type PromiseRecord } from "../state.ts";

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import type { ContainerReport } from "../../../model/promise.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { singleContainer } from "../../../model/template.ts";
+import type { ContainerReport } from "../../../model/cohort/promise.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import type { UserChange } from "../log/commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { decodeState, encodeState } from "../state-codec.ts";

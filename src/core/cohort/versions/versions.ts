@@ -2,7 +2,7 @@
  * A deployment's version history and the rollout status of its desired version. A version is a template that
  * was applied, numbered by the `specVersion` of that change.
  */
-import type { ReplicaTemplate } from "../../../model/spec.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { VersionOutcome } from "../../../model/views.ts";
 
 interface Version {

@@ -1,5 +1,5 @@
 /** The record kind for a deployment's directory record (`Charter`), keyed by deployment ID. */
-import { compareCharters, type Charter } from "../../../model/charter.ts";
+import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
 import { charterSchema } from "../../../wire/nouns.ts";
 import { compareText, type Kind } from "./kind.ts";
 

@@ -1,7 +1,7 @@
 /** The node that has a shared volume's data, keyed by volume ID. */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";
-import type { SharedVolume } from "../../../model/template.ts";
+import type { SharedVolume } from "../../../model/deployment/template.ts";
 import { sharedVolumeSchema } from "../../../wire/nouns.ts";
 import { countSchema, idSchema } from "../../../wire/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";

@@ -3,7 +3,7 @@
  * true state.
  */
 import { assert, defined } from "../../../model/assert.ts";
-import type { Charter } from "../../../model/charter.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
 import type { ReplicaEndpoint } from "../../../model/network/endpoints.ts";
 import { deploymentOf, groupIdOf, type DeploymentId, type GroupId, type NodeId } from "../../../model/ids.ts";
 import { createRng, type Rng } from "../../rng.ts";

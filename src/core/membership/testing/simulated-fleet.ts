@@ -3,7 +3,7 @@
  * duplicates datagrams and can be partitioned. Machines can lose power, and agents can stop or freeze.
  */
 import { assert, defined } from "../../../model/assert.ts";
-import type { MemberRecord, MemberStatus } from "../../../model/member.ts";
+import type { MemberRecord, MemberStatus } from "../../../model/fleet/member.ts";
 import type { Instant } from "../../machine.ts";
 import { createRng, type Rng } from "../../rng.ts";
 import { MembershipMachine } from "../machine.ts";

@@ -1,6 +1,6 @@
 /** Ids and labels of containers and endpoints. A restarted agent uses them to match each to its promise. */
 import type { PromiseId } from "../../../model/ids.ts";
-import type { PromiseTerms } from "../../../model/promise.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 
 export const promiseLabel = "muster.promise";
 export const attemptLabel = "muster.attempt";

@@ -1,5 +1,5 @@
 /** Container exit handling. The restart policy is applied exactly once per exit, whatever the cause. */
-import { isPlannedEnd } from "../../../model/promise.ts";
+import { isPlannedEnd } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import {
   updateContainerEntry,

@@ -1,7 +1,7 @@
 /** The in-memory state of one container of a replica (a "part"): its current run and the step in flight. */
 import type { Probe } from "../../../model/container/probe.ts";
-import type { ContainerPhase, InstancePhase } from "../../../model/promise.ts";
-import type { ContainerTemplate, ReplicaTemplate } from "../../../model/spec.ts";
+import type { ContainerPhase, InstancePhase } from "../../../model/cohort/promise.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { Instant } from "../../machine.ts";
 import type { ContainerEntry, ProbePurpose, StepName } from "../protocol.ts";
 

@@ -1,5 +1,5 @@
 /** Restart policy and backoff for exited containers and failed steps. */
-import type { RestartPolicy } from "../../../model/spec.ts";
+import type { RestartPolicy } from "../../../model/deployment/spec.ts";
 import type { ObservedContainer } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { sidecarStopCause } from "../../../model/promise.ts";
-import type { ContainerTemplate } from "../../../model/spec.ts";
+import { sidecarStopCause } from "../../../model/cohort/promise.ts";
+import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { Harness } from "../testing/harness.ts";
 import { containerOf, replicaOf } from "../testing/simulated-terms.ts";
 

@@ -2,7 +2,7 @@
  * Sidecars: containers that start before a replica's other containers, run as long as they do, and stop after
  * them.
  */
-import { sidecarStopCause } from "../../../model/promise.ts";
+import { sidecarStopCause } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "./exits.ts";
 import {

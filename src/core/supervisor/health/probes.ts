@@ -131,7 +131,7 @@ function succeeded(instance: Instance, part: Part, purpose: ProbePurpose): void 
 }
 
 function failed(instance: Instance, part: Part, { purpose, detail }: Probed, now: Instant): void {
-  // Do not reword: agents of every release redact by this text (model/permissions/withheld.ts).
+  // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
   const cause = `${purpose} probe failed: ${detail}`;
   const { ready, message } = entryOf(instance, part);
   if (purpose !== "readiness") beginStop(part, cause, now);

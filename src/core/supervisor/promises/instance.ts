@@ -2,9 +2,9 @@
 import { defined } from "../../../model/assert.ts";
 import { pinFor, type Pin } from "../../../model/images/pin.ts";
 import type { Probe } from "../../../model/container/probe.ts";
-import type { InstancePhase } from "../../../model/promise.ts";
+import type { InstancePhase } from "../../../model/cohort/promise.ts";
 import { containerIdAt, endpointIdOf } from "../containers/container-ids.ts";
-import type { ProblemReport } from "../../../model/reported-problems.ts";
+import type { ProblemReport } from "../../../model/problems/reported-problems.ts";
 import type { Instant } from "../../machine.ts";
 import type { PromiseEntry, ContainerEntry, ObservedEndpoint } from "../protocol.ts";
 import type { Lease } from "./lease.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { leaseMs } from "../../../model/lease.ts";
-import { singleContainer } from "../../../model/template.ts";
+import { leaseMs } from "../../../model/cohort/lease.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import { supervisorDefaults } from "../options.ts";
 import { Harness } from "../testing/harness.ts";
 

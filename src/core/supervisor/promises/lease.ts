@@ -3,7 +3,7 @@
  * without a lease, and running containers are stopped before it expires. A separate guard process kills any
  * that remain at expiry, even if the agent has died.
  */
-import { leaseMs } from "../../../model/lease.ts";
+import { leaseMs } from "../../../model/cohort/lease.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "../containers/exits.ts";
 import { isCompleted, setMessage, type Instance } from "./instance.ts";

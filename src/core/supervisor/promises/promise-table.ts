@@ -2,9 +2,9 @@
  * The promise table of one node. Handles admission, release and removal of promises, and tracks the cohort
  * that each one reports to.
  */
-import { compareRanks } from "../../../model/charter.ts";
+import { compareRanks } from "../../../model/cohort/charter.ts";
 import type { GroupId, PromiseId } from "../../../model/ids.ts";
-import { haltCause, moveCause, type CohortRef, type PromiseTerms } from "../../../model/promise.ts";
+import { haltCause, moveCause, type CohortRef, type PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import type { Effects } from "../effects.ts";
 import {
@@ -29,8 +29,8 @@ import { initialLease } from "./lease.ts";
 import { freshEntries } from "../containers/part.ts";
 import { noteReported, resend, stoppedReport } from "./report.ts";
 import { Tombstones } from "./tombstones.ts";
-import { canOverlap, portNeedsOf, requestOf } from "../../../model/template.ts";
-import { newerCopiesFor, withCopies } from "../../../model/config.ts";
+import { canOverlap, portNeedsOf, requestOf } from "../../../model/deployment/template.ts";
+import { newerCopiesFor, withCopies } from "../../../model/storage/config.ts";
 
 export class PromiseTable {
   readonly #options: SupervisorOptions;

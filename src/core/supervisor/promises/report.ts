@@ -1,7 +1,7 @@
 /** Status reports of a promise: their content, and when the replica's node sends them. */
 import type { Instant } from "../../machine.ts";
 import type { PromiseId } from "../../../model/ids.ts";
-import { absentSeq, type ContainerReport, type InstanceReport } from "../../../model/promise.ts";
+import { absentSeq, type ContainerReport, type InstanceReport } from "../../../model/cohort/promise.ts";
 import {
   updateEntry,
   updateContainerEntry,

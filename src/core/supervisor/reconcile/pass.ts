@@ -2,7 +2,7 @@
  * One reconciliation pass over the promise table, oldest promise first. It derives each promise's next steps
  * from the current state, and skips promises that are unchanged and have no timer due.
  */
-import { isPlannedEnd } from "../../../model/promise.ts";
+import { isPlannedEnd } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import type { PromiseTable } from "../promises/promise-table.ts";
 import type { Effects } from "../effects.ts";

@@ -166,7 +166,7 @@ export function noteStart(instance: Instance, part: Part, attempt: number): void
   updateContainerEntry(instance, part, { startedAttempt: attempt, starts: starts + 1 });
 }
 
-/** Do not reword these or "cannot ...: ": agents of every release redact by this text (model/permissions/withheld.ts). */
+/** Do not reword these or "cannot ...: ": agents of every release redact by this text (model/permissions/redaction.ts). */
 const stepDescriptions: Readonly<Record<StepName, string>> = {
   "ensure-image": "get the image",
   attach: "prepare the network",

@@ -1,8 +1,8 @@
 /** A test harness that drives the supervisor step by step with a single promise. */
 import { defined } from "../../../model/assert.ts";
 import type { Probe } from "../../../model/container/probe.ts";
-import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/promise.ts";
-import type { ReplicaTemplate } from "../../../model/spec.ts";
+import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "../containers/container-ids.ts";
 import { SupervisorMachine } from "../machine.ts";
 import type {

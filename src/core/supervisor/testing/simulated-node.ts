@@ -3,7 +3,7 @@
  * lossy network, and an agent that can die between any two effects. It checks K1 to K9 while it runs.
  */
 import { assert, defined } from "../../../model/assert.ts";
-import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/promise.ts";
+import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
 import { createRng, type Rng } from "../../rng.ts";
 import { containerLabel, promiseLabel } from "../containers/container-ids.ts";
 import { SupervisorMachine } from "../machine.ts";

@@ -1,8 +1,8 @@
 /** Promise terms for the supervisor's tests, with either one plain container or a random template. */
 import type { Probe, ProbeAction } from "../../../model/container/probe.ts";
-import type { PromiseTerms } from "../../../model/promise.ts";
-import type { ContainerTemplate, ReplicaTemplate, RestartPolicy } from "../../../model/spec.ts";
-import { containerDefaults, singleContainer, templateDefaults } from "../../../model/template.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { ContainerTemplate, ReplicaTemplate, RestartPolicy } from "../../../model/deployment/spec.ts";
+import { containerDefaults, singleContainer, templateDefaults } from "../../../model/deployment/template.ts";
 import { defined } from "../../../model/assert.ts";
 import type { Rng } from "../../rng.ts";
 

@@ -1,5 +1,5 @@
 /** Collects errors and warnings for Compose files, each with its position. */
-import type { FilePlace } from "../../../model/problem.ts";
+import type { FilePlace } from "../../../model/problems/problem.ts";
 import { describe } from "../../validation/check.ts";
 import type { Fault } from "../../yaml/source.ts";
 import { placeOf, type Origin, type TextTree } from "./tree.ts";

@@ -2,7 +2,7 @@
  * The syntax tree of Compose files: strings, lists and maps with their source positions. Scalars remain
  * strings (`22:22` is not a time, `1.10` is not 1.1), and the consumer decides their type.
  */
-import type { FilePlace } from "../../../model/problem.ts";
+import type { FilePlace } from "../../../model/problems/problem.ts";
 import { formatPath, type PathKey } from "../../field-path.ts";
 
 /** The source position of a value. */

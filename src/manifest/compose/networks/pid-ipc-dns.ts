@@ -1,5 +1,5 @@
 /** Translates a service's `pid`, `ipc` and DNS settings. */
-import { noDomain } from "../../../model/spec.ts";
+import { noDomain } from "../../../model/deployment/spec.ts";
 import { describe } from "../../validation/check.ts";
 import { isLoopback } from "../../values/dns.ts";
 import type { Draft, DraftValue } from "../services/draft.ts";

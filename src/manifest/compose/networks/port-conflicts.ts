@@ -2,9 +2,9 @@
  * Rejects a port that two services publish. A published port is open on every node, so the second service
  * could never be scheduled.
  */
-import { portsConflict, placeOf, formatHostPort, type HostPort } from "../../../model/network/port-place.ts";
-import { anyPort, type DeploymentSpec } from "../../../model/spec.ts";
-import { portsOf } from "../../../model/template.ts";
+import { portsConflict, placeOf, formatHostPort, type HostPort } from "../../../model/network/host-port.ts";
+import { anyPort, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { portsOf } from "../../../model/deployment/template.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf } from "../files/tree.ts";

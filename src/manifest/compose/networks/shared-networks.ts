@@ -4,7 +4,7 @@
  */
 import type { DraftValue } from "../services/draft.ts";
 import { expectFlag, expectKeys } from "../files/expect.ts";
-import { labelOf } from "../../../model/label.ts";
+import { labelOf } from "../../../model/deployment/dns-label.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";

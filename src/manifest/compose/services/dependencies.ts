@@ -1,5 +1,5 @@
 /** Translates `depends_on` and `links` into startup dependencies. */
-import type { Milestone } from "../../../model/order.ts";
+import type { Milestone } from "../../../model/deployment/start-order.ts";
 import { expectFlag, expectKeys, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import { readinessOf } from "./health.ts";
 import type { Project } from "../files/project.ts";

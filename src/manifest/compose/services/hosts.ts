@@ -1,7 +1,7 @@
 /** Translates `x-hosts` to the `hosts` field. A service without it gets its hosts from its Traefik labels. */
 import { itemOfText } from "../../../model/ingress/site-values.ts";
 import { ingressProgram } from "../../../model/ingress/site.ts";
-import { programName } from "../../../model/programs.ts";
+import { programName } from "../../../model/deployment/programs.ts";
 import type { Project } from "../files/project.ts";
 import { expectList } from "../files/expect.ts";
 import { Report } from "../files/report.ts";

@@ -5,7 +5,7 @@
  */
 import { somePort, formatSiteError, readSites, sitesMax } from "../../../model/ingress/site.ts";
 import { refused } from "../../../model/outcome.ts";
-import { programsBytesMax } from "../../../model/programs.ts";
+import { programsBytesMax } from "../../../model/deployment/programs.ts";
 import type { Report } from "../files/report.ts";
 import type { MapTree } from "../files/tree.ts";
 import type { DraftValue } from "../services/draft.ts";

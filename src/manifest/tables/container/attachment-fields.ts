@@ -1,5 +1,5 @@
 /** Container fields for mounts, files, logs and ports. */
-import type { ContainerTemplate } from "../../../model/spec.ts";
+import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { logsForm } from "../../schemas/limits-schema.ts";
 import { filesForm, mountFlags, mountsForm } from "../../schemas/mount-schema.ts";
 import { portFlags, portsForm } from "../../schemas/port-schema.ts";

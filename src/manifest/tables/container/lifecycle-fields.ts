@@ -1,6 +1,6 @@
 /** Container fields for probes, standard input and shutdown. */
 import * as v from "valibot";
-import type { ContainerTemplate } from "../../../model/spec.ts";
+import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { parseStopSignal } from "../../values/container.ts";
 import { probesSchema, stopHookSchema, writtenAction, writtenProbes } from "../../schemas/probe-schema.ts";
 import { parsedText } from "../../schemas/text-schemas.ts";

@@ -1,7 +1,7 @@
 /** Container fields for the image, command, environment and user. */
 import { imageAsWritten } from "../../../model/images/own-image.ts";
 import { ok } from "../../../model/outcome.ts";
-import { pullPolicies, type ContainerTemplate } from "../../../model/spec.ts";
+import { pullPolicies, type ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { parseGroup, parsePath, parseUser } from "../../values/container.ts";
 import { parseImage } from "../../values/fields.ts";
 import { choice, listOf, parsedText } from "../../schemas/text-schemas.ts";

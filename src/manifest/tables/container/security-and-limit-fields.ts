@@ -1,5 +1,5 @@
 /** Container fields for resource limits and security settings. */
-import type { ContainerTemplate } from "../../../model/spec.ts";
+import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { capabilitiesForm, capabilityFlags } from "../../schemas/capability-schema.ts";
 import { parseDevice, parseUlimitLine } from "../../values/container.ts";
 import { resourceFlags, resourcesForm, ulimitNames } from "../../schemas/limits-schema.ts";

@@ -12,7 +12,7 @@ import {
 } from "../../../core/directory/record.ts";
 import { anyRecord } from "../../../core/directory/testing/any-records.ts";
 import { defined } from "../../../model/assert.ts";
-import type { Charter } from "../../../model/charter.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
 import { deploymentIdOf, namespaceKeyOf, volumeIdOf } from "../../../wire/digest.ts";
 import { namespacesRef } from "../charter-records.ts";
 import { eitherMessageSchema, withNewRefs } from "./messages.ts";

@@ -11,7 +11,7 @@ import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
 import { kinds, type RecordKind } from "../../../core/directory/kinds/table.ts";
 import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-location.ts";
 import { recordHash, type DirectoryRecord } from "../../../core/directory/record.ts";
-import type { Charter } from "../../../model/charter.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
 import { groupIdOf } from "../../../model/ids.ts";
 import { namespaceKeyOf, volumeIdOf } from "../../../wire/digest.ts";
 import type { KnownNamespaces } from "../../../wire/directory.ts";

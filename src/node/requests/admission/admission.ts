@@ -6,14 +6,14 @@
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../../model/network/port-claims.ts";
-import { portsConflict, formatHostPort } from "../../../model/network/port-place.ts";
+import { portsConflict, formatHostPort } from "../../../model/network/host-port.ts";
 import { refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import { demandOf } from "../../../model/quota/quota.ts";
 import { isPrivilegedPort, type Confinement } from "../../../model/permissions/confinement.ts";
 import { growthProblem, hasRaisedPriority, type Size } from "../../../model/permissions/priority-growth.ts";
-import { deploymentName, type DeploymentSpec, type PortSpec } from "../../../model/spec.ts";
-import { needsOf, portsOf } from "../../../model/template.ts";
+import { deploymentName, type DeploymentSpec, type PortSpec } from "../../../model/deployment/spec.ts";
+import { needsOf, portsOf } from "../../../model/deployment/template.ts";
 import type { FormerVersionView } from "../../../model/views.ts";
 import { deploymentIdOf } from "../../../wire/digest.ts";
 import type { Quotas } from "../../fleet/quotas.ts";

@@ -1,11 +1,11 @@
 /** Checks that a change claims no published port that another deployment or a host process already uses. */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { portsConflict, formatHostPort, type HostPort } from "../../../model/network/port-place.ts";
+import { portsConflict, formatHostPort, type HostPort } from "../../../model/network/host-port.ts";
 import { claimedPlaces, type PortHolder } from "../../../model/network/port-claims.ts";
-import { isBehind, portHoldersSince } from "../../../model/protocol.ts";
-import { deploymentName, type PortSpec } from "../../../model/spec.ts";
-import { portsOf } from "../../../model/template.ts";
+import { isBehind, portHoldersSince } from "../../../model/fleet/protocol.ts";
+import { deploymentName, type PortSpec } from "../../../model/deployment/spec.ts";
+import { portsOf } from "../../../model/deployment/template.ts";
 import type { PromiseTableSummary } from "../../../core/placement/promise-table.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import { methods } from "../../../wire/calls.ts";

@@ -5,7 +5,7 @@
  */
 import type { Members } from "../../../core/cohort/messages.ts";
 import { spreadOver } from "../../../core/cohort/scheduling/everywhere.ts";
-import type { Charter } from "../../../model/charter.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import {
   demandOf,
@@ -21,9 +21,9 @@ import { nodeNameOf, type FleetView } from "../../cohorts/views.ts";
 import { indexRefOf } from "../../fleet/charter-records.ts";
 import type { Directory } from "../../fleet/directory.ts";
 import { missingDirectoryNodes, lookUp, type LookUpPorts } from "../look-up.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
-import { isStore } from "../../../model/store.ts";
-import { isKnown, type ListedDeployment } from "../../../model/listed-deployment.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { isStore } from "../../../model/storage/store.ts";
+import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 
 export interface NamespaceUsePorts extends LookUpPorts {
   readonly groups: LookUpPorts["groups"] & Pick<Groups, "allCreated">;

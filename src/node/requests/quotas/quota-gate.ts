@@ -5,7 +5,7 @@
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import { overQuotaProblem, unknownUseProblem } from "../../../format/quota.ts";
 import {
   demandOf,
@@ -16,7 +16,7 @@ import {
   type Quota,
 } from "../../../model/quota/quota.ts";
 import { anyOrder, breachesOf, grows, orderOf, type QuotaOrder } from "../../../model/quota/verdict.ts";
-import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { deploymentIdOf } from "../../../wire/digest.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Directory } from "../../fleet/directory.ts";

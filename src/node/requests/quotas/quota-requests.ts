@@ -5,7 +5,7 @@
 import type { QuotasApi } from "../../../api/namespaces.ts";
 import type { NamespaceChange, NamespaceView } from "../../../model/network/network-views.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import { isEmptyQuota, type Intent, type NamedQuota, type Quota } from "../../../model/quota/quota.ts";
 import type { QuotaOrder } from "../../../model/quota/verdict.ts";
 import { caughtUpWithinMs } from "../../fleet/fleet-record.ts";

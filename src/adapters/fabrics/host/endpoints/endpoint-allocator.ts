@@ -1,6 +1,6 @@
 /** Allocator of an endpoint's IPv4 addresses and automatically assigned published ports. */
 import { join } from "node:path";
-import { anyPort, type PortSpec } from "../../../../model/spec.ts";
+import { anyPort, type PortSpec } from "../../../../model/deployment/spec.ts";
 import type { EndpointSpec } from "../../../../ports/fabric.ts";
 import type { EndpointRecord, EndpointRecords } from "./endpoint-records.ts";
 import { isInRange, type Ipv4Pool } from "./ipv4-pool.ts";

@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { networkModes, type PortSpec } from "../../../../model/spec.ts";
+import { networkModes, type PortSpec } from "../../../../model/deployment/spec.ts";
 import type { Endpoint } from "../../../../ports/fabric.ts";
 import { canonicalIpv6, isIpv6 } from "../kernel/addresses.ts";
 

@@ -7,8 +7,8 @@ import {
   placeOf,
   formatHostPort,
   type HostPort,
-} from "../../../../model/network/port-place.ts";
-import { anyPort, type PortSpec } from "../../../../model/spec.ts";
+} from "../../../../model/network/host-port.ts";
+import { anyPort, type PortSpec } from "../../../../model/deployment/spec.ts";
 import { FabricError, type EndpointSpec } from "../../../../ports/fabric.ts";
 import { ipv6Bytes } from "../kernel/addresses.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";

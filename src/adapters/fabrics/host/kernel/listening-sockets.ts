@@ -2,7 +2,7 @@
 import { readFileSync, readdirSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
 import { ptr } from "bun:ffi";
-import type { HostPort } from "../../../../model/network/port-place.ts";
+import type { HostPort } from "../../../../model/network/host-port.ts";
 import { addressBytes } from "./addresses.ts";
 import type { NetworkCalls } from "./network-syscalls.ts";
 

@@ -6,7 +6,7 @@ import { constants } from "node:os";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
 import type { NetworkCalls } from "./network-syscalls.ts";
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
-import type { HostPort } from "../../../../model/network/port-place.ts";
+import type { HostPort } from "../../../../model/network/host-port.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "./addresses.ts";
 import { isForwarding, stoppingChains } from "./forward-chains.ts";
 import { NetlinkSocket, attribute, findAttribute, netUint16, netlinkFamily, uint32 } from "./netlink.ts";

@@ -3,8 +3,8 @@
  * /proc.
  */
 import type { AddressFamily } from "../../../../model/network/endpoints.ts";
-import type { HostPort } from "../../../../model/network/port-place.ts";
-import type { Protocol } from "../../../../model/spec.ts";
+import type { HostPort } from "../../../../model/network/host-port.ts";
+import type { Protocol } from "../../../../model/deployment/spec.ts";
 import type { Listener } from "../../../../ports/fabric.ts";
 import { addressBytes } from "./addresses.ts";
 import { findAttribute, type NetlinkSocket } from "./netlink.ts";

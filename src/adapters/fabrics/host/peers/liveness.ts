@@ -6,7 +6,7 @@
  * this node's packets do not arrive there.
  */
 import type { Instant } from "../../../../core/machine.ts";
-import { commandName } from "../../../../model/advice-words.ts";
+import { commandName } from "../../../../model/problems/advice-text.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";

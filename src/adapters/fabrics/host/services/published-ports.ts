@@ -3,8 +3,8 @@
  * a replica, so this table does not change when replicas do.
  */
 import type { DeploymentId } from "../../../../model/ids.ts";
-import { placeOf } from "../../../../model/network/port-place.ts";
-import type { PortSpec } from "../../../../model/spec.ts";
+import { placeOf } from "../../../../model/network/host-port.ts";
+import type { PortSpec } from "../../../../model/deployment/spec.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import type { NetlinkSocket } from "../kernel/netlink.ts";
 import { portsInUse, sockDiagFamily } from "../kernel/sock-diag.ts";

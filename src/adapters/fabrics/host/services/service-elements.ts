@@ -2,7 +2,7 @@
  * Conversion of services to nftables set elements. Addresses are hexadecimal kernel bytes, so eight digits
  * mean IPv4.
  */
-import type { PortSpec, Protocol } from "../../../../model/spec.ts";
+import type { PortSpec, Protocol } from "../../../../model/deployment/spec.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
 import type { ElementChange } from "./managed-elements.ts";

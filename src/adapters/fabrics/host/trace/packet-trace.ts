@@ -2,7 +2,7 @@
  * Traces the path of a packet between replicas through this machine's current kernel state. The trace changes
  * nothing. It sends only ICMP echo requests, and a TCP connection attempt if a port is given.
  */
-import { advise } from "../../../../model/advice-words.ts";
+import { advise } from "../../../../model/problems/advice-text.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import { stepAdvice } from "../../../../model/network/network-views.ts";
 import type { Clock } from "../../../../ports/clock.ts";

@@ -1,7 +1,7 @@
 /** Trace steps for a local replica: its interface and its listening sockets. */
-import { advise } from "../../../../model/advice-words.ts";
+import { advise } from "../../../../model/problems/advice-text.ts";
 import { stepAdvice, type PacketPort } from "../../../../model/network/network-views.ts";
-import type { Protocol } from "../../../../model/spec.ts";
+import type { Protocol } from "../../../../model/deployment/spec.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Endpoint, Listener } from "../../../../ports/fabric.ts";
 import type { PacketStep } from "../../../../ports/overlay.ts";

@@ -8,7 +8,7 @@
 import { constants } from "node:os";
 import { readFileSync } from "node:fs";
 import { SystemCallError } from "../../../../linux/libc.ts";
-import { commandName } from "../../../../model/advice-words.ts";
+import { commandName } from "../../../../model/problems/advice-text.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import { addLink, deleteLink, linkAttribute, moveLink, setUp } from "../kernel/links.ts";
 import { attribute, uint32, type NetlinkSocket } from "../kernel/netlink.ts";

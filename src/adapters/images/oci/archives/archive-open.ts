@@ -11,7 +11,7 @@ import { createGunzip, createZstdDecompress } from "node:zlib";
 import { isErrno } from "../../../../linux/files.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
 import { diskFull, isDiskFull } from "../layers/layer-store.ts";
-import { magicByteCount, type Compression, compressionOf } from "../../../../model/images/packing.ts";
+import { magicByteCount, type Compression, compressionOf } from "../../../../model/images/compression.ts";
 import { type ArchiveFiles, DirectoryFiles, TarFiles } from "./archive-files.ts";
 
 /** Rejects with ImageError `bad-archive` or `disk-full`. `bytesMax` limits the decompressed size. */

@@ -16,7 +16,7 @@ import {
   ociTypes,
   parseManifest,
 } from "../manifest.ts";
-import { magicByteCount, compressionOf } from "../../../../model/images/packing.ts";
+import { magicByteCount, compressionOf } from "../../../../model/images/compression.ts";
 import { type ImageReference, isDigest } from "../reference.ts";
 import { digestMismatch, sha256 } from "../digest.ts";
 import type { ArchiveFiles } from "./archive-files.ts";

@@ -16,7 +16,7 @@ import { parseJson } from "../../../../wire/json.ts";
 import { LayerWriter } from "./layer-writer.ts";
 import { FileSyscalls, openFlags } from "../../../../linux/file-syscalls.ts";
 import { LowerLayers, LowerLayersNeeded } from "./lower-layers.ts";
-import { magicByteCount, compressionOf } from "../../../../model/images/packing.ts";
+import { magicByteCount, compressionOf } from "../../../../model/images/compression.ts";
 import { unpackRequestSchema, type UnpackReport, type UnpackRequest } from "./unpack-request.ts";
 
 const chunkBytes = 256 * 1024;

@@ -2,7 +2,7 @@
 import { closeSync, ftruncateSync, openSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { bytesOfContent } from "../../../../model/container/file-content.ts";
-import type { FileSpec } from "../../../../model/spec.ts";
+import type { FileSpec } from "../../../../model/deployment/spec.ts";
 import type { BundlePaths } from "./layout.ts";
 
 export function declaredFilePath(paths: BundlePaths, index: number, { secret }: FileSpec): string {

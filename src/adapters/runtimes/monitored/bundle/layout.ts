@@ -20,7 +20,7 @@
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
-import type { LogLimits } from "../../../../model/spec.ts";
+import type { LogLimits } from "../../../../model/deployment/spec.ts";
 import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
 
 export interface RuntimeDirectories {

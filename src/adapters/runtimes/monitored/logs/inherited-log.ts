@@ -3,7 +3,7 @@
  * restarted. The files are hard-linked, so the old container keeps them until it is removed.
  */
 import { appendFileSync, closeSync, fstatSync, linkSync, openSync, readSync, statSync } from "node:fs";
-import type { LogLimits } from "../../../../model/spec.ts";
+import type { LogLimits } from "../../../../model/deployment/spec.ts";
 import { logFiles, numberedPath } from "./log-files.ts";
 import { unfinishedStreams } from "./log-line.ts";
 

@@ -7,7 +7,7 @@
  */
 import { linkSync, renameSync, statSync } from "node:fs";
 import { isErrno } from "../../../../linux/files.ts";
-import type { LogLimits } from "../../../../model/spec.ts";
+import type { LogLimits } from "../../../../model/deployment/spec.ts";
 import { keptPath, numberedPath } from "./log-files.ts";
 
 export interface RotatedLog {

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { defaultCapabilities } from "../../../../model/container/capability.ts";
-import type { Capabilities } from "../../../../model/spec.ts";
+import type { Capabilities } from "../../../../model/deployment/spec.ts";
 
 /** In the order of their bits (linux/capability.h). */
 const names = [

@@ -1,7 +1,7 @@
 /** Resolves a container's user: `uid[:gid]`, or names from the image's own passwd and group files. */
 import { closeSync, constants, fstatSync, openSync, readFileSync, readlinkSync, realpathSync } from "node:fs";
 import { join } from "node:path";
-import { userIdMax } from "../../../../model/template.ts";
+import { userIdMax } from "../../../../model/deployment/template.ts";
 import { followInside } from "../bundle/resolve-in-root.ts";
 
 export interface ImageUser {

@@ -7,7 +7,7 @@ import { chmodSync, chownSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { bytesOfContent } from "../../../../model/container/file-content.ts";
 import { readIfExists } from "../../../../linux/files.ts";
-import { nodeAsHost, type ExtraHost, type FileSpec } from "../../../../model/spec.ts";
+import { nodeAsHost, type ExtraHost, type FileSpec } from "../../../../model/deployment/spec.ts";
 import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
 import { replicaGateway } from "../../../../ports/fabric.ts";
 import type { BundlePaths } from "../../monitored/bundle/layout.ts";

@@ -3,7 +3,7 @@
  * provided by the node.
  */
 import { statSync } from "node:fs";
-import { sharedMemoryBytesDefault } from "../../../../model/template.ts";
+import { sharedMemoryBytesDefault } from "../../../../model/deployment/template.ts";
 import type { ContainerMount } from "../../../../ports/container-runtime.ts";
 import type { ContainerFile } from "./container-files.ts";
 import { isMountTree } from "../mounts/staging.ts";

@@ -1,5 +1,5 @@
 /** The OCI runtime configuration (runtime-spec, config.md) of one container, with defaults as safe as Docker's. */
-import type { MachineNamespace } from "../../../../model/template.ts";
+import type { MachineNamespace } from "../../../../model/deployment/template.ts";
 import type { ContainerMount, ContainerSpec } from "../../../../ports/container-runtime.ts";
 import {
   effectiveCapabilities,

@@ -2,7 +2,7 @@
  * Generates a container's resolv.conf(5). The nameserver is the node or, if the node serves no DNS, those of
  * the host's nameservers that are reachable from another network namespace.
  */
-import { noDomain, type Resolvers } from "../../../../model/spec.ts";
+import { noDomain, type Resolvers } from "../../../../model/deployment/spec.ts";
 import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
 import { domainsOf, nameserversOf } from "../../../../linux/resolv-conf.ts";
 import { replicaGateway } from "../../../../ports/fabric.ts";

@@ -4,7 +4,7 @@ import { counted, joined } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Incident } from "../../../../format/timeline/incident.ts";
-import type { Help } from "../../../../model/trouble.ts";
+import type { Help } from "../../../../model/problems/diagnosis.ts";
 import type { DeploymentRow, ProblemRow } from "../../state/deployment-row.ts";
 import type { JobRow } from "../../state/job-row.ts";
 import { formatTimeOrDate } from "../format-time.ts";

@@ -10,8 +10,8 @@ import {
   type Figures,
   type PastUsageView,
 } from "../../../../model/usage/past-usage.ts";
-import type { Problem } from "../../../../model/problem.ts";
-import { sanitize } from "../../../../model/unseen.ts";
+import type { Problem } from "../../../../model/problems/problem.ts";
+import { sanitize } from "../../../../model/sanitize.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { callServer, problemOf } from "../connection.ts";
 import { formatProblemSentences } from "../sentences.ts";

@@ -1,5 +1,5 @@
 /** A bounded buffer of the newest log lines, sorted by time. */
-import { sanitize } from "../../../../model/unseen.ts";
+import { sanitize } from "../../../../model/sanitize.ts";
 import type { PageLogLine } from "../../page-messages.ts";
 
 export const keptLinesMax = 10_000;

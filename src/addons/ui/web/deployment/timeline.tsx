@@ -1,7 +1,7 @@
 /** A deployment's timeline, newest first. Each incident has a chart and a list of steps. */
 import { useEffect, useState } from "preact/hooks";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
-import type { Problem } from "../../../../model/problem.ts";
+import type { Problem } from "../../../../model/problems/problem.ts";
 import type { Incident, Lane } from "../../../../format/timeline/incident.ts";
 import { incidentsOf } from "../../../../format/timeline/incidents.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";

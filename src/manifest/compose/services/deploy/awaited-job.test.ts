@@ -1,7 +1,7 @@
 /** Tests which Compose services become jobs, including after an upgrade. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../../test/memory-node.ts";
-import type { DeploymentSpec } from "../../../../model/spec.ts";
+import type { DeploymentSpec } from "../../../../model/deployment/spec.ts";
 
 let node: MemoryNode;
 beforeEach(async () => {

@@ -1,6 +1,6 @@
 /** A service that another one waits for with `service_completed_successfully` is a job. */
 import { jobDefaults, parallelMax, restartOfJob, triesMax } from "../../../../model/jobs/job.ts";
-import { deploymentName, type DeploymentSpec } from "../../../../model/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../../../model/deployment/spec.ts";
 import { jobConflicts } from "../../../schemas/job-schema.ts";
 
 /** Returns undefined if `spec` is a job already, if no service waits for its end, or if it has a setting that a job cannot have. */

@@ -1,5 +1,5 @@
 /** Translates `deploy` and its equivalent service keys: replica count, resources and restart policy. */
-import { pidsDefault } from "../../../../model/template.ts";
+import { pidsDefault } from "../../../../model/deployment/template.ts";
 import { describe } from "../../../validation/check.ts";
 import type { Written } from "../../../schemas/text-schemas.ts";
 import { writtenSize } from "../../amounts.ts";

@@ -1,7 +1,7 @@
 /** Translates Swarm's `update_config` into the rolling update policy. */
 import { formatDuration } from "../../../../format/duration.ts";
-import { replicasMax, type DeploymentSpec } from "../../../../model/spec.ts";
-import { allVolumeMountsOf } from "../../../../model/template.ts";
+import { replicasMax, type DeploymentSpec } from "../../../../model/deployment/spec.ts";
+import { allVolumeMountsOf } from "../../../../model/deployment/template.ts";
 import { describe } from "../../../validation/check.ts";
 import { canonicalUpdate, orderConflict } from "../../../schemas/update-schema.ts";
 import { durationMsOf } from "../../amounts.ts";

@@ -1,0 +1,179 @@
+/**
+ * The directory record (`Charter`): a small record on the directory nodes through which any node finds a
+ * cohort.
+ */
+import type { JobState } from "../jobs/job-state.ts";
+import { epochOf, type DeploymentId, type GroupId, type NodeId } from "../ids.ts";
+import type { Pin } from "../images/pin.ts";
+import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
+
+const lineageLength = 8;
+
+export interface Charter {
+  readonly deployment: DeploymentId;
+  readonly namespace: string;
+  readonly name: string;
+  readonly group: GroupId;
+  /**
+   * Incremented each time the deployment's cohort is created or recovered. A higher epoch supersedes a lower
+   * one.
+   */
+  readonly epoch: number;
+  /** Incremented for each change of this record within the epoch. */
+  readonly version: number;
+  readonly founder: NodeId;
+  readonly voters: readonly NodeId[];
+  /** True once the deployment is deleted. The record is then a tombstone that prevents its resurrection. */
+  readonly deleted: boolean;
+  /** Set if the cohort was recovered from the survivors of another one. */
+  readonly ancestry?: Ancestry;
+  /**
+   * The spec from which the deployment can be recovered if its whole cohort is lost. Undefined if it is too
+   * large.
+   */
+  readonly declaration?: CharterDeclaration;
+}
+
+/** The origin of a recovered cohort. */
+export interface Ancestry {
+  /**
+   * The original lineage, which a user created. Cohorts with the same origin are ordered by epoch, and all
+   * others by this field, because a recovering node cannot know what was created or deleted elsewhere in the
+   * meantime. Undefined once a majority has decided that this lineage wins.
+   */
+  readonly first?: Lineage;
+  /** The earlier lineages, oldest first. */
+  readonly line: readonly Ancestor[];
+}
+
+export interface Ancestor {
+  readonly group: GroupId;
+  /** The newest spec version of this ancestor that its successor knows. */
+  readonly specVersion: number;
+}
+
+export interface CharterDeclaration {
+  readonly spec: DeploymentSpec;
+  readonly templateHash: string;
+  readonly pins?: readonly Pin[];
+  readonly specVersion: number;
+  /** Wall-clock time at which the deployment was created. */
+  readonly declaredMs: number;
+  /** The rollback target, present while the current version may still fail. */
+  readonly fallback?: Fallback;
+  /** For jobs: past and due runs. */
+  readonly job?: JobState;
+}
+
+/** The last version that ran successfully, and the number of the current version. */
+export interface Fallback {
+  readonly version: number;
+  readonly declaredMs: number;
+  readonly templateHash: string;
+  readonly template: ReplicaTemplate;
+  readonly pins?: readonly Pin[];
+  readonly successor: { readonly version: number; readonly declaredMs: number };
+}
+
+/** The fields that distinguish the lineages of one deployment and decide which one wins. */
+export type Lineage = Pick<Charter, "epoch" | "founder" | "group">;
+
+/**
+ * The fields that rank a cohort among those of its deployment. They appear in directory records, and in a
+ * leader's messages to replicas' nodes and endpoint subscribers.
+ */
+export interface Rank {
+  readonly group: GroupId;
+  readonly epoch: number;
+  /** Undefined in a promise stored by 0.1.0, in which case `first` is unknown too. */
+  readonly founder?: NodeId;
+  /** As in `Ancestry`. */
+  readonly first?: Lineage | undefined;
+  readonly deleted?: boolean;
+}
+
+/**
+ * Compares two lineages. The result is negative if `a` yields to `b`. Directory nodes, cohort members,
+ * replicas' nodes and endpoint subscribers all use this one order.
+ *
+ * The original, user-created lineages are compared first, so that a cohort gains nothing from a recovery.
+ * Among cohorts with the same origin a deleted one wins, because a recovery that did not know of the deletion
+ * must not undo it. The cohorts' own lineages are compared last.
+ */
+export function compareRanks(a: Rank, b: Rank): number {
+  const deletion = Number(a.deleted === true) - Number(b.deleted === true);
+  if (a.founder === undefined || b.founder === undefined) return a.epoch - b.epoch || deletion;
+  const [ofA, ofB] = [
+    { group: a.group, epoch: a.epoch, founder: a.founder },
+    { group: b.group, epoch: b.epoch, founder: b.founder },
+  ];
+  return compareLineages(a.first ?? ofA, b.first ?? ofB) || deletion || compareLineages(ofA, ofB);
+}
+
+export function rankOfCharter({ group, epoch, founder, ancestry, deleted }: Charter): Rank {
+  return { group, epoch, founder, first: ancestry?.first, deleted };
+}
+
+/**
+ * Compares by rank, then by version. The result is negative if `a` yields to `b`. A losing lineage therefore
+ * never wins through further changes by members that have not yet learned of the loss.
+ */
+export function compareCharters(a: Charter, b: Charter): number {
+  return compareRanks(rankOfCharter(a), rankOfCharter(b)) || a.version - b.version;
+}
+
+/** Returns whether the record is a tombstone or belongs to another cohort. */
+export function isOtherThan(living: Charter, { group }: Pick<Rank, "group">): boolean {
+  return living.deleted || living.group !== group;
+}
+
+/**
+ * Returns whether this directory record ends the cohort, because the deployment is deleted or another lineage
+ * won.
+ */
+export function isDeposedBy(living: Charter, cohort: Rank): boolean {
+  return isOtherThan(living, cohort) && compareRanks(cohort, rankOfCharter(living)) <= 0;
+}
+
+/** Returns the lineage by which a cohort is ranked against unrelated cohorts. */
+export function firstOf(charter: Charter): Lineage {
+  return charter.ancestry?.first ?? charter;
+}
+
+/**
+ * Returns the epoch in which a user created the lineage. The record's own epoch also grows when a cohort wins
+ * against others.
+ */
+export function creationEpochOf(one: Pick<Charter, "group" | "ancestry">): number {
+  const { first, line = [] } = one.ancestry ?? {};
+  return first?.epoch ?? epochOf(line[0]?.group ?? one.group);
+}
+
+/** Returns whether the cohort was recovered from `group`, directly or through other recoveries. */
+export function isDescendant({ ancestry }: Pick<Charter, "ancestry">, group: GroupId): boolean {
+  return ancestry?.line.some((ancestor) => ancestor.group === group) === true;
+}
+
+/**
+ * Compares by epoch first. Then the lineage that more nodes created wins, so that a partitioned node cannot
+ * take a name from the rest of its fleet. Then the lower bootstrap node id wins, and then the lower group id.
+ */
+function compareLineages(a: Lineage, b: Lineage): number {
+  if (a.epoch !== b.epoch) return a.epoch - b.epoch;
+  const [ofA, ofB] = [reachDigitOf(a), reachDigitOf(b)];
+  if (ofA !== ofB) return ofA < ofB ? 1 : -1;
+  if (a.founder !== b.founder) return a.founder < b.founder ? 1 : -1;
+  if (a.group !== b.group) return a.group < b.group ? 1 : -1;
+  return 0;
+}
+
+/** Returns a key that orders the lineages of one epoch as `compareCharters` does. The lower key wins. */
+export function lineageOf(lineage: Lineage): string {
+  const { founder, group } = lineage;
+  return `${reachDigitOf(lineage)}.${founder.slice(0, 8)}.${group.slice(-lineageLength)}`;
+}
+
+/** See `groupIdOf`. */
+function reachDigitOf({ group }: Lineage): string {
+  return group.at(-lineageLength) ?? "";
+}

@@ -1,0 +1,76 @@
+/** The events of a deployment's immutable history. Every event comes from an entry of the cohort's log. */
+import type { Advice } from "../problems/advice.ts";
+import type { DeploymentName, NodeId, PromiseId } from "../ids.ts";
+import type { OpenEnum } from "../open-enum.ts";
+
+export const historyKinds = [
+  "declared",
+  "founded",
+  "met",
+  "conflict",
+  "scaled",
+  "deleted",
+  "called",
+  "awarded",
+  "promised",
+  "refused",
+  "starting",
+  "running",
+  "ready",
+  "unready",
+  "limited",
+  "backoff",
+  "completed",
+  "run",
+  "broken",
+  "replacing",
+  "kept",
+  "moving",
+  "moved",
+  "stayed",
+  "failed",
+  "updated",
+  "held",
+  "paused",
+  "resumed",
+  "releasing",
+  "released",
+  "steward",
+  "handing-over",
+  "voter-added",
+  "voter-removed",
+  "unplaceable",
+  "placeable",
+] as const;
+export type HistoryKind = (typeof historyKinds)[number];
+
+export interface HistoryEvent {
+  readonly deployment: DeploymentName;
+  /** Index of the log entry; several events may come from one entry. */
+  readonly index: number;
+  readonly epoch: number;
+  /** Wall-clock time of the leader that proposed the entry, in milliseconds since the Unix epoch. */
+  readonly atMs: number;
+  readonly kind: OpenEnum<HistoryKind>;
+  /** The originator: a node, or "user". */
+  readonly actor: NodeId | "user";
+  /** The caller behind "user". Absent for root, and in events from a fleet that had a machine of 0.1.0. */
+  readonly by?: string;
+  readonly node?: NodeId;
+  readonly replica?: number;
+  readonly promise?: PromiseId;
+  /** The human-readable reason. */
+  readonly cause: string;
+  /**
+   * For `broken` after a node's death: when the leader last had contact with that node, on the clock of
+   * `atMs`.
+   */
+  readonly heardMs?: number;
+  /** The commands that `cause` names, as data. Absent in events from a fleet that had a machine of 0.1.0. */
+  readonly helps?: readonly Advice[];
+}
+
+/** Returns a `by` field to spread into a request or event, or no field if the name is undefined. */
+export function byField(by: string | undefined): { readonly by?: string } {
+  return by === undefined ? {} : { by };
+}

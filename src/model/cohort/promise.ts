@@ -1,0 +1,191 @@
+/** A promise: a node's durable commitment to run one replica of one template. */
+import type { RunTerms } from "../jobs/job.ts";
+import type { Lineage } from "./charter.ts";
+import type { ReplicaNetwork } from "../network/endpoints.ts";
+import type { DeploymentId, GroupId, NodeId, PromiseId } from "../ids.ts";
+import type { LimitHits } from "../problems/limit-hits.ts";
+import type { Pin } from "../images/pin.ts";
+import type { Place } from "../scheduling/constraints.ts";
+import type { ReportedProblem } from "../problems/reported-problems.ts";
+import type { PortSpec, ReplicaTemplate } from "../deployment/spec.ts";
+
+/** The terms that a leader awards and a node records in its promise table. */
+export interface PromiseTerms {
+  readonly id: PromiseId;
+  readonly group: GroupId;
+  readonly deployment: DeploymentId;
+  readonly namespace: string;
+  readonly name: string;
+  /** The cohort's epoch; a node refuses an award of a lower epoch than one it has admitted for the deployment. */
+  readonly epoch: number;
+  /** The slot, from 0. */
+  readonly replica: number;
+  readonly templateHash: string;
+  readonly template: ReplicaTemplate;
+  /** The digests of the template's tags, as far as they are resolved. */
+  readonly pins?: readonly Pin[];
+  /** The images of the deployment's other versions. The node keeps those that it has. */
+  readonly keptImages?: readonly string[];
+  /** The replica may run only while it has a lease. */
+  readonly guarantee?: "exclusive";
+  /**
+   * Set if the replica replaces another. A container without a probe is then ready once its port accepts
+   * connections, or after this time.
+   */
+  readonly portWaitMs?: number;
+  /** For jobs: the try that this promise represents. */
+  readonly run?: RunTerms;
+}
+
+/**
+ * The lifecycle phases of a promise's instance, as its node reports them.
+ * - `admitted`: nothing has started yet.
+ * - `starting`: the image, network or container is being set up.
+ * - `backoff`: it exited or failed to start, and will be retried.
+ * - `completed`: it exited, and its restart policy does not restart it.
+ * - `stopped`: nothing of it remains on the node.
+ */
+export const instancePhases = [
+  "admitted",
+  "starting",
+  "running",
+  "backoff",
+  "completed",
+  "stopping",
+  "stopped",
+] as const;
+export type InstancePhase = (typeof instancePhases)[number];
+
+/**
+ * The phases of one container.
+ * - `waiting`: for its image, or for earlier containers.
+ * - `backoff`: it exited or failed to start, and will be retried.
+ * - `completed`: it exited and is not restarted.
+ * - `stopping`: the node is stopping it.
+ */
+export const containerPhases = [
+  "waiting",
+  "starting",
+  "running",
+  "backoff",
+  "completed",
+  "stopping",
+] as const;
+export type ContainerPhase = (typeof containerPhases)[number];
+
+/** The `lastEnd` of a container that a user restarted. Nodes of all releases must use exactly this text. */
+export const askedRestartCause = "a restart was asked for";
+
+/** The cause recorded when a container is stopped for its node's shutdown. */
+export const haltCause = "its machine was shut down";
+
+/** The cause recorded when a container is stopped for the final copy pass of a volume move. */
+export const moveCause = "stopped while its data moves";
+
+/** The `lastEnd` of a sidecar that the node has stopped. */
+export const sidecarStopCause = "stopped because the other containers have ended";
+
+/** Returns whether the node stopped the container for a reason that is unrelated to its process. */
+export function isPlannedEnd(cause: string | undefined): boolean {
+  return cause === haltCause || cause === moveCause || cause === sidecarStopCause;
+}
+
+export interface ContainerReport {
+  /** The container's name in the template. */
+  readonly name: string;
+  /** Whether this is an init container, which runs to completion before the others start. */
+  readonly isInit: boolean;
+  readonly phase: ContainerPhase;
+  /** Whether the container is running and passes its startup and readiness probes, if it has any. */
+  readonly ready: boolean;
+  /** The number of starts after the first. */
+  readonly restarts: number;
+  /** The last exit code. Also absent if the exit was not observed. */
+  readonly exitCode?: number;
+  /** Whether the last exit was an OOM kill. */
+  readonly oomKilled?: boolean;
+  /** Limit hits of the current run, if any. Logged only while every node supports the field. */
+  readonly limitHits?: LimitHits;
+  /** The human-readable reason for the last exit. It is kept after a restart. */
+  readonly lastEnd?: string;
+  /** The human-readable reason for the current phase. */
+  readonly message?: string;
+  /** The spec itself prevents the start. The container would fail on any node, so only a new spec helps. */
+  readonly needsChange?: true;
+  /** Digest of the image that runs. */
+  readonly imageDigest?: string;
+  /** The digest that the container's tag resolved to. Logged only while every node supports the field. */
+  readonly pin?: Pin;
+}
+
+/** Returns the first container of a completed replica that did not succeed. An unknown exit code, as after a power cut, is no success. */
+export function failedContainer<Container extends Pick<ContainerReport, "exitCode">>(
+  containers: readonly Container[],
+): Container | undefined {
+  return containers.find(({ exitCode }) => exitCode !== 0);
+}
+
+/** Returns whether a replica is ready or has succeeded. An unknown exit code is no success. */
+export function isReadyOrDone(replica: {
+  readonly ready: boolean;
+  readonly phase: string;
+  readonly containers: readonly Pick<ContainerReport, "exitCode">[];
+}): boolean {
+  return (
+    replica.ready || (replica.phase === "completed" && failedContainer(replica.containers) === undefined)
+  );
+}
+
+/** A node's latest report on one of its promises. A higher `seq` supersedes a lower one. */
+export interface InstanceReport {
+  readonly promise: PromiseId;
+  readonly seq: number;
+  readonly phase: InstancePhase;
+  /** Whether the replica is running and every running container is ready, so that it can receive traffic. */
+  readonly ready: boolean;
+  /** The sum over all containers. */
+  readonly restarts: number;
+  /** Exit code of the last run that ended. */
+  readonly exitCode?: number;
+  /** A human-readable reason: what failed, or what the node is waiting for. */
+  readonly message?: string;
+  /** When this phase began on the node, in wall-clock milliseconds since the Unix epoch. */
+  readonly sinceMs: number;
+  /** Digest of the image that the first container runs. */
+  readonly imageDigest?: string;
+  /** The template's ports with `anyPort`, as the node published them; absent when there are none. */
+  readonly chosenPorts?: readonly PortSpec[];
+  /** When a job's try finishes: the sealed tail of its output. */
+  readonly sealedOutput?: string;
+  /** Reported only while every node supports the field. */
+  readonly network?: ReplicaNetwork;
+  /** The problems that its program reports. Absent when there are none, and while a machine lacks `reportedProblemsSince`. */
+  readonly problems?: readonly ReportedProblem[];
+  /** Init containers first, as in the template; empty once it is being stopped. */
+  readonly containers: readonly ContainerReport[];
+}
+
+/**
+ * The `seq` of a report that a promise is not in the promise table. It exceeds any real sequence number,
+ * because such a report is final.
+ */
+export const absentSeq = 2 ** 40;
+
+/** Identifies a cohort and its members, so that a replica's node knows where to send reports. */
+export interface CohortRef {
+  readonly group: GroupId;
+  readonly deployment: DeploymentId;
+  readonly epoch: number;
+  /** `founder` and `first` make this a `Rank`. */
+  readonly founder?: NodeId;
+  readonly first?: Lineage;
+  /** The Raft term of the leader that sent this. */
+  readonly term: number;
+  readonly voters: readonly NodeId[];
+  /** The latest log index that this reflects, because messages can be reordered. Undefined if unknown. */
+  readonly asOf?: number;
+  /** The placement rules, including affinity to other deployments. Each replica's node enforces them. */
+  readonly place?: Place;
+  /** The lineages whose promises this one has inherited. Undefined if there are none. */
+  readonly groupsBefore?: readonly GroupId[];
+}

@@ -1,0 +1,30 @@
+/** Describes the differences between two specs, apart from the template and the replica count. */
+import { programsChange } from "./programs.ts";
+import { formatJob } from "../jobs/job.ts";
+import { areSamePrerequisites, formatPrerequisites } from "./start-order.ts";
+import { placeText, formatPlace } from "../scheduling/constraints.ts";
+import { reachChanges, type Reach } from "../network/reach.ts";
+import type { DeploymentSpec } from "./spec.ts";
+import { areSameUpdates, formatUpdatePolicy } from "./update-policy.ts";
+import { formatScale } from "./autoscaling.ts";
+
+type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
+
+/**
+ * Returns a phrase such as `application shop` for each change. The type requires every field, because a
+ * change without a phrase would go undetected. The text is stored in histories, so it must not change.
+ */
+export function changesBeside(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
+  const { application, after = {}, update = {}, place, guarantee } = spec;
+  const changes: Readonly<Record<Beside, string | false>> = {
+    scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,
+    application: application !== before.application && `application ${application ?? "none"}`,
+    after: !areSamePrerequisites(after, before.after) && `after ${formatPrerequisites(after) || "none"}`,
+    programs: programsChange(before.programs, spec.programs),
+    update: !areSameUpdates(update, before.update) && `update ${formatUpdatePolicy(update)}`,
+    place: placeText(place) !== placeText(before.place) && formatPlace(place),
+    guarantee: guarantee !== before.guarantee && `guarantee ${guarantee ?? "available"}`,
+    job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
+  };
+  return [...reachChanges(before, spec), ...Object.values(changes).filter((words) => words !== false)];
+}

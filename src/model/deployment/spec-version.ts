@@ -1,0 +1,122 @@
+/** Spec versions for optimistic concurrency: a write can name the version on which it is based. */
+import {
+  areSamePrerequisites,
+  parsePrerequisites,
+  formatPrerequisites,
+  type Prerequisites,
+} from "./start-order.ts";
+import { isEverywhere, parsePlaceText, placeText, type Place } from "../scheduling/constraints.ts";
+import { reachChanges, type Reach } from "../network/reach.ts";
+import { programsDigestOf, type Programs } from "./programs.ts";
+import type { DeploymentView } from "../views.ts";
+import { formatScale, type Scale } from "./autoscaling.ts";
+
+/**
+ * A template's hash identifies the running version. A rolling restart replaces all replicas without changing
+ * the template, so it appends `+` and the number of the declaration that requested it.
+ */
+export function restartedHash(templateHash: string, declaration: number): string {
+  return `${hashAlone(templateHash)}+${declaration}`;
+}
+
+/** Returns the number that `restartedHash` has put into a hash, or 0. */
+export function numberInHash(templateHash: string): number {
+  return Number(/\+(\d+)/.exec(templateHash)?.[1] ?? 0);
+}
+
+const strayMark = "+stray";
+
+/**
+ * Returns the hash for a replica that started with a different image than its version pins. An update treats
+ * it as another version.
+ */
+export function strayHash(templateHash: string): string {
+  return `${templateHash}${strayMark}`;
+}
+
+/** Returns the hash with which a replica was awarded. */
+export function awardedHash(templateHash: string): string {
+  return templateHash.endsWith(strayMark) ? templateHash.slice(0, -strayMark.length) : templateHash;
+}
+
+/** Returns the template's own hash, without the restart suffix. */
+export function hashAlone(templateHash: string): string {
+  return templateHash.split("+", 1)[0] ?? "";
+}
+
+export interface SpecVersion extends Reach {
+  readonly templateHash: string;
+  readonly replicas: number;
+  readonly scale?: Scale;
+  readonly after?: Prerequisites;
+  readonly place?: Place;
+  readonly programsDigest?: string;
+}
+
+/** A full spec has `programs` itself instead of its digest. */
+type Compared = SpecVersion & { readonly programs?: Programs };
+
+function digestIn({ programsDigest, programs }: Compared): string | undefined {
+  return programsDigest ?? programsDigestOf(programs);
+}
+
+/**
+ * Returns whether the nodes or the load determine the replica count. The declared count then only
+ * distinguishes 0 from running.
+ */
+export function hasOwnNumber({ place, scale }: Pick<SpecVersion, "place" | "scale">): boolean {
+  return isEverywhere(place) || scale !== undefined;
+}
+
+export function isSameVersion(one: Compared, other: Compared): boolean {
+  return (
+    one.templateHash === other.templateHash &&
+    (one.replicas === other.replicas || (hasOwnNumber(one) && one.replicas * other.replicas > 0)) &&
+    formatScale(one.scale) === formatScale(other.scale) &&
+    reachChanges(one, other).length === 0 &&
+    areSamePrerequisites(one.after, other.after) &&
+    placeText(one.place) === placeText(other.place) &&
+    digestIn(one) === digestIn(other)
+  );
+}
+
+/** Returns the version as an entity tag for ETag and If-Match (RFC 9110, section 8.8.3). */
+export function versionTag({ spec, templateHash }: DeploymentView): string {
+  const { allow = [], aliases = [], after, scale } = spec;
+  // An autoscaling step does not count as a new version.
+  const replicas =
+    scale === undefined
+      ? spec.replicas
+      : [Math.min(1, spec.replicas), scale.min, scale.max, scale.cpuPercent].join(":");
+  const mark = spec.private === true ? "!" : "";
+  const callers = allow.length === 0 ? [] : [allow.join()];
+  const order = after === undefined ? "" : `;${formatPrerequisites(after)}`;
+  const others = aliases.length === 0 ? "" : `~${aliases.join()}`;
+  const place = spec.place === undefined ? "" : `|${placeText(spec.place)}`;
+  const programs = spec.programs === undefined ? "" : `@${programsDigestOf(spec.programs)}`;
+  return `"${[replicas, templateHash, ...callers].join("-")}${order}${others}${mark}${place}${programs}"`;
+}
+
+/** The inverse of `versionTag`. Returns undefined for an invalid tag. */
+export function parseVersionTag(tag: string): SpecVersion | undefined {
+  const [, replicas, min, max, cpuPercent, templateHash, allow, order, aliases, mark, place, programsDigest] =
+    /^"(\d{1,9})(?::([1-9]\d{0,4}):([1-9]\d{0,4}):([1-9]\d{0,3}))?-([0-9a-f]{1,110}(?:\+\d{1,16})?)(?:-([a-z0-9/*,-]{1,16384}))?(?:;([a-z0-9/,=-]{1,16384}))?(?:~([a-z0-9_.,-]{1,16384}))?(!)?(?:\|([A-Za-z0-9_.,/!=|-]{1,16384}))?(?:@([0-9a-f]{16}))?"$/.exec(
+      tag,
+    ) ?? [];
+  const after = order === undefined ? undefined : parsePrerequisites(order);
+  if (replicas === undefined || templateHash === undefined || (order !== undefined && after === undefined))
+    return undefined;
+  return {
+    templateHash,
+    replicas: Number(replicas),
+    ...(min === undefined
+      ? {}
+      : { scale: { min: Number(min), max: Number(max), cpuPercent: Number(cpuPercent) } }),
+    ...(allow === undefined ? {} : { allow: allow.split(",") }),
+    ...(mark === undefined ? {} : { private: true }),
+    ...(aliases === undefined ? {} : { aliases: aliases.split(",") }),
+    ...(after === undefined ? {} : { after }),
+    ...(place === undefined ? {} : { place: parsePlaceText(place) }),
+    ...(programsDigest === undefined ? {} : { programsDigest }),
+  };
+}

@@ -1,0 +1,439 @@
+/**
+ * The spec of a deployment, after parsing, validation and defaults. The meaning of an absent field is
+ * documented at that field. The tables below the types hold further metadata for each field.
+ */
+import type { Programs } from "./programs.ts";
+import type { JobSpec } from "../jobs/job.ts";
+import type { Device } from "../container/device.ts";
+import type { DeploymentName } from "../ids.ts";
+import type { Prerequisites } from "./start-order.ts";
+import type { Place } from "../scheduling/constraints.ts";
+import type { Probes, StopHook } from "../container/probe.ts";
+import type { Reach } from "../network/reach.ts";
+import type { UpdatePolicy } from "./update-policy.ts";
+import type { ApiScope } from "../permissions/program.ts";
+import type { Scale } from "./autoscaling.ts";
+import type { ConfigCopy, FromConfig } from "../storage/config.ts";
+
+export const protocols = ["tcp", "udp"] as const;
+export type Protocol = (typeof protocols)[number];
+
+/** A port on which the container listens, and how it is published. */
+export interface PortSpec {
+  readonly container: number;
+  /** The host port, or `anyPort`. Undefined if the port is not published. */
+  readonly published?: number;
+  /** Publishes the port only to the node itself. By default it is published on every address. */
+  readonly local?: true;
+  /**
+   * Publishes the port only on this address, and so only on nodes that have it. The address is in canonical
+   * form, such as `192.0.2.7` or `2001:db8::7`. Cannot be combined with `local` or `anyPort`.
+   */
+  readonly address?: string;
+  /**
+   * Publishes the port only on nodes that run a replica, and routes it to that replica, which limits each
+   * node to one. By default the port is on every node and routes to any ready replica. Cannot be combined
+   * with `anyPort`, which implies it.
+   */
+  readonly direct?: true;
+  readonly protocol: Protocol;
+}
+
+/** The `published` value that lets the node choose a free port and report it. */
+export const anyPort = 0;
+
+/** What one replica reserves on its node; 0 means nothing is reserved and no limit is set. */
+export interface Resources {
+  /** Thousandths of a core. */
+  readonly cpuMillis: number;
+  readonly memoryBytes: number;
+}
+
+/** One container's resource limits. Except for `pids`, 0 means no limit. */
+export interface ContainerResources extends Resources {
+  /** The reservation on the node. Defaults to the limit, and never exceeds a limit that is set. */
+  readonly reservedCpuMillis?: number;
+  readonly reservedMemoryBytes?: number;
+  /**
+   * Maximum number of processes and threads. Always set, so that no container can exhaust the node's pids.
+   */
+  readonly pids: number;
+  /** Maximum size of the container's writable layer and logs. */
+  readonly ephemeralBytes: number;
+}
+
+/** When an exited container is restarted: always, only after a failure, or never. */
+export const restartPolicies = ["always", "on-failure", "never"] as const;
+export type RestartPolicy = (typeof restartPolicies)[number];
+
+/** When a new version resolves a tag at its registry: if the node lacks the image, always, or never. */
+export const pullPolicies = ["missing", "always", "never"] as const;
+export type PullPolicy = (typeof pullPolicies)[number];
+
+/**
+ * Mount propagation for a bind mount: from the host to the container (`slave`), or in both directions
+ * (`shared`).
+ */
+export const propagations = ["slave", "shared"] as const;
+export type Propagation = (typeof propagations)[number];
+
+/** A mount in the container's file system. Targets are absolute, normalized paths, and may be nested. */
+export type Mount =
+  /** A named directory that the node manages. It outlives replicas, and stays on its node. */
+  | {
+      readonly kind: "volume";
+      readonly volume: string;
+      readonly target: string;
+      readonly readOnly: boolean;
+      /**
+       * The data is disposable, so the replica may move to another node with an empty volume. By default it
+       * stays with its data.
+       */
+      readonly cache?: true;
+      /** Each replica gets its own volume. By default, the replicas on one node share it. */
+      readonly perReplica?: true;
+      /**
+       * The volume belongs to the namespace. All deployments that mount it see one directory, and so run on
+       * the node that has it. Cannot be combined with `cache` or `perReplica`.
+       */
+      readonly shared?: true;
+      /** The relative, normalized path within the volume to mount. Defaults to the whole volume. */
+      readonly subpath?: string;
+    }
+  /** A bind mount of a host path. */
+  | {
+      readonly kind: "bind";
+      readonly source: string;
+      readonly target: string;
+      readonly readOnly: boolean;
+      /**
+       * By default, later mounts do not propagate, unless the source contains the host's whole file system.
+       */
+      readonly propagation?: Propagation;
+    }
+  /**
+   * A tmpfs, which counts towards the container's memory. Size 0 means the kernel's default of half the
+   * host's memory.
+   */
+  | { readonly kind: "tmpfs"; readonly target: string; readonly sizeBytes: number };
+
+/**
+ * A read-only file that is written before the container starts, with literal content or the content of a
+ * config.
+ */
+export interface FileSpec {
+  readonly path: string;
+  /**
+   * Sealed for a secret file (secret-file.ts). If undefined when a secret file is applied, the current
+   * content is kept.
+   */
+  readonly content?: string;
+  /** The content is binary: base64, unless it is sealed. */
+  readonly binary?: true;
+  /** Permission bits, such as 0o644. */
+  readonly mode: number;
+  /** `user[:group]`, as names from the image or as numbers. Defaults to the container's user. */
+  readonly owner?: string;
+  /**
+   * The content is never shown, and is kept in memory on the replica's node. By default it is stored in the
+   * spec as plain text.
+   */
+  readonly secret?: true;
+  /** The config or secret that provides the content. Excludes `content` and `secret`. */
+  readonly from?: string;
+  /**
+   * With `from`: a new version is written into the file, and the container gets this signal. By default the
+   * replica is replaced instead.
+   */
+  readonly reload?: string;
+}
+
+/** Upper-case names without CAP_, or `ALL`. The defaults are Docker's. */
+export interface Capabilities {
+  readonly add: readonly string[];
+  readonly drop: readonly string[];
+}
+
+/** Log rotation: the size of each file, and how many files are kept. */
+export interface LogLimits {
+  readonly fileBytes: number;
+  readonly files: number;
+}
+
+/** Settings that the agent passes to the runtime unchanged. */
+export interface RuntimeSettings {
+  readonly capabilities: Capabilities;
+  readonly readOnlyRoot: boolean;
+  /** Whether processes may gain privileges through setuid executables. Off by default. */
+  readonly allowNewPrivileges: boolean;
+  /** Whether root in the container maps to an unprivileged host user. */
+  readonly userNamespace: boolean;
+  /** Runs a small init as PID 1, which cleans up leftover processes and forwards signals. */
+  readonly init?: true;
+  /** Keeps standard input open for attached clients. By default the container has none. */
+  readonly stdin?: true;
+  /** Allocates a terminal. All output is then `stdout`. */
+  readonly terminal?: true;
+  /** `SOFT:HARD` values, keyed by the names in `ulimitNumbers`. Each part is a number or `unlimited`. */
+  readonly ulimits?: Readonly<Record<string, string>>;
+  /**
+   * Gives the container the host's full root privileges: all capabilities and devices, with nothing masked,
+   * read-only or filtered.
+   */
+  readonly privileged?: true;
+  /** Disables the seccomp filter. By default, the system calls that Docker blocks are blocked. */
+  readonly allSystemCalls?: true;
+  /** Sorted supplementary groups, as names from the image or as numbers. Defaults to the image's groups. */
+  readonly groups?: readonly string[];
+  /** Host devices, in addition to the standard devices of every container. */
+  readonly devices?: readonly Device[];
+  readonly files: readonly FileSpec[];
+  readonly logs: LogLimits;
+}
+
+export interface ContainerTemplate extends RuntimeSettings {
+  /** Unique among the replica's containers. */
+  readonly name: string;
+  readonly image: string;
+  readonly pull: PullPolicy;
+  /** Replaces the image's entrypoint; undefined keeps it. */
+  readonly entrypoint?: readonly string[];
+  /** Replaces the image's command (its arguments); undefined keeps it. */
+  readonly command?: readonly string[];
+  /** Added to the image's environment, overriding variables with the same name. */
+  readonly env: Readonly<Record<string, string | FromConfig>>;
+  /** Defaults to the image's working directory. */
+  readonly workingDirectory?: string;
+  /** `user[:group]`, as names or numbers. Defaults to the image's user. */
+  readonly user?: string;
+  readonly resources: ContainerResources;
+  readonly ports: readonly PortSpec[];
+  readonly probes: Probes;
+  readonly preStop?: StopHook;
+  /** The container runs for as long as the others do, and does not affect the replica's result. */
+  readonly sidecar?: true;
+  /** A name such as SIGTERM. Defaults to the image's stop signal. */
+  readonly stopSignal?: string;
+  readonly mounts: readonly Mount[];
+}
+
+/**
+ * Alternatives to the default network. `host` uses the host's network, `none` has no network, and `internal`
+ * reaches only the fleet's replicas.
+ */
+export const networkModes = ["host", "none", "internal"] as const;
+export type NetworkMode = (typeof networkModes)[number];
+
+/** The value, as in Docker, that makes a replica share a namespace with the host. */
+export const ofMachine = "host";
+
+/** Overrides for the host's resolv.conf(5) settings. The fleet's own names resolve regardless of them. */
+export interface Resolvers {
+  /** IP addresses of the DNS servers for external names, in order of preference. */
+  readonly servers?: readonly string[];
+  /** Search domains, which are tried after the fleet's. */
+  readonly domains?: readonly string[];
+  readonly options?: readonly string[];
+}
+
+/** The entry in `domains` that means no search domain, as in Docker. */
+export const noDomain = ".";
+
+/** `NAME:ADDRESS`, such as `db.example.com:192.0.2.7`; the address may be `nodeAsHost`. */
+export type ExtraHost = string;
+
+/** Stands for the address at which a replica reaches its node, as in Docker. */
+export const nodeAsHost = "host-gateway";
+
+/**
+ * Settings that all containers of a replica share. The agent passes them to the runtime with each container.
+ */
+export interface SharedSettings {
+  /** Size of the /dev/shm that the containers share. Defaults to `sharedMemoryBytesDefault`. */
+  readonly sharedMemoryBytes?: number;
+  /** Sorted additional entries for /etc/hosts. */
+  readonly extraHosts?: readonly ExtraHost[];
+  /** Sysctls of the replica's network and IPC namespaces, such as `net.core.somaxconn`. */
+  readonly sysctls?: Readonly<Record<string, string>>;
+  /** Defaults to the host's settings. */
+  readonly resolvers?: Resolvers;
+}
+
+/**
+ * A run for a waiting client. Its process starts when a client attaches, and the leader deletes it
+ * afterwards.
+ */
+export interface OneOff {
+  /** The deployment in the same namespace whose network access and volumes the one-off uses. */
+  readonly from?: string;
+  /** The replica of `from` whose data it mounts. Defaults to 0. */
+  readonly replica?: number;
+}
+
+/**
+ * The definition of every replica of a deployment. Its hash identifies the version: replicas are not replaced
+ * while the hash is unchanged.
+ */
+export interface ReplicaTemplate extends SharedSettings {
+  readonly labels: Readonly<Record<string, string>>;
+  /** Containers that run to successful completion, one after another, before any of `containers` starts. */
+  readonly initContainers: readonly ContainerTemplate[];
+  /** At least one; they share network, host name and IPC. Started in this order, stopped in the reverse. */
+  readonly containers: readonly ContainerTemplate[];
+  readonly restart: RestartPolicy;
+  /** Maximum number of restarts per container, after which it stays exited. Unlimited if undefined. */
+  readonly restartLimit?: number;
+  /** Milliseconds between the stop signal and SIGKILL. */
+  readonly stopTimeoutMs: number;
+  /** The name of a runtime on the node, such as `runc`. Defaults to the node's default runtime. */
+  readonly runtime?: string;
+  /** Defaults to the deployment's name and the replica's number. */
+  readonly hostname?: string;
+  /** By default, the replica has its own network namespace with outbound access. */
+  readonly networkMode?: NetworkMode;
+  /** Shares the host's PID namespace. By default, each container has its own. */
+  readonly pid?: typeof ofMachine;
+  /** Shares the host's IPC namespace and /dev/shm. By default, the replica has its own. */
+  readonly ipc?: typeof ofMachine;
+  /** If undefined, the replica starts automatically and stays until it is deleted. */
+  readonly oneOff?: OneOff;
+  /** The scope of the replica's own API socket. If undefined, it has no socket. */
+  readonly api?: ApiScope;
+  /**
+   * A copy of each config that the template uses, sorted by name. Muster adds these, and they are not part of
+   * the hash. Undefined if it uses none.
+   */
+  readonly configs?: readonly ConfigCopy[];
+}
+
+export interface DeploymentSpec extends Reach {
+  readonly namespace: string;
+  readonly name: string;
+  readonly replicas: number;
+  /** Autoscaling settings. If undefined, the replica count is fixed. */
+  readonly scale?: Scale;
+  readonly template: ReplicaTemplate;
+  /**
+   * The application in this namespace to which the deployment belongs. It lets an apply detect deployments
+   * that were removed from the application.
+   */
+  readonly application?: string;
+  /** The states that other deployments must reach before the first replica starts. */
+  readonly after?: Prerequisites;
+  /** Settings for programs, such as the ingress, that act on this deployment. */
+  readonly programs?: Programs;
+  /** The defaults are in `update-policy.ts`. */
+  readonly update?: UpdatePolicy;
+  /** By default, replicas run on any node with enough capacity. */
+  readonly place?: Place;
+  /**
+   * At most one instance of each replica runs (lease.ts). By default, a lost replica is replaced as soon as
+   * possible.
+   */
+  readonly guarantee?: "exclusive";
+  /** If undefined, the deployment is a service, whose replicas run continuously. */
+  readonly job?: JobSpec;
+}
+
+/**
+ * The protocol version (protocol.ts) that added each optional field of a spec. The type requires every field,
+ * because one without a version would reach nodes that drop it.
+ */
+type Since<Shape> = {
+  readonly [Field in keyof Shape as object extends Pick<Shape, Field> ? Field : never]-?: number;
+};
+
+export const portSince: Since<PortSpec> = { published: 2, local: 2, address: 2, direct: 3 };
+export const resourcesSince: Since<ContainerResources> = { reservedCpuMillis: 2, reservedMemoryBytes: 2 };
+export const probesSince: Since<Probes> = { startup: 2, readiness: 2, liveness: 2, asksImage: 2 };
+export const fileSince: Since<FileSpec> = { content: 2, owner: 2, secret: 2, from: 3, reload: 3, binary: 4 };
+export const mountSince: {
+  readonly [Kind in Mount["kind"]]: Since<Extract<Mount, { readonly kind: Kind }>>;
+} = {
+  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3 },
+  bind: { propagation: 2 },
+  tmpfs: {},
+};
+export const containerSince: Since<ContainerTemplate> = {
+  entrypoint: 2,
+  command: 2,
+  workingDirectory: 2,
+  user: 2,
+  preStop: 2,
+  sidecar: 4,
+  stopSignal: 2,
+  stdin: 2,
+  terminal: 2,
+  init: 2,
+  ulimits: 2,
+  privileged: 2,
+  allSystemCalls: 2,
+  groups: 2,
+  devices: 2,
+};
+export const replicaSince: Since<ReplicaTemplate> = {
+  runtime: 2,
+  hostname: 2,
+  restartLimit: 2,
+  sharedMemoryBytes: 2,
+  extraHosts: 2,
+  sysctls: 2,
+  networkMode: 2,
+  resolvers: 2,
+  pid: 2,
+  ipc: 2,
+  oneOff: 3,
+  api: 3,
+  configs: 3,
+};
+export const deploymentSince: Since<DeploymentSpec> = {
+  scale: 3,
+  allow: 2,
+  private: 2,
+  aliases: 2,
+  programs: 3,
+  application: 2,
+  after: 2,
+  update: 2,
+  place: 2,
+  guarantee: 2,
+  job: 3,
+};
+
+/** The runtime settings that a container can request. */
+export type Setting = keyof RuntimeSettings | keyof SharedSettings | "mounts" | "ephemeralBytes";
+
+/**
+ * Describes each setting that needs a separate root file system, which the runtime `process` therefore
+ * refuses. Undefined means that this runtime supports it. The type requires every setting, so that none is
+ * silently ignored.
+ */
+export const treeNeeds: Readonly<Record<Setting, string | undefined>> = {
+  mounts: "mounts",
+  files: "files",
+  readOnlyRoot: "a read-only root",
+  userNamespace: "a user namespace",
+  init: "an init",
+  terminal: "a terminal",
+  privileged: "a privileged container",
+  groups: "supplementary groups",
+  devices: "device mappings",
+  ephemeralBytes: "a disk limit",
+  sharedMemoryBytes: "a /dev/shm size",
+  extraHosts: "extra /etc/hosts entries",
+  sysctls: "sysctls",
+  resolvers: "custom DNS resolvers",
+  capabilities: undefined,
+  allowNewPrivileges: undefined,
+  stdin: undefined,
+  ulimits: undefined,
+  allSystemCalls: undefined,
+  logs: undefined,
+};
+
+/** Maximum number of replicas per deployment. */
+export const replicasMax = 10_000;
+
+export function deploymentName(spec: { readonly namespace: string; readonly name: string }): DeploymentName {
+  return `${spec.namespace}/${spec.name}`;
+}

@@ -1,0 +1,334 @@
+/** Template defaults, constructors, and properties derived from a template. */
+import { defined } from "../assert.ts";
+import { machineAccessOf, processRuntime } from "../permissions/machine-access.ts";
+import type { Place } from "../scheduling/constraints.ts";
+import type { PlacementRequest } from "../scheduling/offers.ts";
+import {
+  deploymentName,
+  ofMachine,
+  treeNeeds,
+  type ContainerResources,
+  type ContainerTemplate,
+  type Mount,
+  type PortSpec,
+  type ReplicaTemplate,
+  type Resources,
+  type Setting,
+  type SharedSettings,
+} from "./spec.ts";
+import { formatCopy, isReloaded } from "../storage/config.ts";
+
+export const stopTimeoutMsDefault = 10_000;
+
+/** The default name of a replica's only container. */
+export const mainContainerName = "main";
+
+/** High enough for typical containers, and low enough to protect the node. */
+export const pidsDefault = 4_096;
+
+/** Docker's default size of /dev/shm. */
+export const sharedMemoryBytesDefault = 64 * 1024 * 1024;
+
+/**
+ * The highest uid or gid that a container can run as. This is runc's limit, which is lower than the kernel's.
+ */
+export const userIdMax = 2 ** 31 - 1;
+
+export const containerResourcesDefault: ContainerResources = {
+  cpuMillis: 0,
+  memoryBytes: 0,
+  pids: pidsDefault,
+  ephemeralBytes: 0,
+};
+
+/** Defaults for every container field except the image. */
+export const containerDefaults: Omit<ContainerTemplate, "image"> = {
+  name: mainContainerName,
+  pull: "missing",
+  env: {},
+  resources: containerResourcesDefault,
+  ports: [],
+  probes: {},
+  capabilities: { add: [], drop: [] },
+  readOnlyRoot: false,
+  allowNewPrivileges: false,
+  userNamespace: false,
+  mounts: [],
+  files: [],
+  logs: { fileBytes: 10 * 1024 * 1024, files: 3 },
+};
+
+export const templateDefaults: Omit<ReplicaTemplate, "containers"> = {
+  labels: {},
+  initContainers: [],
+  restart: "always",
+  stopTimeoutMs: stopTimeoutMsDefault,
+};
+
+/** Returns the template of a replica with one container. */
+export function singleContainer(
+  container: Partial<ContainerTemplate> & Pick<ContainerTemplate, "image">,
+  replica: Partial<ReplicaTemplate> = {},
+): ReplicaTemplate {
+  return { ...templateDefaults, ...replica, containers: [{ ...containerDefaults, ...container }] };
+}
+
+/** Returns the first container, which represents the replica wherever only one can. */
+export function mainContainer(template: ReplicaTemplate): ContainerTemplate {
+  return defined(template.containers[0], "a replica's first container");
+}
+
+/** Returns the resources that a container reserves on its node. They default to its limits. */
+export function reservationOf({
+  cpuMillis,
+  memoryBytes,
+  reservedCpuMillis = cpuMillis,
+  reservedMemoryBytes = memoryBytes,
+}: ContainerResources): Resources {
+  return { cpuMillis: reservedCpuMillis, memoryBytes: reservedMemoryBytes };
+}
+
+/**
+ * Returns a replica's reservation: the sum over its containers, or the largest init container if that is
+ * greater.
+ */
+export function requestOf({ containers, initContainers }: ReplicaTemplate): Resources {
+  let cpuMillis = 0;
+  let memoryBytes = 0;
+  for (const { resources } of containers) {
+    const reserved = reservationOf(resources);
+    cpuMillis += reserved.cpuMillis;
+    memoryBytes += reserved.memoryBytes;
+  }
+  for (const { resources } of initContainers) {
+    const reserved = reservationOf(resources);
+    cpuMillis = Math.max(cpuMillis, reserved.cpuMillis);
+    memoryBytes = Math.max(memoryBytes, reserved.memoryBytes);
+  }
+  return { cpuMillis, memoryBytes };
+}
+
+/** Returns the ports of all containers, which share the replica's network. */
+export function portsOf({ containers }: ReplicaTemplate): readonly PortSpec[] {
+  return containers.flatMap(({ ports }) => ports);
+}
+
+const defaults: Readonly<Record<string, unknown>> = { ...containerDefaults, ...containerResourcesDefault };
+
+/** Returns whether a field of a container, or of its resources, differs from the default. */
+export function asksFor(container: object, key: string): boolean {
+  const value: unknown = Reflect.get(container, key);
+  return value !== undefined && JSON.stringify(value) !== JSON.stringify(defaults[key]);
+}
+
+/** Returns the settings that the runtime `process` cannot support. */
+export function treeNeedsOf(
+  settings: Partial<Record<Setting, unknown>>,
+): readonly { readonly key: string; readonly words: string }[] {
+  return Object.entries(treeNeeds).flatMap(([key, words]) =>
+    words !== undefined && asksFor(settings, key) ? [{ key, words }] : [],
+  );
+}
+
+/** Returns the settings for the runtime, without those that the agent handles itself. */
+export function sharedOf({
+  labels: _labels,
+  initContainers: _initContainers,
+  containers: _containers,
+  restart: _restart,
+  restartLimit: _restartLimit,
+  stopTimeoutMs: _stopTimeoutMs,
+  runtime: _runtime,
+  hostname: _hostname,
+  networkMode: _networkMode,
+  pid: _pid,
+  ipc: _ipc,
+  oneOff: _oneOff,
+  ...shared
+}: ReplicaTemplate): SharedSettings {
+  return shared;
+}
+
+/**
+ * Returns the DNS servers for external names: none for an internal network, and undefined for the host's
+ * resolvers.
+ */
+export function resolversOf({ networkMode, resolvers }: ReplicaTemplate): readonly string[] | undefined {
+  return networkMode === "internal" ? [] : resolvers?.servers;
+}
+
+/** Host namespaces that a replica's containers can join instead of having their own. */
+export type MachineNamespace = "network" | "pid" | "ipc";
+
+export function machineNamespacesOf({ networkMode, pid, ipc }: ReplicaTemplate): readonly MachineNamespace[] {
+  return [
+    ...(networkMode === ofMachine ? (["network"] as const) : []),
+    ...(pid === ofMachine ? (["pid"] as const) : []),
+    ...(ipc === ofMachine ? (["ipc"] as const) : []),
+  ];
+}
+
+/** The placeholder image name for a runtime that uses no images. */
+export const noImageName = "none";
+
+export function needsImages({ runtime }: ReplicaTemplate): boolean {
+  return runtime !== processRuntime;
+}
+
+export type VolumeMount = Extract<Mount, { kind: "volume" }>;
+
+export function volumeMountsOf({ mounts }: ContainerTemplate): readonly VolumeMount[] {
+  return mounts.filter((mount) => mount.kind === "volume");
+}
+
+export function allVolumeMountsOf({ initContainers, containers }: ReplicaTemplate): readonly VolumeMount[] {
+  return [...initContainers, ...containers].flatMap(volumeMountsOf);
+}
+
+/** Returns whether the template mounts a volume with persistent data, as opposed to a cache. */
+export function keepsData(template: ReplicaTemplate): boolean {
+  return allVolumeMountsOf(template).some(({ cache }) => cache !== true);
+}
+
+/** Returns the distinct names of the volumes with persistent data. */
+export function dataVolumesOf(template: ReplicaTemplate): readonly string[] {
+  return [
+    ...new Set(allVolumeMountsOf(template).flatMap(({ cache, volume }) => (cache === true ? [] : volume))),
+  ];
+}
+
+/** Like `keepsData`, but ignores shared volumes. */
+export function keepsOwnData(template: ReplicaTemplate): boolean {
+  return allVolumeMountsOf(template).some(({ cache, shared }) => cache !== true && shared !== true);
+}
+
+/** A volume of a namespace, as `shop/data`. */
+export type SharedVolume = string;
+
+/** Returns the distinct shared volumes that the template mounts. */
+export function sharedVolumesOf({
+  namespace,
+  template,
+}: {
+  readonly namespace: string;
+  readonly template: ReplicaTemplate;
+}): readonly SharedVolume[] {
+  const shared = allVolumeMountsOf(template).filter((mount) => mount.shared === true);
+  return [...new Set(shared.map(({ volume }) => `${namespace}/${volume}`))];
+}
+
+/**
+ * Returns a volume's name on the node, within its owner. The replica suffix cannot collide, because users'
+ * volume names contain no dot.
+ */
+export function volumeName({ volume, perReplica }: VolumeMount, replica: number): string {
+  return perReplica === true ? `${volume}.${replica}` : volume;
+}
+
+/** Returns the distinct images, in the order in which they are needed. */
+export function imagesOf(template: ReplicaTemplate): readonly string[] {
+  if (!needsImages(template)) return [];
+  const { initContainers, containers } = template;
+  return [...new Set([...initContainers, ...containers].map(({ image }) => image))];
+}
+
+/** The host ports that a replica needs. */
+export interface PortNeeds {
+  readonly ports: readonly PortSpec[];
+  /**
+   * The replica binds host ports itself or has direct ports, which limits each node to one replica. Otherwise
+   * ports route to any replica.
+   */
+  readonly holdsPorts?: true;
+}
+
+export function portNeedsOf(template: ReplicaTemplate): PortNeeds {
+  const ports = portsOf(template);
+  if (template.networkMode !== ofMachine)
+    return ports.some(({ direct }) => direct === true) ? { ports, holdsPorts: true } : { ports };
+  return { ports: ports.map((port) => ({ ...port, published: port.container })), holdsPorts: true };
+}
+
+/** Returns a replica's requirements on its node. */
+export function needsOf(
+  template: ReplicaTemplate,
+): PortNeeds & Pick<PlacementRequest, "resources" | "images" | "access"> {
+  const access = machineAccessOf(template);
+  return {
+    resources: requestOf(template),
+    ...portNeedsOf(template),
+    images: imagesOf(template),
+    ...(access.length === 0 ? {} : { access }),
+  };
+}
+
+/** Returns the host paths that the containers bind-mount. */
+export function boundPathsOf({ initContainers, containers }: ReplicaTemplate): readonly string[] {
+  const mounts = [...initContainers, ...containers].flatMap((container) => container.mounts);
+  return [...new Set(mounts.flatMap((mount) => (mount.kind === "bind" ? mount.source : [])))];
+}
+
+/** Returns the requirements for a request for offers. */
+export function callNeedsOf(spec: {
+  readonly namespace: string;
+  readonly name: string;
+  readonly template: ReplicaTemplate;
+  readonly place?: Place;
+}): Omit<PlacementRequest, "deployment" | "count"> {
+  const volumes = sharedVolumesOf(spec);
+  const paths = boundPathsOf(spec.template);
+  return {
+    ...needsOf(spec.template),
+    ...(volumes.length === 0 ? {} : { volumes }),
+    ...(paths.length === 0 ? {} : { paths }),
+    name: deploymentName(spec),
+    ...(spec.place === undefined ? {} : { place: spec.place }),
+  };
+}
+
+/** Returns the first image and a count of the others, for a table row. */
+export function formatImages(template: ReplicaTemplate): string {
+  const { image } = mainContainer(template);
+  const more = template.containers.length - 1;
+  return more === 0 ? image : `${image} and ${more} more`;
+}
+
+/** Like `formatImages`, plus the config versions, which may be the only difference between two versions. */
+export function versionContents(template: ReplicaTemplate): string {
+  const fixed = (template.configs ?? []).filter(({ name }) => !isReloaded(template, name));
+  return [formatImages(template), ...fixed.map(formatCopy)].join(", ");
+}
+
+/**
+ * Returns whether two instances may run at the same time, because they share no writable data or exclusive
+ * resource.
+ */
+export function canOverlap(template: ReplicaTemplate): boolean {
+  return !isSolitary(template) && !keepsData(template);
+}
+
+/**
+ * Returns whether an update may start the new replica before it stops this one. With an explicit
+ * `start-first`, the user vouches that two processes may use the shared volumes concurrently. A direct port
+ * rules it out, because the port would have to move to another node.
+ */
+export function canUpdateBeside(template: ReplicaTemplate, order: string | undefined): boolean {
+  const isDataInWay = order === "start-first" ? keepsOwnData(template) : keepsData(template);
+  return (
+    order !== "stop-first" &&
+    !isDataInWay &&
+    !isSolitary(template) &&
+    portNeedsOf(template).holdsPorts !== true
+  );
+}
+
+/** Returns whether the replica must not overlap with another instance, regardless of its volumes. */
+function isSolitary(template: ReplicaTemplate): boolean {
+  const containers = [...template.initContainers, ...template.containers];
+  const isAlone = containers.some(
+    ({ devices, mounts }) =>
+      devices !== undefined || mounts.some((mount) => mount.kind === "bind" && !mount.readOnly),
+  );
+  // In the host's network, both instances would bind the same ports, including undeclared ones.
+  return template.restart === "never" || template.networkMode === "host" || isAlone;
+}

@@ -1,0 +1,129 @@
+/**
+ * Ordering within one apply: an update waits for exactly the versions of its prerequisites that were applied
+ * with it.
+ */
+import type { DeploymentName } from "../ids.ts";
+import { isReached, type Milestone, type Standing } from "./start-order.ts";
+
+/** A prerequisite's version, as returned by the write that declared it. */
+export interface AwaitedVersion {
+  /** Empty if the version has not been declared yet. */
+  readonly templateHash: string;
+  /**
+   * The write's log position. Earlier reports from the cohort are about earlier versions, even if they have
+   * the same hash.
+   */
+  readonly epoch: number;
+  readonly index: number;
+}
+
+export type AwaitedVersions = Readonly<Record<DeploymentName, AwaitedVersion>>;
+
+export const undeclaredVersion: AwaitedVersion = { templateHash: "", epoch: 0, index: 0 };
+
+/** Ordering options that accompany a declaration. Logged only while every node supports them. */
+export interface DeclaredOrder {
+  /**
+   * Versions of the deployments in `after`. The new version starts only once these have reached their
+   * milestones.
+   */
+  readonly afterVersions?: AwaitedVersions;
+  /** Replaces the replicas even if the template is unchanged, so that a job runs again. */
+  readonly runsAgain?: true;
+}
+
+export function orderOf({ afterVersions, runsAgain }: DeclaredOrder): DeclaredOrder {
+  return {
+    ...(afterVersions === undefined || Object.keys(afterVersions).length === 0 ? {} : { afterVersions }),
+    ...(runsAgain === undefined ? {} : { runsAgain }),
+  };
+}
+
+export function hasOrder(declared: DeclaredOrder): boolean {
+  return Object.keys(orderOf(declared)).length > 0;
+}
+
+export function isSameAwaited(one: AwaitedVersion | undefined, other: AwaitedVersion | undefined): boolean {
+  return (
+    one?.templateHash === other?.templateHash && one?.epoch === other?.epoch && one?.index === other?.index
+  );
+}
+
+/**
+ * The states of a version. `idle` also applies while replicas of another version serve, and `paused` if they
+ * will keep serving. `stopped` means that no replica is desired.
+ */
+export const versionStandings = ["idle", "started", "ready", "ended", "failed", "paused", "stopped"] as const;
+
+/** Maximum length of a cause in an endpoint list. */
+export const listedCauseMax = 500;
+
+/** The version status in a deployment's endpoint list. */
+export interface ListedVersion {
+  readonly templateHash: string;
+  readonly standing: (typeof versionStandings)[number];
+  /**
+   * The log index of the last write. Every write thus changes the list, whose index then shows that it
+   * includes the write.
+   */
+  readonly writeIndex: number;
+  /** The hash of an update that is itself waiting for other deployments. */
+  readonly heldHash?: string;
+  /** The newest version that will never reach its milestone: the desired one, or one that was rolled back. */
+  readonly failure?: { readonly templateHash: string; readonly cause: string };
+}
+
+/** The part of an endpoint list that matters to deployments waiting for a version. */
+export interface ReportedVersion {
+  readonly epoch: number;
+  readonly index: number;
+  /** Undefined if the leader runs an earlier release. */
+  readonly version?: ListedVersion;
+}
+
+export type Verdict =
+  | { readonly kind: "reached" | "missing" }
+  | { readonly kind: "waiting"; readonly hindrance?: string }
+  /** `words` is a phrase whose subject is the prerequisite. It is stored in histories. */
+  | { readonly kind: "failed"; readonly words: string; readonly cause?: string };
+
+function isNoOlder({ epoch, index }: ReportedVersion, awaited: AwaitedVersion): boolean {
+  return epoch === awaited.epoch ? index >= awaited.index : epoch > awaited.epoch;
+}
+
+/** Evaluates a prerequisite of a held update, which accepts only the exact awaited version. */
+export function verdictOn(
+  awaited: AwaitedVersion,
+  milestone: Milestone,
+  heard: ReportedVersion | "missing" | undefined,
+): Verdict {
+  if (heard === "missing" || awaited.templateHash === "") return { kind: "missing" };
+  if (heard === undefined || !isNoOlder(heard, awaited)) return { kind: "waiting" };
+  if (heard.version === undefined)
+    return { kind: "waiting", hindrance: "its steward runs an earlier release" };
+  const { templateHash, standing, heldHash, failure } = heard.version;
+  if (heldHash === awaited.templateHash) return { kind: "waiting" };
+  const isWanted = templateHash === awaited.templateHash;
+  if (failure?.templateHash === awaited.templateHash)
+    return { kind: "failed", words: isWanted ? "has failed" : "was taken back", cause: failure.cause };
+  if (!isWanted) return { kind: "failed", words: "was declared otherwise meanwhile" };
+  if (standing === "paused") return { kind: "waiting", hindrance: "its updates are paused" };
+  if (standing === "stopped") return { kind: "waiting", hindrance: "it is stopped" };
+  if (isReached(milestone, standing)) return { kind: "reached" };
+  if (standing === "failed" || standing === "ended") return { kind: "failed", words: `has ${standing}` };
+  return { kind: "waiting" };
+}
+
+/**
+ * Evaluates a prerequisite of a first start. With nothing to roll back to, it also accepts a later version
+ * that fixes the awaited one.
+ */
+export function standingSince(awaited: AwaitedVersion, heard: ReportedVersion | "missing"): Standing {
+  if (heard === "missing" || awaited.templateHash === "") return "missing";
+  const { version } = heard;
+  if (version === undefined || !isNoOlder(heard, awaited) || version.heldHash !== undefined) return "idle";
+  const { standing, failure, templateHash } = version;
+  if (failure !== undefined && standing !== "failed") return "taken-back";
+  if (failure !== undefined && failure.templateHash !== templateHash) return "taken-back";
+  return standing === "paused" || standing === "stopped" ? "idle" : standing;
+}

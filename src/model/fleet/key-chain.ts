@@ -1,0 +1,100 @@
+/**
+ * The history of a fleet's keys. Forgetting a node retires the current certificate authority and creates a
+ * new one that the node never had, so its keys no longer admit anyone. Existing members keep their identity,
+ * because the change lists them.
+ */
+import { commandName } from "../problems/advice-text.ts";
+import type { NodeId } from "../ids.ts";
+
+/** The keys that admit nodes to a fleet and secure their communication. */
+export interface Authority {
+  readonly rootPem: string;
+  /** The key that signs certificates and invites. */
+  readonly issuingKeyPem: string;
+  /** 32 bytes as hex digits. */
+  readonly datagramKey: string;
+}
+
+export interface ForgottenNode {
+  readonly id: NodeId;
+  readonly name: string;
+  /** Wall-clock time on the node that received the request. */
+  readonly atMs: number;
+}
+
+export interface KeyChange extends Authority {
+  readonly forgotten: ForgottenNode;
+  /** The only nodes whose certificates from the retired authority remain valid. */
+  readonly members: readonly NodeId[];
+}
+
+export interface KeyChain {
+  /**
+   * The initial keys. The fleet's id and its secret files derive from them, regardless of later rotations.
+   */
+  readonly founding: Pick<Authority, "rootPem" | "datagramKey">;
+  /** Sorted oldest first. */
+  readonly changes: readonly KeyChange[];
+}
+
+/**
+ * Returns whether `longer` strictly extends `shorter`. The secrets are compared too, so only a node that had
+ * the keys of `shorter` can have written it. A forgotten node cannot extend a chain that has moved on without
+ * it.
+ */
+export function isExtension(longer: KeyChain, shorter: KeyChain): boolean {
+  if (longer.changes.length <= shorter.changes.length) return false;
+  return textOf(cutTo(longer, shorter.changes.length)) === textOf(shorter);
+}
+
+/** Serializes a chain deterministically. */
+export function textOf({ founding, changes }: KeyChain): string {
+  const authority = ({ rootPem, datagramKey }: KeyChain["founding"]) => [rootPem, datagramKey];
+  return JSON.stringify([
+    authority(founding),
+    ...changes.map((change) => [
+      ...authority(change),
+      change.issuingKeyPem,
+      [change.forgotten.id, change.forgotten.name, change.forgotten.atMs],
+      change.members,
+    ]),
+  ]);
+}
+
+function cutTo({ founding, changes }: KeyChain, length: number): KeyChain {
+  return { founding, changes: changes.slice(0, length) };
+}
+
+export function forgottenIn({ changes }: KeyChain, id: NodeId): ForgottenNode | undefined {
+  return changes.find(({ forgotten }) => forgotten.id === id)?.forgotten;
+}
+
+/** Returns the root certificates against which certificates are verified, newest first. */
+export function rootsOf({ founding, changes }: KeyChain): readonly string[] {
+  return [founding, ...changes].map(({ rootPem }) => rootPem).toReversed();
+}
+
+/**
+ * Returns why `id`, certified by the root at index `rootAt` of `rootsOf`, is no longer a member. Undefined if
+ * it is a member.
+ */
+export function exclusionOf(chain: KeyChain, id: NodeId, rootAt: number): string | undefined {
+  const forgotten = forgottenIn(chain, id);
+  if (forgotten !== undefined)
+    return `the fleet has forgotten ${forgotten.name}, by ${commandName("forget-node")}`;
+  // Find the change that retired this authority. The newest authority is not retired.
+  const ending = rootAt === 0 ? undefined : chain.changes.at(-rootAt);
+  return ending === undefined || ending.members.includes(id)
+    ? undefined
+    : "the fleet's keys changed while this node was not a known member: it must join again with an invite";
+}
+
+/**
+ * Returns whether the key changes list `id` as a member. A node that joined after the last change has to
+ * prove its membership.
+ */
+export function isKnownTo(chain: KeyChain, id: NodeId): boolean {
+  const { changes } = chain;
+  if (changes.length === 0) return true;
+  return forgottenIn(chain, id) === undefined && changes.some(({ members }) => members.includes(id));
+}

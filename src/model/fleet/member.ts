@@ -1,0 +1,120 @@
+/** Membership records: the metadata that a node gossips about itself, and its status as the fleet sees it. */
+import type { NodeMarks } from "./labels-and-taints.ts";
+
+/**
+ * `suspect`: a probe failed, and the member has not refuted it yet. `dead`: the suspicion timed out. `left`:
+ * the member left gracefully. A dead or left member may return under the same id.
+ */
+export const memberStatuses = ["alive", "suspect", "dead", "left"] as const;
+export type MemberStatus = (typeof memberStatuses)[number];
+
+/**
+ * Conditions that a node reports itself, because probes cannot detect them.
+ * - `leaving`: it is about to leave the fleet.
+ * - `stalled`: its store rejects writes, so it cannot decide, start or stop anything.
+ * - `lost`: it has been stalled for so long that its replicas are rescheduled.
+ * - `cordoned` and `draining`: set by a user (`Availability`).
+ */
+export const memberConditions = ["leaving", "stalled", "lost", "cordoned", "draining"] as const;
+export type MemberCondition = (typeof memberConditions)[number];
+
+/**
+ * `open`: the node accepts replicas. `cordoned`: it accepts no new ones. `draining`: it also gives up the
+ * replicas that can move.
+ */
+export const availabilities = ["open", "cordoned", "draining"] as const;
+export type Availability = (typeof availabilities)[number];
+
+/**
+ * The number of address blocks in the default range (`node/network/blocks.ts`). A higher block number is
+ * gossiped in `farBlock`.
+ */
+export const usualBlocks = 2_048;
+/** Maximum number of its networks that a node gossips. */
+export const gossipedNetworksMax = 8;
+
+/**
+ * Coarse hints by which the scheduler filters nodes before it requests offers. Keep this small, because it is
+ * gossiped.
+ */
+export interface MemberMeta {
+  readonly zone?: string;
+  /** As in OCI platform names: `amd64`, `arm64`. */
+  readonly architecture?: string;
+  /** `labels` is gossiped even if empty. `taints` is omitted if empty. */
+  readonly labels?: NodeMarks["labels"];
+  readonly taints?: NodeMarks["taints"];
+  /** The agent's version, for display. */
+  readonly version?: string;
+  readonly capacityCpuMillis?: number;
+  readonly capacityMemoryBytes?: number;
+  readonly freeCpuMillis: number;
+  readonly freeMemoryBytes: number;
+  /** The number of replicas that the node has promised. */
+  readonly promises?: number;
+  readonly condition?: MemberCondition;
+  /** The block of IPv4 addresses that its replicas have (`node/network/blocks.ts`). */
+  readonly block?: number;
+  /**
+   * Replaces `block` for a block outside the default range. Gossiped only while every node supports the
+   * field.
+   */
+  readonly farBlock?: number;
+  /**
+   * The host's IPv4 networks, such as `10.212.0.0/16`, which blocks must not overlap. Gossiped only while
+   * every node supports the field.
+   */
+  readonly networks?: readonly string[];
+  /**
+   * The WireGuard key with which peers encrypt traffic to this node's replicas. Gossiped with the block.
+   * Absent if the node cannot encrypt.
+   */
+  readonly wireguard?: string;
+  /**
+   * A host firewall drops traffic that is forwarded for replicas. Gossiped only while every node supports the
+   * field.
+   */
+  readonly hasFirewall?: true;
+  /**
+   * The `host:port` to which the metrics server is bound. Gossiped only while every node supports the field.
+   */
+  readonly metricsListen?: string;
+  /** Identifies the node's generation of fleet keys (`markOf`). Absent while it has the initial keys. */
+  readonly keys?: string;
+  /** A boot id, generated at each start of the agent. It lets Raft groups with this node quiesce. */
+  readonly life?: number;
+  /** The node has just joined, and may not know the fleet's state yet. */
+  readonly isNew?: true;
+  /** Lowest and highest wire protocol version the node speaks. */
+  readonly protocolVersions: readonly [min: number, max: number];
+}
+
+/** The fields that describe a node's host network. */
+export type HostNetworkMeta = Pick<MemberMeta, "hasFirewall" | "networks">;
+
+/** One member as gossiped. */
+export interface MemberRecord {
+  /** 32 lower-case hex digits. */
+  readonly id: string;
+  readonly name: string;
+  /** `host:port`, the preferred one first; never empty. */
+  readonly addresses: readonly string[];
+  /** Only the member itself raises it; of two records the one with the greater incarnation is newer. */
+  readonly incarnation: number;
+  readonly status: MemberStatus;
+  readonly meta: MemberMeta;
+}
+
+/** Compares node names case-insensitively, like host names. */
+export function isSameName(a: string, b: string): boolean {
+  return a.toLowerCase() === b.toLowerCase();
+}
+
+/** Returns the nodes that match a name. An exact match takes precedence over a case-insensitive one. */
+export function nodesNamed<Node extends { readonly name: string }>(
+  nodes: readonly Node[],
+  wanted: string,
+): readonly Node[] {
+  const exact = nodes.filter(({ name }) => name === wanted);
+  return exact.length > 0 ? exact : nodes.filter(({ name }) => isSameName(name, wanted));
+}

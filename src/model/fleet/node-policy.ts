@@ -1,0 +1,87 @@
+/** A node's local policy: workloads that it refuses to run, whoever requests them. */
+import { imageAsWritten, ownImage } from "../images/own-image.ts";
+import { pulledName, splitRegistry, splitVersion } from "../images/image-name.ts";
+import { machineAccesses, type MachineAccess } from "../permissions/machine-access.ts";
+
+export const accessKinds = ["privileged", "paths", "api"] as const;
+export type AccessKind = (typeof accessKinds)[number];
+
+export interface NodePolicy {
+  /** Image name patterns, where `*` matches any text: `docker.io/*`, `*:latest`. */
+  readonly refuseImages: readonly string[];
+  readonly refuseNamespaces: readonly string[];
+  readonly refuseAccess: readonly AccessKind[];
+}
+
+/**
+ * The policy values that refuse each kind of host access. `privileged`: more privileges than a normal
+ * container. `paths`: host files. `api`: a socket to the agent.
+ */
+export const accessRules: Readonly<
+  Record<MachineAccess, { readonly by: readonly AccessKind[]; readonly what: string }>
+> = {
+  program: { by: ["privileged", "paths"], what: "program of the machine" },
+  runtime: { by: ["privileged", "paths"], what: "runtime but runc, crun and runsc" },
+  privileged: { by: ["privileged", "paths"], what: "privileged container" },
+  capabilities: { by: ["privileged"], what: "container with added capabilities" },
+  "system-calls": { by: ["privileged"], what: "container with all system calls" },
+  devices: { by: ["privileged", "paths"], what: "container with devices of the machine" },
+  network: { by: ["privileged"], what: "replica in the machine's network" },
+  pid: { by: ["privileged", "paths"], what: "replica that sees the machine's processes" },
+  ipc: { by: ["privileged", "paths"], what: "replica with the machine's IPC" },
+  paths: { by: ["paths"], what: "container with paths of the machine" },
+  api: { by: ["api"], what: "replica with api" },
+};
+
+interface Workload {
+  readonly images: readonly string[];
+  readonly namespace: string;
+  readonly access?: readonly string[] | undefined;
+}
+
+/** Returns the human-readable reason why the policy refuses the workload, or undefined if it allows it. */
+export function policyRefusal(
+  { refuseImages, refuseNamespaces, refuseAccess }: NodePolicy,
+  { images, namespace, access = [] }: Workload,
+): string | undefined {
+  if (refuseNamespaces.includes(namespace)) return `takes nothing of the namespace ${namespace}`;
+  const rule = machineAccesses
+    .filter((one) => access.includes(one))
+    .map((one) => accessRules[one])
+    .find(({ by }) => by.some((word) => refuseAccess.includes(word)));
+  if (rule !== undefined) return `takes no ${rule.what}`;
+  const image = images.find((name) => refuseImages.some((pattern) => isNamedBy(pattern, name)));
+  return image === undefined ? undefined : `takes no image ${image}`;
+}
+
+function isNamedBy(pattern: string, image: string): boolean {
+  // The node's own image belongs to no registry.
+  const wanted = (image === ownImage ? pattern : wholePattern(pattern))
+    .split("*")
+    .map((part) => part.replaceAll(/[.\\[\]()+?^$|{}]/g, "\\$&"))
+    .join(".*");
+  const matcher = new RegExp(`^${wanted}$`);
+  return (image === ownImage ? [image, imageAsWritten(image)] : spellingsOf(image)).some((spelling) =>
+    matcher.test(spelling),
+  );
+}
+
+/** Qualifies the pattern with its registry, unless it starts with `*`. */
+function wholePattern(pattern: string): string {
+  if (pattern.startsWith("*")) return pattern.replace(/^[^/]*(?=\/)/, (host) => host.toLowerCase());
+  return pulledName(pattern).replace(/^([^/]+)\/library\/\*$/, "$1/*");
+}
+
+/**
+ * Returns every spelling of the image that a pattern may match. A pattern without a tag matches all tags, and
+ * an image without a tag is `latest`.
+ */
+function spellingsOf(image: string): readonly string[] {
+  const { name, digest, tag = digest === undefined ? "latest" : undefined } = splitVersion(image);
+  const { registry, repository } = splitRegistry(name);
+  const tags = tag === undefined ? [""] : ["", `:${tag}`];
+  const digests = digest === undefined ? [""] : ["", `@${digest}`];
+  return [pulledName(name), `${registry}/${repository}`].flatMap((whole) =>
+    tags.flatMap((tagged) => digests.map((pinned) => whole + tagged + pinned)),
+  );
+}

@@ -1,0 +1,57 @@
+import { expect, test } from "bun:test";
+import { isBehind, oldestProtocol, protocolOfReplica, protocolOfSpec, protocolVersions } from "./protocol.ts";
+import {
+  containerSince,
+  deploymentSince,
+  fileSince,
+  mountSince,
+  portSince,
+  probesSince,
+  replicaSince,
+  resourcesSince,
+  type DeploymentSpec,
+} from "../deployment/spec.ts";
+import { containerResourcesDefault, singleContainer } from "../deployment/template.ts";
+
+const nextVersion = protocolVersions[1] + 1;
+const plain = { namespace: "shop", name: "web", replicas: 1, template: singleContainer({ image: "web" }) };
+const container = singleContainer({
+  image: "web",
+  init: true,
+  ports: [{ container: 80, published: 80, protocol: "tcp" }],
+  mounts: [{ kind: "volume", volume: "data", target: "/data", readOnly: false, subpath: "logs" }],
+  files: [{ path: "/etc/web", content: "", mode: 0o644 }],
+  resources: { ...containerResourcesDefault, reservedCpuMillis: 100 },
+  probes: { asksImage: true },
+});
+const full: DeploymentSpec = { ...plain, private: true, template: { ...container, hostname: "web" } };
+
+test("a spec without new fields needs the oldest version", () => {
+  expect([plain, full].map(protocolOfSpec)).toEqual([oldestProtocol, oldestProtocol]);
+});
+
+test.each<[field: string, table: Record<string, number>]>([
+  ["private", deploymentSince],
+  ["hostname", replicaSince],
+  ["init", containerSince],
+  ["published", portSince],
+  ["subpath", mountSince.volume],
+  ["content", fileSince],
+  ["reservedCpuMillis", resourcesSince],
+  ["asksImage", probesSince],
+])("a new field %s raises the version of only the specs that use it", (field, table) => {
+  const before = { ...table };
+  table[field] = nextVersion;
+  try {
+    expect([plain, full].map(protocolOfSpec)).toEqual([oldestProtocol, nextVersion]);
+    // The node of a replica never reads `private`.
+    expect(protocolOfReplica(full)).toBe(field === "private" ? oldestProtocol : nextVersion);
+  } finally {
+    Object.assign(table, before);
+  }
+});
+
+test("an outdated machine does not hold back new features", () => {
+  const versions = [oldestProtocol - 1, oldestProtocol, nextVersion];
+  expect(versions.map((protocol) => isBehind(protocol, nextVersion))).toEqual([false, true, false]);
+});

@@ -1,0 +1,125 @@
+/**
+ * Protocol versions, for fleets that run mixed releases.
+ *
+ * A fleet is upgraded one node at a time. Every new kind of log entry, spec field, gossip field or RPC
+ * therefore comes with a protocol version, and is used only when every node supports that version. An older
+ * node would drop it or fail on it.
+ */
+import type { ConfigCopy } from "../storage/config.ts";
+import type { Problem } from "../problems/problem.ts";
+import {
+  containerSince,
+  deploymentSince,
+  fileSince,
+  mountSince,
+  portSince,
+  probesSince,
+  replicaSince,
+  resourcesSince,
+  type ContainerTemplate,
+  type DeploymentSpec,
+  type ReplicaTemplate,
+} from "../deployment/spec.ts";
+
+/**
+ * The oldest version that can share a fleet with this release. Every member supports it, so its features need
+ * no check.
+ */
+export const oldestProtocol = 3;
+
+/**
+ * The lowest and highest versions that this release supports. Each node gossips its own range. Version 3 is
+ * frozen (test/releases), so additions belong to version 4.
+ */
+export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 4];
+
+/** The version with the call `node.port-holders`. */
+export const portHoldersSince = 4;
+
+/** The version with `keepsCopies` in an `undo` entry. */
+export const keepsCopiesSince = 4;
+
+/** The version with `checksEnds` in the entry of a user's request. */
+export const checksEndsSince = 4;
+
+/** The version with `skipsUsedNumbers` in the entry of a user's request. */
+export const skipsUsedNumbersSince = 4;
+
+/** The version with `comparesSettings` in a `met` entry. */
+export const comparesSettingsSince = 4;
+
+/** The version with the field `wildcards` in a quota. */
+export const wildcardQuotaSince = 4;
+
+/** The version that added problems reported by programs. */
+export const reportedProblemsSince = 4;
+
+/** Whether a machine whose newest version is `protocol` has to be upgraded before it takes part in anything. */
+export function isOutdated(protocol: number): boolean {
+  return protocol < oldestProtocol;
+}
+
+/** Returns whether a machine with this protocol holds back the features of `version`. */
+export function isBehind(protocol: number, version: number): boolean {
+  return protocol < version && !isOutdated(protocol);
+}
+
+/** Returns the message about an outdated machine, for that machine and for the others. */
+export function formatOutdated(machine: string): string {
+  return `${machine} runs a release that is too old for this fleet: upgrade it to 0.2.0 or later; it keeps its data. A fleet of 0.1.0 must run 0.2.0 on all machines before any later release`;
+}
+
+/** Returns the newest version that any field set in `part` requires. */
+function newestIn(part: object, since: Readonly<Record<string, number>>): number {
+  const given = Object.entries(part).filter(([, value]) => value !== undefined);
+  return Math.max(oldestProtocol, ...given.map(([field]) => since[field] ?? oldestProtocol));
+}
+
+/** Returns the version that a node must support to run this template. */
+function protocolOf(template: ReplicaTemplate): number {
+  const all = [...template.initContainers, ...template.containers];
+  return Math.max(
+    newestIn(template, replicaSince),
+    protocolOfCopies(template.configs ?? []),
+    ...all.map(protocolOfContainer),
+  );
+}
+
+/** Returns the version that a node must know to read these contents of configs. */
+export function protocolOfCopies(copies: readonly Pick<ConfigCopy, "binary">[]): number {
+  return Math.max(oldestProtocol, ...copies.map(({ binary }) => newestIn({ binary }, fileSince)));
+}
+
+/**
+ * Returns the version that a node must support to run one replica, including its guarantee and job settings.
+ */
+export function protocolOfReplica({ template, guarantee, job }: DeploymentSpec): number {
+  return Math.max(protocolOf(template), newestIn({ guarantee, job }, deploymentSince));
+}
+
+function protocolOfContainer(container: ContainerTemplate): number {
+  const { ports, files, mounts, resources, probes } = container;
+  return Math.max(
+    newestIn(container, containerSince),
+    newestIn(resources, resourcesSince),
+    newestIn(probes, probesSince),
+    ...ports.map((port) => newestIn(port, portSince)),
+    ...files.map((file) => newestIn(file, fileSince)),
+    ...mounts.map((mount) => newestIn(mount, mountSince[mount.kind])),
+  );
+}
+
+/** Returns the version that a node must support to lead a deployment with this spec. */
+export function protocolOfSpec(spec: DeploymentSpec): number {
+  return Math.max(protocolOf(spec.template), newestIn(spec, deploymentSince));
+}
+
+/** Returns the problem that names the machines whose older release blocks a feature. */
+export function behindProblem(names: readonly string[]): Problem {
+  const [are, them] = names.length === 1 ? ["runs", "it"] : ["run", "them"];
+  return {
+    code: "unsupported",
+    message: `${names.join(", ")} ${are} an earlier release that does not support this`,
+    next: `upgrade ${them}, then run the command again`,
+  };
+}

@@ -1,0 +1,58 @@
+/** The host address and port of a published port. */
+import type { PortSpec, Protocol } from "../deployment/spec.ts";
+
+export interface HostPort {
+  readonly port: number;
+  readonly protocol: Protocol;
+  /** If undefined, the port is on every host address. */
+  readonly address?: string;
+  /** The port is reachable only from the host itself. */
+  readonly local?: true;
+}
+
+export function placeOf({ published = 0, protocol, address, local }: PortSpec): HostPort {
+  return {
+    port: published,
+    protocol,
+    ...(address === undefined ? {} : { address }),
+    ...(local === undefined ? {} : { local }),
+  };
+}
+
+/** Returns whether the two conflict, so that no node can publish both. */
+export function portsConflict(a: HostPort, b: HostPort): boolean {
+  if (a.port !== b.port || a.protocol !== b.protocol) return false;
+  if ((a.local === true && b.address !== undefined) || (b.local === true && a.address !== undefined))
+    return false;
+  return a.address === undefined || b.address === undefined || a.address === b.address;
+}
+
+/**
+ * Returns the ports whose address none of these nodes has. A node that does not report its addresses may have
+ * any.
+ */
+export function absentPlaces<Place extends HostPort>(
+  places: readonly Place[],
+  machines: readonly { readonly addresses?: readonly string[] }[],
+): readonly (Place & { readonly address: string })[] {
+  if (machines.some(({ addresses }) => addresses === undefined)) return [];
+  const known = new Set(machines.flatMap(({ addresses = [] }) => addresses));
+  return places.flatMap((place) => {
+    const { address } = place;
+    return address === undefined || known.has(address) ? [] : [{ ...place, address }];
+  });
+}
+
+/** Formats a port as `5432/tcp`, or as `192.0.2.7:5432/tcp` if it has a specific address. */
+export function formatHostPort({
+  port,
+  protocol,
+  address,
+}: Omit<HostPort, "protocol"> & { readonly protocol: string }): string {
+  return `${address === undefined ? "" : `${formatHostAddress(address)}:`}${port}/${protocol}`;
+}
+
+/** Puts an IPv6 address in brackets, for use before a port. */
+export function formatHostAddress(address: string): string {
+  return address.includes(":") ? `[${address}]` : address;
+}

@@ -1,0 +1,110 @@
+/**
+ * Redaction for viewers: hides the parts of a spec that may contain passwords, and messages that quote them.
+ */
+import type { Probe, ProbeAction, Probes, StopHook } from "../container/probe.ts";
+import { withoutHashes } from "./password-hash.ts";
+import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
+
+/**
+ * The placeholder for a redacted value. Specs must not contain it, so a spec that a viewer has read cannot be
+ * applied.
+ */
+export const withheld = "muster-withheld";
+
+export function withheldSpec(spec: DeploymentSpec): DeploymentSpec {
+  const template = withPrivateTexts(spec.template, () => withheld);
+  return {
+    ...spec,
+    ...(spec.programs === undefined ? {} : { programs: withheldHashes(spec.programs) }),
+    template: { ...template, labels: withheldHashes(template.labels) },
+  };
+}
+
+/**
+ * Redacts password hashes in `programs` and `labels`, where proxies' users are configured. Everything else in
+ * them is public.
+ */
+export function withheldHashes<Plain>(value: Plain): Plain {
+  const shown: Plain = JSON.parse(withoutHashes(JSON.stringify(value), withheld));
+  return shown;
+}
+
+export function hasWithheld({ template, programs = {} }: DeploymentSpec): boolean {
+  let isFound = JSON.stringify([programs, template.labels]).includes(withheld);
+  withPrivateTexts(template, (text) => {
+    isFound ||= text === withheld;
+    return text;
+  });
+  return isFound;
+}
+
+/**
+ * Redacts quoted probe output, and runtime errors that quote a command. Histories store these as plain text,
+ * so the message is truncated where the quote begins.
+ */
+export function withheldQuotes(text: string): string {
+  return text
+    .replace(/((?:probe|probe failed): exited with \d+: )[^]*/, `$1${withheld}`)
+    .replace(/((?:probe|probe failed): )(?!exited with \d|HTTP \d|no answer in \d)[^]*/, `$1${withheld}`)
+    .replace(
+      /(cannot (?:create|start) the container: |cannot run the hook before the stop: |exec: )[^]*/,
+      `$1${withheld}`,
+    );
+}
+
+type Change = (text: string) => string;
+
+function withPrivateTexts(template: ReplicaTemplate, change: Change): ReplicaTemplate {
+  return {
+    ...template,
+    initContainers: template.initContainers.map((one) => ofContainer(one, change)),
+    containers: template.containers.map((one) => ofContainer(one, change)),
+    ...(template.configs === undefined
+      ? {}
+      : { configs: template.configs.map((copy) => ({ ...copy, content: change(copy.content) })) }),
+  };
+}
+
+function ofContainer(container: ContainerTemplate, change: Change): ContainerTemplate {
+  const { entrypoint, command, env, files, probes, preStop } = container;
+  return {
+    ...container,
+    ...(entrypoint === undefined ? {} : { entrypoint: ofArguments(entrypoint, change) }),
+    ...(command === undefined ? {} : { command: ofArguments(command, change) }),
+    env: Object.fromEntries(
+      Object.entries(env).map(([name, value]) => [name, typeof value === "string" ? change(value) : value]),
+    ),
+    files: files.map((file) =>
+      file.content === undefined ? file : { ...file, content: change(file.content) },
+    ),
+    probes: ofProbes(probes, change),
+    ...(preStop === undefined ? {} : { preStop: ofHook(preStop, change) }),
+  };
+}
+
+function ofProbes(probes: Probes, change: Change): Probes {
+  const { startup, readiness, liveness } = probes;
+  const ofAction = (action: ProbeAction): ProbeAction =>
+    action.kind === "exec" || action.kind === "http" ? ofHook(action, change) : action;
+  const ofProbe = (probe: Probe): Probe => ({ ...probe, action: ofAction(probe.action) });
+  return {
+    ...probes,
+    ...(startup === undefined ? {} : { startup: ofProbe(startup) }),
+    ...(readiness === undefined ? {} : { readiness: ofProbe(readiness) }),
+    ...(liveness === undefined ? {} : { liveness: ofProbe(liveness) }),
+  };
+}
+
+function ofHook(hook: StopHook, change: Change): StopHook {
+  if (hook.kind === "exec") return { ...hook, command: ofArguments(hook.command, change) };
+  return { ...hook, path: `/${change(hook.path.slice(1))}`, headers: ofValues(hook.headers, change) };
+}
+
+/** Equal arguments are merged, so that a redacted command does not reveal its length. */
+function ofArguments(words: readonly string[], change: Change): readonly string[] {
+  return [...new Set(words.map(change))];
+}
+
+function ofValues(values: Readonly<Record<string, string>>, change: Change): Record<string, string> {
+  return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, change(value)]));
+}

@@ -1,0 +1,493 @@
+/**
+ * Diagnoses a deployment's problems (`troubles` in the API). Tables, waits and metrics all use this one
+ * diagnosis. A deployment is healthy if it has no problem. src/format/deployment-status.ts formats the problems
+ * as text.
+ */
+import type { Advice } from "./advice.ts";
+import type { DeploymentName } from "../ids.ts";
+import { openRunOf, type OpenRun } from "../jobs/open-run.ts";
+import { problemsOfRuns, type RunSymptom } from "../jobs/job-problems.ts";
+import { limitHitsOverMs, type LimitCounts } from "./limit-hits.ts";
+import type { NetworkView, NodeNetworkView } from "../network/network-views.ts";
+import type { Obstacle } from "../scheduling/unschedulable.ts";
+import { cycleThrough } from "../deployment/start-order.ts";
+import { absentPlaces, placeOf } from "../network/host-port.ts";
+import { outlineOf, type Outline } from "./template-outline.ts";
+import { anyPort, deploymentName, type PortSpec } from "../deployment/spec.ts";
+import { askedRestartCause, isPlannedEnd, isReadyOrDone, moveCause } from "../cohort/promise.ts";
+import { problemsOfReports, type ReportedSymptom } from "./reported-problems.ts";
+import { portsOf } from "../deployment/template.ts";
+import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
+import type { WatchedDeployment } from "../watch/stream.ts";
+
+/**
+ * What a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
+ * `person`: a user must act.
+ */
+export const needs = ["time", "attention", "person"] as const;
+export type Need = (typeof needs)[number];
+
+/** A suggested fix that is not a single command. */
+export type ManualStep =
+  | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
+  | { readonly kind: "apply-again" }
+  /** The `next` of a problem that a program reports. */
+  | { readonly kind: "follow-program"; readonly text: string }
+  | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
+  | { readonly kind: "mend-awaited"; readonly names: readonly DeploymentName[] };
+
+export type Help = Advice | ManualStep;
+
+interface OfReplica {
+  readonly replica: number;
+  readonly nodeName: string;
+  readonly restarts: number;
+  /** The affected container, if the replica has several. */
+  readonly container?: string;
+  /** The node's human-readable message. */
+  readonly message?: string;
+}
+
+interface OfPort {
+  readonly port: number;
+  readonly protocol: string;
+  readonly address?: string;
+}
+
+/** The deployment's traffic that a node's firewall blocks. */
+interface FirewallBlock {
+  readonly nodeName: string;
+  readonly chains: readonly string[];
+  /** Whether inbound traffic to its published ports is blocked. */
+  readonly stopsIn: boolean;
+  /** Whether outbound traffic from its replicas is blocked. */
+  readonly stopsOut: boolean;
+}
+
+/** The observed facts of a problem, by kind. */
+export type Symptom =
+  | RunSymptom
+  | OpenRun
+  | ReportedSymptom
+  | { readonly kind: "no-member" | "no-steward" | "deleting" | "changing" | "paused" }
+  | { readonly kind: "overloaded"; readonly max: number }
+  | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }
+  | { readonly kind: "awaits"; readonly reasons: readonly string[] }
+  | { readonly kind: "held"; readonly images: string; readonly reasons: readonly string[] }
+  | (Obstacle & { readonly volumes?: readonly string[] })
+  | { readonly kind: "updating"; readonly updated: number; readonly desired: number }
+  | {
+      readonly kind: "version-failed";
+      readonly version: number;
+      readonly templateHash: string;
+      readonly cause: string;
+      readonly isTakenBack: boolean;
+      readonly wasHeld?: true;
+    }
+  | (OfReplica & { readonly kind: "lost" | "cannot-start" | "backoff" | "not-ready" })
+  | (OfReplica & { readonly kind: "misplaced"; readonly misfit: string; readonly move?: Advice })
+  | (OfReplica & { readonly kind: "moving" })
+  | (OfReplica & { readonly kind: "starting"; readonly pulls: readonly string[] })
+  | (OfReplica & { readonly kind: "failed"; readonly exitCode?: number })
+  | (OfReplica & { readonly kind: "restarted"; readonly agoMs: number })
+  | (OfReplica & LimitCounts & { readonly kind: "limited"; readonly agoMs: number })
+  | (OfPort & { readonly kind: "port-taken"; readonly nodeName: string; readonly holder: string })
+  | (FirewallBlock & { readonly kind: "firewall" })
+  | (OfPort & { readonly kind: "port-nowhere" })
+  | { readonly kind: "cut-off"; readonly nodeName: string; readonly from: readonly string[] };
+
+export type DeploymentProblem = Symptom & { readonly needs: Need; readonly helps: readonly Help[] };
+
+/**
+ * A deployment with its problems, as the API returns it. The API omits network problems, which the CLI adds.
+ */
+export interface DiagnosedDeployment extends DeploymentView {
+  readonly troubles: readonly DeploymentProblem[];
+}
+
+export function withProblems(view: DeploymentView, around: Circumstances): DiagnosedDeployment {
+  return { ...view, troubles: problemsOf(view, around) };
+}
+
+/** Context for the diagnosis. Problems that depend on an omitted field are not reported. */
+export interface Circumstances {
+  /** Wall-clock time in milliseconds since the Unix epoch. */
+  readonly nowMs: number;
+  readonly network?: NetworkView | undefined;
+  /** Other deployments that this one may wait for. */
+  readonly others?: readonly Pick<Diagnosed, "namespace" | "name" | "awaits">[];
+}
+
+/** A transitional state needs only time for this long, and attention afterwards. */
+export const transitionGraceMs = 15_000;
+/**
+ * A restarted container is healthy again once it has run this long per restart, counting at most
+ * `restartsCountedMax` restarts.
+ */
+export const healthyAgainMs = 60_000;
+const restartsCountedMax = 10;
+/**
+ * How long a scheduled job may wait for other deployments before it needs attention. It has no due times
+ * meanwhile, so no missed run would reveal the wait.
+ */
+const scheduleWaitMs = 15 * 60_000;
+
+type Diagnosed = Omit<WatchedDeployment, "images" | "labels">;
+
+/** Returns the problems, most severe first. The list is empty for a healthy deployment. */
+export function problemsOf(view: DeploymentView, around: Circumstances): readonly DeploymentProblem[] {
+  const { template } = view.spec;
+  return problemsOfWatched(
+    { ...view, outline: outlineOf(template), ports: portsOf(template) },
+    view.freshness.source,
+    around,
+  );
+}
+
+/** Like `problemsOf`, for a deployment without its spec. `source` says where the state came from. */
+export function problemsOfWatched(
+  view: Diagnosed,
+  source: Freshness["source"],
+  around: Circumstances,
+): readonly DeploymentProblem[] {
+  const deployment = deploymentName(view);
+  if (source === "charter")
+    return [problem({ kind: "no-member" }, "attention", { kind: "recover", deployment })];
+  const unled =
+    source === "steward"
+      ? []
+      : [problem({ kind: "no-steward" }, "attention", { kind: "recover", deployment })];
+  if (view.status !== "active") return [...unled, problem({ kind: "deleting" }, "time")];
+  const isSurplus = view.replicas.filter((one) => one.phase !== "broken").length > view.desired;
+  const { job } = view;
+  const ofReplicas = view.replicas.flatMap(
+    (replica) => ofReplica(view, replica, { nowMs: around.nowMs, isSurplus }) ?? [],
+  );
+  // For a job, the run reports how a try ended. A try is never restarted, so its backoff always means a
+  // failed start.
+  const ofWork =
+    job === undefined
+      ? [...ofReplicas, ...ofVersions(view)]
+      : [
+          ...ofReplicas.filter(({ kind }) => ["starting", "cannot-start", "backoff"].includes(kind)),
+          ...view.replicas.flatMap((replica) => ofOpenRun(deployment, replica)),
+          ...ofVersions(view).filter(({ kind }) => kind !== "updating"),
+          ...problemsOfRuns(deployment, job, around.nowMs),
+        ];
+  const own = [...ofPlaces(view, around), ...ofWork];
+  const isExplained =
+    job !== undefined ||
+    own.some(({ kind }) => !["restarted", "misplaced", "version-failed", "paused", "held"].includes(kind));
+  const all = [
+    ...own,
+    ...(isExplained || isComplete(view) ? [] : [problem({ kind: "changing" }, "time")]),
+    ...problemsOfReports(deployment, view.replicas.filter(mayReport)),
+    ...view.replicas.flatMap((replica) => ofLimits(replica, around.nowMs)),
+    ...(view.scale?.isOverloaded === true
+      ? [problem({ kind: "overloaded", max: view.scale.max }, "attention", { kind: "raise-max" })]
+      : []),
+    ...(around.network === undefined ? [] : ofNetwork(view, around.network)),
+  ];
+  // A one-off's caller sees the error and the leader cleans up, so nobody else has to act.
+  if (view.outline.isOneOff === true) return [...unled, ...all.map((one) => problem(one, "time"))];
+  return [...unled, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
+}
+
+function problem(symptom: Symptom, need: Need, ...helps: readonly Help[]): DeploymentProblem {
+  return { ...symptom, needs: need, helps };
+}
+
+/** Returns whether the replica is being removed, and so does not count towards its deployment. */
+function isBeingRemoved({ phase }: ReplicaView): boolean {
+  return phase === "releasing" || phase === "stopping" || phase === "stopped";
+}
+
+/**
+ * Returns whether the replica's reported problems still count. Other replicas have exited permanently or are
+ * unreachable.
+ */
+function mayReport(replica: ReplicaView): boolean {
+  return !isBeingRemoved(replica) && replica.phase !== "broken" && replica.phase !== "completed";
+}
+
+/** Returns whether the deployment has exactly the desired number of replicas. */
+function isComplete({ replicas, desired }: Diagnosed): boolean {
+  return replicas.length === desired && !replicas.some(isBeingRemoved);
+}
+
+function ofPlaces(view: Diagnosed, { others = [], nowMs }: Circumstances): readonly DeploymentProblem[] {
+  const { awaits, unplaced: reasons } = view;
+  if (awaits === undefined) {
+    const untold: readonly Obstacle[] =
+      reasons.length === 0 ? [] : [{ kind: "no-place", reasons, isLasting: false }];
+    return (view.obstacles ?? untold).map((obstacle) => ofObstacle(view, obstacle));
+  }
+  const awaited = new Map([...others, view].map((one) => [deploymentName(one), one.awaits ?? {}]));
+  const circle = cycleThrough(deploymentName(view), (name) => Object.keys(awaited.get(name) ?? {}));
+  if (circle !== undefined) return [problem({ kind: "circle", circle }, "person", { kind: "declare-anew" })];
+  const waitedMs = nowMs - (view.rollout?.declaredMs ?? nowMs);
+  const isOverdue = view.job?.schedule !== undefined && waitedMs > scheduleWaitMs;
+  return [
+    view.awaitsInVain === true
+      ? problem({ kind: "awaits", reasons }, "person", { kind: "mend-awaited", names: Object.keys(awaits) })
+      : problem({ kind: "awaits", reasons }, isOverdue ? "attention" : "time"),
+  ];
+}
+
+function ofObstacle(view: Diagnosed, obstacle: Obstacle): DeploymentProblem {
+  if (obstacle.kind === "no-place")
+    return problem(obstacle, obstacle.isLasting ? "person" : "attention", { kind: "make-room" });
+  if (obstacle.kind === "no-image")
+    return problem(obstacle, "person", { kind: "declare-anew" }, ...loading(view, obstacle.image));
+  const { nodeName } = obstacle;
+  const deployment = deploymentName(view);
+  const found = { ...obstacle, volumes: view.outline.dataVolumes };
+  if (found.kind === "data-away")
+    return problem(
+      found,
+      "attention",
+      { kind: "start-node", nodeName },
+      { kind: "forget-data", deployment, nodeName },
+    );
+  const need = found.isLasting ? "person" : "attention";
+  const move = view.homes === undefined ? [] : [{ kind: "move-data", deployment } as const];
+  return problem(found, need, { kind: "fit-node", nodeName }, ...move, { kind: "remove-data", nodeName });
+}
+
+/**
+ * Suggests loading the image, except with `pull: always` or for a digest. `docker save` writes the latter
+ * without its name.
+ */
+function loading({ outline: { images } }: Diagnosed, image: string | undefined): readonly Help[] {
+  if (image === undefined || image.includes("@") || images.length === 0) return [];
+  return images.some((one) => one.image === image && one.isAlwaysPulled)
+    ? []
+    : [{ kind: "load-image", image }];
+}
+
+function ofVersions(view: Diagnosed): readonly DeploymentProblem[] {
+  const { rollout, replicas, templateHash, desired } = view;
+  const deployment = deploymentName(view);
+  const staying = replicas.filter((one) => !isBeingRemoved(one) && one.phase !== "broken");
+  const fresh = staying.filter((one) => one.templateHash === templateHash);
+  const isMixed = fresh.length < staying.length;
+  const updated = fresh.filter(isReadyOrDone).length;
+  const found: DeploymentProblem[] = [];
+  const failure = rollout?.failure;
+  const isTakenBack = failure?.templateHash !== templateHash;
+  if (failure !== undefined) {
+    found.push(
+      problem(
+        { kind: "version-failed", ...failure, isTakenBack },
+        "person",
+        { kind: failure.wasHeld === true ? "apply-again" : "declare-working" },
+        { kind: "read-events", deployment },
+      ),
+    );
+  }
+  if (view.heldUpdate !== undefined) {
+    const { images, reasons } = view.heldUpdate;
+    found.push(problem({ kind: "held", images, reasons }, "time"));
+  }
+  // Replicas that already have a replacement are replaced despite a pause.
+  const isHeld = isMixed && fresh.length < desired;
+  if (rollout?.status === "paused" && isTakenBack)
+    found.push(problem({ kind: "paused" }, isHeld ? "person" : "attention", { kind: "resume", deployment }));
+  if (isMixed) found.push(problem({ kind: "updating", updated, desired }, "time"));
+  return found;
+}
+
+/** `isSurplus` means that the deployment has more replicas than desired. */
+function ofReplica(
+  view: Diagnosed,
+  replica: ReplicaView,
+  { nowMs, isSurplus }: { readonly nowMs: number; readonly isSurplus: boolean },
+): DeploymentProblem | undefined {
+  if (isBeingRemoved(replica)) return undefined;
+  const { phase, containers, nodeName } = replica;
+  const deployment = deploymentName(view);
+  // Use the absolute value, so that a clock that is hours ahead does not keep a past problem alive for hours.
+  const agoMs = Math.abs(nowMs - replica.sinceMs);
+  const need = agoMs < transitionGraceMs ? "time" : "attention";
+  const isAwaited = view.obstacles?.some((one) => one.kind === "data-away" && one.nodeName === nodeName);
+  if (phase === "broken" && isAwaited === true) return undefined;
+  if (phase === "broken")
+    return problem({ kind: "lost", ...about(replica) }, "attention", { kind: "start-node", nodeName });
+  if (containers.some((one) => one.phase !== "running" && one.message === moveCause))
+    return problem({ kind: "moving", ...about(replica) }, need, { kind: "read-events", deployment });
+  // A replica that is about to be replaced, or may be surplus, never needs user action.
+  const finalNeed = replica.templateHash === view.templateHash && !isSurplus ? "person" : "attention";
+  const unfit = containers.find(({ needsChange }) => needsChange);
+  if (unfit !== undefined) {
+    const { image } = view.outline.images.find(({ container }) => container === unfit.name) ?? {};
+    const load = unfit.imageDigest === undefined ? loading(view, image) : [];
+    return problem(
+      { kind: "cannot-start", ...about(replica, unfit) },
+      finalNeed,
+      { kind: "declare-anew" },
+      ...load,
+    );
+  }
+  const failed = containers.find((one) => one.phase === "completed" && one.exitCode !== 0);
+  if (failed !== undefined) {
+    const end = failed.exitCode === undefined ? {} : { exitCode: failed.exitCode };
+    const symptom = { kind: "failed", ...about(replica, failed), ...end } as const;
+    return problem(symptom, finalNeed, logsOf(deployment, replica, failed), { kind: "restart", deployment });
+  }
+  if (phase === "completed") return undefined;
+  const ended = containers.find(hasEndedByItself);
+  if (phase === "backoff") {
+    const help =
+      replica.exitCode === undefined
+        ? ({ kind: "read-events", deployment } as const)
+        : logsOf(deployment, replica, ended);
+    return problem({ kind: "backoff", ...about(replica) }, "attention", help);
+  }
+  if (phase === "running" && !replica.ready) {
+    const symptom = { kind: "not-ready", ...about(replica) } as const;
+    return problem(symptom, ended === undefined ? need : "attention", logsOf(deployment, replica));
+  }
+  if (ended !== undefined && agoMs < healthyAgainMs * Math.min(ended.restarts || 1, restartsCountedMax)) {
+    const end = ended.lastEnd === undefined ? {} : { message: ended.lastEnd };
+    const symptom = { kind: "restarted", ...about(replica, ended), ...end, agoMs } as const;
+    return problem(symptom, "attention", logsOf(deployment, replica, ended));
+  }
+  if (phase === "running") return ofMisfit(view, replica);
+  const symptom = { kind: "starting", ...about(replica), pulls: pullsOf(view.outline, replica) } as const;
+  return problem(symptom, need, { kind: "read-events", deployment });
+}
+
+/** A container that has succeeded may well wait for another worker, so only a failed one needs attention. */
+function ofOpenRun(deployment: DeploymentName, replica: ReplicaView): readonly DeploymentProblem[] {
+  const open = openRunOf(replica);
+  if (open === undefined) return [];
+  return [problem(open, open.exitCode === 0 ? "time" : "attention", { kind: "end-run", deployment })];
+}
+
+/** Returns the recent limit hits of containers that are still running. */
+function ofLimits(replica: ReplicaView, nowMs: number): readonly DeploymentProblem[] {
+  if (isBeingRemoved(replica) || replica.phase === "broken") return [];
+  return replica.containers.flatMap((container) => {
+    if (container.limitHits === undefined) return [];
+    const { atMs, ...counts } = container.limitHits;
+    const agoMs = Math.abs(nowMs - atMs);
+    const symptom = { kind: "limited", ...about(replica, container), ...counts, agoMs } as const;
+    return agoMs < limitHitsOverMs ? [problem(symptom, "attention", { kind: "raise-limit" })] : [];
+  });
+}
+
+/** A replica that cannot briefly run twice stays on its node. Other replicas move automatically. */
+function ofMisfit(view: Diagnosed, replica: ReplicaView): DeploymentProblem | undefined {
+  const { outline, homes = [] } = view;
+  const { misfit, nodeName, wantedOn } = replica;
+  if (misfit === undefined) return undefined;
+  const symptom = { kind: "misplaced", ...about(replica), misfit } as const;
+  if (homes.some((home) => home.replica === replica.replica)) {
+    const which = homes.every(({ node }) => node === replica.node) ? {} : { replica: replica.replica };
+    const to = wantedOn === undefined ? {} : { to: wantedOn };
+    const move = { kind: "move-data", deployment: deploymentName(view), ...which, ...to } as const;
+    return problem({ ...symptom, move }, "attention", move, { kind: "fit-node", nodeName });
+  }
+  return problem(symptom, outline.canOverlap ? "time" : "attention", { kind: "fit-node", nodeName });
+}
+
+/**
+ * Returns whether the container exited on its own and is being restarted. An unobserved exit is the node's
+ * fault, and does not count.
+ */
+function hasEndedByItself({ phase, isInit, exitCode, lastEnd }: ContainerView): boolean {
+  return (
+    !isInit &&
+    phase !== "completed" &&
+    exitCode !== undefined &&
+    lastEnd !== askedRestartCause &&
+    !isPlannedEnd(lastEnd)
+  );
+}
+
+function about(replica: ReplicaView, container?: ContainerView): OfReplica {
+  const { nodeName, restarts } = replica;
+  const message = container?.message ?? replica.message;
+  return {
+    replica: replica.replica,
+    nodeName,
+    restarts,
+    ...named(replica, container),
+    ...(message === undefined ? {} : { message }),
+  };
+}
+
+function named({ containers }: ReplicaView, container?: ContainerView): { readonly container?: string } {
+  return container === undefined || containers.length < 2 ? {} : { container: container.name };
+}
+
+function logsOf(deployment: DeploymentName, replica: ReplicaView, container?: ContainerView): Help {
+  return { kind: "read-logs", deployment, replica: replica.replica, ...named(replica, container) };
+}
+
+/** Returns the images that a starting replica is still waiting for, according to its node's report. */
+export function pullsOf({ images }: Outline, replica: ReplicaView): readonly string[] {
+  if (replica.phase !== "starting") return [];
+  const isHere = new Map(replica.containers.map((one) => [one.name, one.imageDigest !== undefined]));
+  return [
+    ...new Set(images.filter(({ container }) => isHere.get(container) === false).map(({ image }) => image)),
+  ];
+}
+
+function ofNetwork(
+  { namespace, name, ports, outline, replicas }: Diagnosed,
+  { nodes }: NetworkView,
+): readonly DeploymentProblem[] {
+  const look = { kind: "look-at-network" } as const;
+  const taken = nodes.flatMap(({ nodeName, heldPorts }) =>
+    heldPorts
+      .filter((one) => one.namespace === namespace && one.name === name)
+      .map(({ namespace: _namespace, name: _name, ...port }) =>
+        problem({ kind: "port-taken", nodeName, ...port }, "person", look),
+      ),
+  );
+  const nowhere = absentPlaces(ports.map(placeOf), nodes).map(({ port, protocol, address }) =>
+    problem({ kind: "port-nowhere", port, protocol, address }, "attention", look),
+  );
+  const holders = new Map(
+    replicas.filter(({ ready }) => ready).map(({ node, nodeName }) => [node, nodeName]),
+  );
+  const cut = [...holders].flatMap(([holder, nodeName]) => {
+    const from = nodes.filter(({ silent = [] }) => silent.some(({ node }) => node === holder));
+    const symptom = { kind: "cut-off", nodeName, from: from.map((one) => one.nodeName) } as const;
+    return from.length === 0 ? [] : problem(symptom, "attention", look);
+  });
+  const hosts = new Set(replicas.filter(({ phase }) => phase === "running").map(({ nodeName }) => nodeName));
+  return [...cut, ...taken, ...nowhere, ...ofFirewalls(ports, outline, nodes, hosts)];
+}
+
+/** `hosts` are the names of the nodes that run the deployment's replicas. */
+export function ofFirewalls(
+  ports: readonly PortSpec[],
+  { networkMode }: Pick<Outline, "networkMode">,
+  nodes: readonly NodeNetworkView[],
+  hosts: ReadonlySet<string>,
+): readonly DeploymentProblem[] {
+  return nodes.flatMap(({ nodeName, firewall = [], addresses = [] }) => {
+    const isHost = hosts.has(nodeName);
+    // Traffic to or from the host's own processes is not forwarded, so these chains do not affect it.
+    const isAsked =
+      !(isHost && networkMode === "host") &&
+      ports.some(
+        ({ published, local, address }) =>
+          published !== undefined &&
+          local !== true &&
+          (published !== anyPort || isHost) &&
+          (address === undefined || addresses.includes(address)),
+      );
+    const stoppingIn = firewall.filter(({ stopsIn }) => stopsIn && isAsked);
+    const stoppingOut = firewall.filter(({ stopsOut }) => stopsOut && isHost && networkMode === undefined);
+    const chains = [...new Set([...stoppingIn, ...stoppingOut].map(({ chain }) => chain))];
+    if (chains.length === 0) return [];
+    const stops = { stopsIn: stoppingIn.length > 0, stopsOut: stoppingOut.length > 0 };
+    return problem({ kind: "firewall", nodeName, chains, ...stops }, "attention", {
+      kind: "run-doctor",
+      nodeName,
+    });
+  });
+}

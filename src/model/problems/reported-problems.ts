@@ -1,0 +1,86 @@
+/** Problems that a program reports about itself through its API socket. docs/guides/programs.md is the manual. */
+import type { DeploymentProblem } from "./diagnosis.ts";
+import type { DeploymentName } from "../ids.ts";
+import type { ReplicaView } from "../views.ts";
+
+export interface ProgramProblem {
+  /** Stable while the problem lasts. Replicas that report the same id report one problem. */
+  readonly id: string;
+  readonly message: string;
+  /** What a user can do about it. */
+  readonly next?: string;
+}
+
+export interface ReportedProblem extends ProgramProblem {
+  /** Wall clock of the replica's node when the id was first reported, in milliseconds since 1970. */
+  readonly sinceMs: number;
+}
+
+/** The whole list of one replica. */
+export interface ProblemReport {
+  readonly problems: readonly ProgramProblem[];
+  /** The list expires after this time unless it is reported again. */
+  readonly ttlMs: number;
+}
+
+export interface ProblemReceipt {
+  /** False while a machine of the fleet runs a release that lacks reported problems. */
+  readonly isShown: boolean;
+}
+
+/** Lengths are in UTF-16 units. */
+export const problemLimits = { count: 16, id: 128, message: 500, next: 300 } as const;
+export const problemTtlMs = { min: 5_000, default: 60_000, max: 86_400_000 } as const;
+
+export type ReportedSymptom = ReportedProblem & {
+  readonly kind: "reported";
+  /** The replicas that report this id. */
+  readonly replicas: readonly number[];
+};
+
+/** Compares ids and texts, in order. */
+export function areSameProblems(
+  one: readonly ProgramProblem[] = [],
+  other: readonly ProgramProblem[] = [],
+): boolean {
+  return (
+    one.length === other.length &&
+    one.every(({ id, message, next }, at) => {
+      const same = other[at];
+      return id === same?.id && message === same.message && next === same.next;
+    })
+  );
+}
+
+/**
+ * Returns one problem for each id, oldest first, with the text from the replica that has reported it longest.
+ */
+export function problemsOfReports(
+  deployment: DeploymentName,
+  replicas: readonly ReplicaView[],
+): readonly DeploymentProblem[] {
+  const reports = replicas
+    .flatMap(({ replica, problems = [] }) => problems.map((problem) => ({ replica, problem })))
+    .toSorted((a, b) => a.problem.sinceMs - b.problem.sinceMs);
+  return [...Map.groupBy(reports, ({ problem }) => problem.id).values()].flatMap(
+    (same): DeploymentProblem[] => {
+      const [first] = same;
+      if (first === undefined) return [];
+      const { problem, replica } = first;
+      return [
+        {
+          kind: "reported",
+          ...problem,
+          replicas: [...new Set(same.map((one) => one.replica))].toSorted((a, b) => a - b),
+          // Never `person`: that would end `apply --wait` with a failure.
+          needs: "attention",
+          helps: [
+            problem.next === undefined
+              ? { kind: "read-logs", deployment, replica }
+              : { kind: "follow-program", text: problem.next },
+          ],
+        },
+      ];
+    },
+  );
+}

@@ -1,0 +1,36 @@
+/**
+ * The parts of a template that are needed to diagnose a deployment's problems. None of them can contain a
+ * password.
+ */
+import type { ReplicaTemplate } from "../deployment/spec.ts";
+import { canOverlap, dataVolumesOf, needsImages } from "../deployment/template.ts";
+
+export interface Outline {
+  /** Init containers come first. Empty if the runtime uses no images. */
+  readonly images: readonly {
+    readonly container: string;
+    readonly image: string;
+    readonly isAlwaysPulled: boolean;
+  }[];
+  readonly dataVolumes: readonly string[];
+  /** Whether a replica can briefly run at the same time as its replacement. */
+  readonly canOverlap: boolean;
+  readonly networkMode?: string;
+  readonly isOneOff?: true;
+}
+
+export function outlineOf(template: ReplicaTemplate): Outline {
+  const { initContainers, containers, networkMode } = template;
+  const all = needsImages(template) ? [...initContainers, ...containers] : [];
+  return {
+    images: all.map(({ name, image, pull }) => ({
+      container: name,
+      image,
+      isAlwaysPulled: pull === "always",
+    })),
+    dataVolumes: dataVolumesOf(template),
+    canOverlap: canOverlap(template),
+    ...(networkMode === undefined ? {} : { networkMode }),
+    ...(template.oneOff === undefined ? {} : { isOneOff: true }),
+  };
+}

@@ -1,0 +1,185 @@
+/**
+ * Placement rules for a deployment's replicas. They are not part of the template: a change moves only the
+ * replicas that violate them.
+ */
+import type { DeploymentName } from "../ids.ts";
+import { isSameName } from "../fleet/member.ts";
+import type { NodeMarks } from "../fleet/labels-and-taints.ts";
+
+/**
+ * A condition on a node's labels: `disk=ssd`, `disk!=hdd`, `gpu`, `!gpu`. The built-in labels are `node`,
+ * `zone`, `arch` and `runs`. `runs=shop/db` holds if a replica of that deployment is on the node.
+ */
+export type Constraint = string;
+
+/** Sorted from lowest to highest. */
+export const priorities = ["low", "normal", "high", "critical"] as const;
+export type Priority = (typeof priorities)[number];
+
+export interface Place {
+  /** Sorted constraints that must all hold. If undefined, any node qualifies. */
+  readonly on?: readonly Constraint[];
+  /** Preferences in descending order of importance. Later ones only break ties. */
+  readonly prefer?: readonly Constraint[];
+  /** Sorted list of tolerated taints. */
+  readonly tolerate?: readonly string[];
+  /** Maximum replicas per node. If undefined, only capacity limits them. */
+  readonly perNode?: number;
+  /**
+   * Runs one replica on every matching node, including nodes that join later. The replica count then follows
+   * the number of nodes.
+   */
+  readonly everywhere?: true;
+  /** If capacity is short, replicas with a lower priority are evicted. Defaults to `normal`. */
+  readonly priority?: Priority;
+}
+
+/** Maximum number of constraints in one list. */
+export const constraintsMax = 16;
+
+/** The facts about a node against which constraints are evaluated. */
+export interface Site {
+  readonly id: string;
+  readonly name: string;
+  readonly zone?: string;
+  readonly architecture?: string;
+  /** If undefined, the labels and taints are unknown, and do not disqualify the node. */
+  readonly marks?: NodeMarks;
+  /** Undefined on other nodes, because only the node itself knows what it runs. */
+  readonly runs?: (deployment: DeploymentName) => boolean;
+}
+
+interface Parts {
+  readonly name: string;
+  readonly value: string | undefined;
+  readonly isWanted: boolean;
+}
+
+/** Returns undefined if the text is not a valid constraint. */
+export function constraintParts(text: Constraint): Parts | undefined {
+  const [, not, name, mark, value] = /^(!?)([^!=\s]+)(?:(!?)=([^!=\s]*))?$/.exec(text) ?? [];
+  if (name === undefined || (not === "!" && value !== undefined)) return undefined;
+  return { name, value, isWanted: not !== "!" && mark !== "!" };
+}
+
+/** Returns undefined if the result is unknown. */
+function holds(constraint: Constraint, site: Site): boolean | undefined {
+  const parts = constraintParts(constraint);
+  // The constraint may use syntax from a newer release.
+  if (parts === undefined) return false;
+  const has = hasLabel(site, parts);
+  return has === undefined ? undefined : has === parts.isWanted;
+}
+
+function hasLabel(
+  { id, name: node, zone, architecture, marks, runs }: Site,
+  { name, value }: Parts,
+): boolean | undefined {
+  const is = (own: string | undefined): boolean =>
+    own !== undefined && (value === undefined || value === own);
+  switch (name) {
+    case "node":
+      return isSameName(node, value ?? node) || is(id);
+    case "zone":
+      return is(zone);
+    case "arch":
+      return is(architecture);
+    case "runs":
+      return runs?.(value ?? "");
+    default:
+      if (marks === undefined) return undefined;
+      return is(Object.hasOwn(marks.labels, name) ? marks.labels[name] : undefined);
+  }
+}
+
+/** Returns the human-readable reason why the node does not match, or undefined if none is known. */
+export function misfit(place: Place | undefined, site: Site): string | undefined {
+  const taint = site.marks?.taints.find((word) => place?.tolerate?.includes(word) !== true);
+  if (taint !== undefined) return `tainted ${taint}`;
+  const broken = place?.on?.find((constraint) => holds(constraint, site) === false);
+  return broken === undefined ? undefined : formatUnmetConstraint(broken);
+}
+
+function formatUnmetConstraint(constraint: Constraint): string {
+  const { name = constraint, value, isWanted = true } = constraintParts(constraint) ?? {};
+  return `${isWanted ? "without" : "with"} ${value === undefined ? name : `${name}=${value}`}`;
+}
+
+/** Returns the node's score, where higher is better. Each preference outweighs all later ones together. */
+export function preference(place: Place | undefined, site: Site): number {
+  return (place?.prefer ?? []).reduce((sum, one) => 2 * sum + (holds(one, site) === true ? 1 : 0), 0);
+}
+
+/** Returns whether the placement forbids sharing a node with `other`. */
+export function isApart(place: Place | undefined, other: DeploymentName): boolean {
+  return place?.on?.includes(`runs!=${other}`) === true;
+}
+
+/** Returns whether the placement requires sharing a node with another deployment. */
+export function isNearOthers(place: Place | undefined): boolean {
+  return place?.on?.some((constraint) => constraint.startsWith("runs=")) === true;
+}
+
+export function isEverywhere(place: Place | undefined): boolean {
+  return place?.everywhere === true;
+}
+
+/** Returns the maximum number of the deployment's replicas on one node. */
+export function mostPerNode(place: Place | undefined, own: DeploymentName): number {
+  return isEverywhere(place) || isApart(place, own) ? 1 : (place?.perNode ?? Infinity);
+}
+
+/** Returns the priority as a number, where higher is more important. */
+export function rankOf(place: Place | undefined): number {
+  return priorities.indexOf(place?.priority ?? "normal");
+}
+
+/** Serializes a placement deterministically to one line. An empty placement gives "". */
+export function placeText({
+  on = [],
+  prefer = [],
+  tolerate = [],
+  perNode,
+  everywhere,
+  priority,
+}: Place = {}): string {
+  const parts = [on.join(), prefer.join(), tolerate.join(), perNode ?? "", everywhere ?? ""];
+  // The priority is appended only if set, so that text from before priorities existed stays the same.
+  const text = [...parts, ...(priority === undefined ? [] : [priority])].join("|");
+  return /^\|*$/.test(text) ? "" : text;
+}
+
+/** The inverse of `placeText`. */
+export function parsePlaceText(text: string): Place {
+  const [on, prefer, tolerate, perNode, everywhere, priority] = text
+    .split("|")
+    .map((part) => (part === "" ? undefined : part));
+  return {
+    ...(on === undefined ? {} : { on: on.split(",") }),
+    ...(prefer === undefined ? {} : { prefer: prefer.split(",") }),
+    ...(tolerate === undefined ? {} : { tolerate: tolerate.split(",") }),
+    ...(perNode === undefined ? {} : { perNode: Number(perNode) }),
+    ...(everywhere === undefined ? {} : { everywhere: true }),
+    ...(isPriority(priority) ? { priority } : {}),
+  };
+}
+
+export function isPriority(text: string | undefined): text is Priority {
+  return priorities.some((one) => one === text);
+}
+
+/**
+ * Formats a placement as `on disk=ssd, zone!=b; prefers zone=a`. The text is stored in histories, so it must
+ * not change.
+ */
+export function formatPlace({ on, prefer, tolerate, perNode, everywhere, priority }: Place = {}): string {
+  const words = [
+    ...(everywhere === undefined ? [] : ["one on each machine"]),
+    ...(on === undefined ? [] : [`on ${on.join(", ")}`]),
+    ...(prefer === undefined ? [] : [`prefers ${prefer.join(", ")}`]),
+    ...(tolerate === undefined ? [] : [`tolerates ${tolerate.join(", ")}`]),
+    ...(perNode === undefined ? [] : [`at most ${perNode} on a machine`]),
+    ...(priority === undefined ? [] : [`priority ${priority}`]),
+  ];
+  return words.join("; ") || "anywhere";
+}

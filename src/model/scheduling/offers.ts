@@ -1,0 +1,105 @@
+/** Scheduling messages: the leader's request for offers, and a node's response. */
+import { commandName } from "../problems/advice-text.ts";
+import type { DeploymentId, DeploymentName, NodeId } from "../ids.ts";
+import type { Place } from "./constraints.ts";
+import type { Resources } from "../deployment/spec.ts";
+import type { PortNeeds, SharedVolume } from "../deployment/template.ts";
+
+/** A request for offers for `count` replicas, each with these requirements. */
+export interface PlacementRequest extends PortNeeds {
+  readonly deployment: DeploymentId;
+  readonly count: number;
+  readonly resources: Resources;
+  readonly images: readonly string[];
+  /** Shared volumes. All replicas that mount one must run on the same node. Undefined if there are none. */
+  readonly volumes?: readonly SharedVolume[];
+  /** Host paths that must exist on the node. Undefined if there are none. */
+  readonly paths?: readonly string[];
+  /** `MachineAccess` values. Undefined if there are none. */
+  readonly access?: readonly string[];
+  /** The deployment's name. Undefined in a request from an earlier release. */
+  readonly name?: DeploymentName;
+  readonly place?: Place;
+}
+
+/** A node's offer. It reserves nothing. */
+export interface Offer {
+  readonly node: NodeId;
+  /** How many of the requested replicas fit on the node, from 1 to `count`. */
+  readonly slots: number;
+  /** Replicas of the same deployment that the node has promised already. */
+  readonly held: number;
+  /** The total number of promises in the node's promise table. */
+  readonly promises: number;
+  /** Free resources before any of the replicas is added. */
+  readonly free: Resources;
+  readonly capacity: Resources;
+  /** All of the images are on the node already. */
+  readonly hasImages: boolean;
+  /** The node's zone, if it has one. */
+  readonly zone?: string;
+  /** The node's score from `preference` in constraints.ts. Defaults to 0. */
+  readonly preferred?: number;
+}
+
+/** The evictions that a node needs to fit one more replica. */
+export interface Displacement {
+  /**
+   * The number of lower-priority replicas to evict. 0 if the replicas that are already stopping free enough.
+   */
+  readonly count: number;
+  /** The highest `rankOf` among them. */
+  readonly rank: number;
+}
+
+export const refusalReasons = [
+  "cpu",
+  "memory",
+  "port-taken",
+  "path",
+  "place",
+  "policy",
+  "unreachable",
+  "stopping",
+  "stale-epoch",
+  "busy",
+] as const;
+
+/**
+ * The reason why a node makes no offer. `detail` is human-readable, and names the amounts or the conflicting
+ * deployment.
+ */
+export interface Refusal {
+  readonly node: NodeId;
+  readonly reason: (typeof refusalReasons)[number];
+  readonly detail: string;
+  /** What the node has free, when the reason is cpu or memory. */
+  readonly free?: Resources;
+  /** The node that has a shared volume of the replica. */
+  readonly home?: NodeId;
+  /** The replica's data was on the refusing node, and has moved to `home`. */
+  readonly hasMoved?: true;
+  /** The evictions that the node would make if it were awarded the replica. */
+  readonly displaces?: Displacement;
+  /** The higher-priority deployment for which a replica of this one was evicted here. */
+  readonly madeRoomFor?: DeploymentName;
+  /** The node is still evicting. The award remains valid, and the leader should retry it. */
+  readonly isMakingRoom?: true;
+  /**
+   * The node is draining or cordoned. Such a node still accepts awards, so this appears only in responses to
+   * requests for offers, and never in the log.
+   */
+  readonly isClosed?: true;
+}
+
+export function closedRefusalOf(node: NodeId): Refusal {
+  return {
+    node,
+    reason: "policy",
+    detail: `takes nothing new until ${commandName("uncordon")}`,
+    isClosed: true,
+  };
+}
+
+export type OfferResponse =
+  { readonly kind: "offer"; readonly offer: Offer } | { readonly kind: "refusal"; readonly refusal: Refusal };

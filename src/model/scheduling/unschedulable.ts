@@ -1,0 +1,100 @@
+/**
+ * Reasons why replicas cannot be scheduled, as the leader determined them. The text in this file is stored
+ * in the cohort's state, and `formatSchedulingReasons` matches it to reword it for display.
+ */
+import { advise } from "../problems/advice-text.ts";
+import type { Advised } from "../problems/advice.ts";
+import type { DeploymentName } from "../ids.ts";
+import type { Refusal } from "./offers.ts";
+import type { OpenEnum } from "../open-enum.ts";
+
+/** A refusal that several nodes gave to the same request for offers. */
+export interface CommonRefusal {
+  readonly reason: OpenEnum<Refusal["reason"]>;
+  /** The sorted names of the first `refusersMax` nodes. */
+  readonly nodes: readonly string[];
+  /** What one replica needs: millicores for `cpu`, bytes for `memory`. */
+  readonly needs?: number;
+  /** The most that any of the nodes had free, in the same unit. */
+  readonly most?: number;
+  /** A human-readable description. */
+  readonly detail: string;
+}
+
+/** The list is limited because the names are written to the log of every unschedulable deployment. */
+export const refusersMax = 100;
+
+export type Obstacle =
+  /** Replicas wait for the node that has their data. */
+  | { readonly kind: "data-away"; readonly nodeName: string; readonly replicas: readonly number[] }
+  | {
+      readonly kind: "data-refused";
+      readonly nodeName: string;
+      readonly replicas: readonly number[];
+      /** The node's refusal message. */
+      readonly detail: string;
+      /** Whether the node's labels or taints are the reason, so that a retry will not help. */
+      readonly isLasting: boolean;
+    }
+  /**
+   * An update is waiting because an image cannot be pulled. `image` is the one that the registry lacks or
+   * denies.
+   */
+  | { readonly kind: "no-image"; readonly nodeName: string; readonly image?: string; readonly detail: string }
+  /** No node made an offer. `isLasting` means that labels and taints rule out every node. */
+  | {
+      readonly kind: "no-place";
+      readonly reasons: readonly string[];
+      readonly isLasting: boolean;
+      /** Absent if no node refused, because an update is waiting or no node could be asked. */
+      readonly refusals?: readonly CommonRefusal[];
+    };
+
+/** Reasons for an empty slot, in addition to the nodes' refusal reasons. */
+export const obstacleKinds = ["data-away", "data-refused", "no-image", "no-place"] as const;
+
+/** A reason why replicas are not scheduled, in a uniform shape for display. */
+export interface Why extends Omit<CommonRefusal, "reason"> {
+  /** The number of replicas that it affects. 0 if an update is waiting while all replicas run. */
+  readonly replicas: number;
+  readonly reason: OpenEnum<Refusal["reason"] | Obstacle["kind"]>;
+  /** The suggested fix. */
+  readonly next?: string;
+}
+
+/** Such as `replica 0 has its data on n2, which is without disk=big`. */
+export function storedRefusedDataText({
+  replicas,
+  nodeName,
+  detail,
+  isLasting,
+}: Extract<Obstacle, { readonly kind: "data-refused" }>): string {
+  const who =
+    replicas.length === 1 ? `replica ${replicas[0]} has its` : `${replicas.length} replicas have their`;
+  return `${who} data on ${nodeName}, which ${isLasting ? "is" : "refuses:"} ${detail}`;
+}
+
+export function storedFitNodeText(nodeName: string): string {
+  return `change ${nodeName} or the declaration so that they fit`;
+}
+
+export function removeDataAdvice(nodeName: string): Advised {
+  return advise`give the data up: ${{ kind: "list-volumes" }} names it, and ${{ kind: "remove-data", nodeName }} on ${nodeName} removes it`;
+}
+
+/** Returns the hint for data on a node that is down. The text is stored in the cohort's state. */
+export function awayDataAdvice(deployment: DeploymentName, nodeName: string): Advised {
+  return advise`start ${nodeName} again, or give the data up: ${{ kind: "forget-data", deployment, nodeName }}`;
+}
+
+export function formatWaitingForData({
+  replicas,
+  nodeName,
+}: Extract<Obstacle, { readonly kind: "data-away" }>): string {
+  const who = replicas.length === 1 ? `replica ${replicas[0]} waits` : `${replicas.length} replicas wait`;
+  return `${who} for ${nodeName}, which has the data`;
+}
+
+export function storedWaitingUpdateText(details: readonly string[]): string {
+  return `the update waits, and what runs goes on; ${details.join("; ")}`;
+}

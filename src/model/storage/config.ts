@@ -1,0 +1,200 @@
+/**
+ * Configs and secrets: named, versioned contents in a namespace. A secret is a sealed config, so the code
+ * says "config" for both. A template refers to them with `from` and carries a copy of each, so that the
+ * template alone is enough to start a replica.
+ */
+import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
+
+export const configKinds = ["config", "secret"] as const;
+export type ConfigKind = (typeof configKinds)[number];
+
+/** Accepts Docker's secret names. */
+export const configNamePattern = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
+export const configNameRule = "a name of at most 63 letters, digits, dots, hyphens and underscores";
+
+/** Small enough that the sealed content and its version metadata fit into one store value. */
+export const configBytesMax = 95 * 1024;
+export const configVersionsMax = 10;
+/** Limits per deployment, because each award carries all copies. */
+export const copiesMax = 64;
+export const copiesLengthMax = 512 * 1024;
+
+/** Takes an environment variable's value from a config. */
+export interface FromConfig {
+  readonly from: string;
+}
+
+export interface ConfigCopy {
+  readonly name: string;
+  readonly version: number;
+  /**
+   * Wall-clock time, always greater than the previous version's. Versions are ordered by this, because their
+   * numbers restart after a removal.
+   */
+  readonly setMs: number;
+  /** Sealed if this is a secret. */
+  readonly content: string;
+  /** The content is binary: base64, unless it is sealed. */
+  readonly binary?: true;
+  readonly secret?: true;
+  /** A newer version that the deployment rolled back from and will not adopt again. */
+  readonly declined?: DeclinedVersion;
+}
+
+export interface DeclinedVersion {
+  readonly version: number;
+  readonly setMs: number;
+  readonly cause: string;
+}
+
+export function kindOf({ secret }: Pick<ConfigCopy, "secret">): ConfigKind {
+  return secret === true ? "secret" : "config";
+}
+
+function containersOf({ initContainers, containers }: ReplicaTemplate): readonly ContainerTemplate[] {
+  return [...initContainers, ...containers];
+}
+
+export function namesIn({ env, files }: Pick<ContainerTemplate, "env" | "files">): readonly string[] {
+  return [...Object.values(env), ...files].flatMap((one) =>
+    typeof one === "string" ? [] : (one.from ?? []),
+  );
+}
+
+/** Returns the distinct config names, sorted. */
+export function configNamesOf(template: ReplicaTemplate): readonly string[] {
+  return [...new Set(containersOf(template).flatMap(namesIn))].sort();
+}
+
+/** Returns whether only files with `reload` use the config, so that a new version replaces no replica. */
+export function isReloaded(template: ReplicaTemplate, name: string): boolean {
+  return containersOf(template).every(
+    ({ env, files }) =>
+      !namesIn({ env, files: files.filter(({ reload }) => reload === undefined) }).includes(name),
+  );
+}
+
+export function reloadedCopies(template: ReplicaTemplate): readonly ConfigCopy[] {
+  return (template.configs ?? []).filter(({ name }) => isReloaded(template, name));
+}
+
+export function copyOf(copies: readonly ConfigCopy[] | undefined, name: string): ConfigCopy | undefined {
+  return copies?.find((copy) => copy.name === name);
+}
+
+type CopyContent = Pick<ConfigCopy, "content" | "binary">;
+
+/** Also compares `binary`, because a text may equal the base64 of other bytes. */
+export function isSameContent(a: CopyContent | undefined, b: CopyContent): boolean {
+  return a?.content === b.content && a.binary === b.binary;
+}
+
+/** Returns a variable of the template that has the config as its value. */
+export function variableFrom(template: ReplicaTemplate, name: string): string | undefined {
+  return containersOf(template)
+    .flatMap(({ env }) => Object.entries(env))
+    .find(([, value]) => typeof value !== "string" && value.from === name)?.[0];
+}
+
+/** Returns whether the version is newer than both the adopted and the declined version. */
+export function isNewerVersion(held: ConfigCopy, { setMs }: Pick<ConfigCopy, "setMs">): boolean {
+  return setMs > Math.max(held.setMs, held.declined?.setMs ?? 0);
+}
+
+/** Returns the copies in `offered` that the template uses and has not adopted yet. */
+export function newerCopiesFor(
+  { configs = [] }: ReplicaTemplate,
+  offered: readonly ConfigCopy[],
+): readonly ConfigCopy[] {
+  return offered.filter((copy) =>
+    configs.some((held) => held.name === copy.name && isNewerVersion(held, copy)),
+  );
+}
+
+/** Returns the template with its copies replaced by the given copies of the same name. */
+export function withCopies(template: ReplicaTemplate, copies: readonly ConfigCopy[]): ReplicaTemplate {
+  const { configs } = template;
+  return configs === undefined
+    ? template
+    : { ...template, configs: configs.map((held) => copyOf(copies, held.name) ?? held) };
+}
+
+export function hasDeclined({ configs = [] }: ReplicaTemplate): boolean {
+  return configs.some(({ declined }) => declined !== undefined);
+}
+
+/** Returns the template as a user declares it. */
+export function withoutCopies({ configs: _configs, ...template }: ReplicaTemplate): ReplicaTemplate {
+  return template;
+}
+
+/** `secret db-password version 3`. */
+export function formatCopy(copy: Pick<ConfigCopy, "name" | "version" | "secret">): string {
+  return `${kindOf(copy)} ${copy.name} version ${copy.version}`;
+}
+
+/** Returns one line for each config whose newest version the deployment rolled back from. */
+export function formatDeclinedCopies(
+  { configs = [] }: ReplicaTemplate,
+  formatCause: (cause: string) => string,
+): readonly string[] {
+  return configs.flatMap(({ declined, ...copy }) =>
+    declined === undefined
+      ? []
+      : `stays on ${formatCopy(copy)}: version ${declined.version} ${formatCause(declined.cause)}`,
+  );
+}
+
+/**
+ * Strips the trailing newline and the byte order mark from single-line text. Multi-line text is unchanged.
+ */
+export function bareLine(text: string): string {
+  return /^\ufeff?([^\r\n]*)(?:\r?\n)?$/.exec(text)?.[1] ?? text;
+}
+
+/** The API's metadata for one version. It never includes the content. */
+export interface ConfigVersion {
+  readonly version: number;
+  readonly setMs: number;
+  readonly by?: string;
+  /** The earlier version whose content this one restored. */
+  readonly restores?: number;
+}
+
+export interface ConfigUser {
+  /** The name of a deployment in the same namespace. */
+  readonly name: string;
+  /** The version of the deployment's copy. */
+  readonly version: number;
+  readonly declined?: DeclinedVersion;
+}
+
+export interface ConfigView extends ConfigVersion {
+  readonly namespace: string;
+  readonly name: string;
+  readonly users: readonly ConfigUser[];
+  /** Deployments that may also use the config but did not respond. Absent if all responded. */
+  readonly unknown?: readonly string[];
+}
+
+/**
+ * The effect of a new version on a deployment. `untold` means that its leader did not respond, and will pick
+ * up the version later.
+ */
+export const configEffects = ["update", "reload", "next-run", "none", "untold"] as const;
+
+export interface ConfigWriteResponse {
+  readonly version: number;
+  readonly changed: boolean;
+  readonly users: readonly NotifiedUser[];
+}
+
+export interface NotifiedUser {
+  readonly name: string;
+  readonly effect: (typeof configEffects)[number];
+  /** The log entry that adopted the version, and the resulting template hash. Absent for `untold`. */
+  readonly taken?: { readonly templateHash: string; readonly epoch: number; readonly index: number };
+}
+
+/** The name of the store that holds a namespace's configs and secrets. */
+export const configStoreName = "config";

@@ -1,0 +1,144 @@
+/** Stores: small versioned values of a namespace. Each store is a cohort without replicas (docs/internals/protocols/stores.md). */
+import type { Holding } from "./lock.ts";
+import type { Problem } from "../problems/problem.ts";
+
+export interface StoreKey {
+  readonly namespace: string;
+  readonly name: string;
+}
+
+export const valueBytesMax = 128 * 1024;
+/** Limit on the total size of a store's values. */
+export const storeBytesMax = 4 * 1024 * 1024;
+export const storeKeysMax = 1_000;
+/** Limit per namespace. */
+export const storesMax = 100;
+export const writesPerSecond = 20;
+export const writeBurstMax = 100;
+export const valueKeyLengthMax = 255;
+
+/** The one value that editors may set and remove in the store of a program with `api: namespace`: a request to pause. */
+export const pauseKey = "muster.pause";
+
+/** The value that `muster remove` writes last into an add-on's store. Only operators write it. */
+export const removalMarkerKey = "muster.removed";
+
+/** A key must be a URL path segment without escapes, and must not look like a command-line flag. */
+export const valueKeyPattern = new RegExp(`^[A-Za-z0-9_][A-Za-z0-9_.:@=+-]{0,${valueKeyLengthMax - 1}}$`);
+export const valueKeyRule = `a key of at most ${valueKeyLengthMax} letters, digits and _ . : @ = + -, which begins with a letter, a digit or _`;
+
+/** Deployment names cannot contain a colon, so a store's cohort never collides with a deployment's. */
+export const storePrefix = "store:";
+
+/** Returns the store's name in the directory and in its cohort. */
+export function cohortKeyOf({ namespace, name }: StoreKey): StoreKey {
+  return { namespace, name: `${storePrefix}${name}` };
+}
+
+/** Returns whether a directory record, spec or index entry belongs to a store. */
+export function isStore({ name }: { readonly name: string }): boolean {
+  return name.startsWith(storePrefix);
+}
+
+export function storeKeyOf({ namespace, name }: StoreKey): StoreKey {
+  return { namespace, name: name.slice(storePrefix.length) };
+}
+
+/** `shop/settings`. */
+export function storeName({ namespace, name }: StoreKey): string {
+  return `${namespace}/${name}`;
+}
+
+export const storeLabelPrefix = "the store ";
+
+/** Names any cohort in a message: `shop/web`, or `the store shop/web`. */
+export function formatCohortName(cohort: StoreKey): string {
+  return isStore(cohort) ? `${storeLabelPrefix}${storeName(storeKeyOf(cohort))}` : storeName(cohort);
+}
+
+/** A write is refused as `changed` unless all of these hold. */
+export interface ValueConditions {
+  readonly ifVersion?: number;
+  readonly ifAbsent?: boolean;
+  readonly ifHeld?: Holding;
+}
+
+/** A value's metadata, without its content. */
+export interface ValueView {
+  readonly key: string;
+  /** Greater than every version that the store has assigned before. */
+  readonly version: number;
+  /** The length of the content. */
+  readonly bytes: number;
+  readonly secret: boolean;
+}
+
+export interface StoreFreshness {
+  /**
+   * `steward`: the leader confirmed with a majority that nothing is newer. `member`: one node's last known
+   * state.
+   */
+  readonly source: "steward" | "member";
+  /** The name of the machine. */
+  readonly node: string;
+}
+
+export interface ValuesView {
+  readonly values: readonly ValueView[];
+  readonly freshness: StoreFreshness;
+}
+
+export interface ReadValue {
+  readonly bytes: Uint8Array;
+  readonly version: number;
+  readonly secret: boolean;
+  /** Whether the value came from a member without a quorum, and may be outdated. */
+  readonly isStale: boolean;
+}
+
+export interface ValueWritten {
+  /** The value's version or, after a removal, the store's. */
+  readonly version: number;
+  readonly changed: boolean;
+}
+
+export interface StoreView extends StoreKey {
+  /** Names of the voting nodes. */
+  readonly voters: readonly string[];
+  /** These three are absent if no member responds. */
+  readonly keys?: number;
+  readonly bytes?: number;
+  readonly freshness?: StoreFreshness;
+}
+
+/** Describes the writes that a recovery of a store with these voters loses. */
+export function recoveryLoss({ voters }: { readonly voters: readonly string[] }): string {
+  return voters.length === 1
+    ? "the writes that the voter accepted while the other machine was off or unreachable"
+    : "the last writes, which only the lost voters may have";
+}
+
+/** The confirmations that a user gives for a store's recovery. */
+export interface RecoveryConsent {
+  /** The user confirms that the lost voters are powered off. */
+  readonly lostAreOff?: boolean;
+  /** Recovers even if no live node has a copy. */
+  readonly evenEmpty?: boolean;
+}
+
+/** A store in a backup. Locks are omitted, because their holders do not outlive the fleet. */
+export interface SavedStore extends StoreKey {
+  readonly epoch: number;
+  /** The last version that the store assigned. */
+  readonly version: number;
+  /** `content` is base64, and is sealed for a secret. */
+  readonly values: readonly (ValueView & { readonly content: string })[];
+}
+
+export function valueTooLarge(): Problem {
+  return {
+    code: "invalid-request",
+    message: `the value is larger than ${valueBytesMax / 1024} KiB; nothing was changed`,
+    next: "split it over several keys, or keep it in a volume",
+  };
+}

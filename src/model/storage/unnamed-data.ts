@@ -1,0 +1,47 @@
+/**
+ * Unnamed data: files that a replica has written to a `VOLUME` of its image without a mount. They are deleted
+ * with the replica, so a request that replaces the replica as a side effect is refused unless it discards
+ * them.
+ */
+import type { Problem } from "../problems/problem.ts";
+import { deploymentName } from "../deployment/spec.ts";
+import type { PromiseView } from "../views.ts";
+
+export interface DiscardOption {
+  /** Proceeds even if replicas lose their unnamed data. */
+  readonly discardUnnamed?: boolean;
+}
+
+export type UnnamedDataHolder = Pick<PromiseView, "namespace" | "name" | "replica" | "unnamedData">;
+
+/** Maximum number of paths that are reported for one replica. */
+export const unnamedPathsMax = 10;
+const namedMax = 5;
+
+/** Returns the refusal if one of the replicas has unnamed data. `action` is the subject of the message, such as "the move". */
+export function unnamedDataProblem(
+  action: string,
+  replicas: readonly UnnamedDataHolder[],
+): Problem | undefined {
+  const places = replicas.flatMap(({ unnamedData = [], ...one }) =>
+    unnamedData.map((path) => `${JSON.stringify(path)} of ${deploymentName(one)}/${one.replica}`),
+  );
+  if (places.length === 0) return undefined;
+  const more = places.length > namedMax ? ` and ${places.length - namedMax} more` : "";
+  return {
+    code: "conflict",
+    message: `${action} would destroy the files in ${places.slice(0, namedMax).join(", ")}${more}: the image declares a VOLUME there, and no volume is mounted`,
+    next: "copy the files out of the replica, mount a volume at that path and copy them back; or add --discard-unnamed to lose them",
+  };
+}
+
+/** Returns the refusal if machines that count as alive have not reported their unnamed data. `action` is as in `unnamedDataProblem`. */
+export function uncheckedDataProblem(action: string, machines: readonly string[]): Problem | undefined {
+  if (machines.length === 0) return undefined;
+  const more = machines.length > namedMax ? ` and ${machines.length - namedMax} more` : "";
+  return {
+    code: "unreachable",
+    message: `${action} may destroy files in an image's VOLUME without a mount: ${machines.slice(0, namedMax).join(", ")}${more} did not respond to the check for such files`,
+    next: "try again when each machine responds or counts as dead; or add --discard-unnamed to lose any such files",
+  };
+}

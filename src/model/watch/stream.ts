@@ -1,0 +1,137 @@
+/**
+ * The request and line types of the watch stream, which reports all changes in the fleet. Each line replaces
+ * the reader's state for that object. docs/internals/protocols/watch.md has the rules.
+ */
+import type { Programs } from "../deployment/programs.ts";
+import type { RouteLine } from "./route.ts";
+import type { HistoryEvent } from "../cohort/event.ts";
+import type { DeploymentName } from "../ids.ts";
+import type { NamespaceView } from "../network/network-views.ts";
+import type { Outline } from "../problems/template-outline.ts";
+import type { PortSpec } from "../deployment/spec.ts";
+import type { UsageView } from "../usage/usage.ts";
+import type { DeploymentView, NodeView } from "../views.ts";
+
+export const watchKinds = ["deployment", "node", "namespace", "event", "usage", "value"] as const;
+export type WatchKind = (typeof watchKinds)[number];
+
+/** The default for a request that names no kinds. */
+export const usualWatchKinds: readonly WatchKind[] = ["deployment", "node", "namespace"];
+
+/** A node sends a line at least this often. */
+export const watchBeatMs = 1_000;
+/** A reader fails over to another node after this long without a line. */
+export const watchSilenceMs = 4_000;
+
+/**
+ * The `version` of the last line for each name. Versions are opaque: a reader stores them and never compares
+ * them.
+ */
+export type Versions = Readonly<Record<string, string>>;
+
+/** The versions that a reader has from earlier streams, from any node. */
+export interface Have {
+  readonly deployment?: Versions;
+  readonly node?: Versions;
+  readonly namespace?: Versions;
+  readonly route?: Versions;
+  readonly event?: Versions;
+  readonly value?: Versions;
+}
+
+export interface WatchRequest {
+  /**
+   * `route` cannot be combined with other kinds. Replica stops wait for its reader, so other lines must not
+   * delay that reader.
+   */
+  readonly kinds?: readonly (WatchKind | "route")[];
+  /** The program whose routes to stream. Defaults to the calling replica's deployment. */
+  readonly program?: string;
+  /** Limits the stream to this namespace, with its deployments, their events and their containers' usage. */
+  readonly namespace?: string;
+  readonly have?: Have;
+  /**
+   * The number of past events to send for each history that is not in `have`. 0 sends only new events, and
+   * the default is all retained events. A reader that resumes after `synced` omits this, because everything
+   * that it lacks is new.
+   */
+  readonly tail?: number;
+}
+
+/** A deployment without its spec, because commands, variables and files may contain passwords. */
+export interface WatchedDeployment extends Omit<DeploymentView, "spec" | "epoch" | "freshness"> {
+  /** The containers' images, in container order. */
+  readonly images: readonly string[];
+  readonly ports: readonly PortSpec[];
+  readonly labels: Readonly<Record<string, string>>;
+  readonly programs?: Programs;
+  readonly outline: Outline;
+}
+
+export type DeploymentLine =
+  | { readonly deployment: DeploymentName; readonly version: string; readonly is: WatchedDeployment }
+  /** The directory has a tombstone for the deployment. The reader drops the name from `have.deployment`. */
+  | { readonly deployment: DeploymentName; readonly gone: true };
+
+/** A node as the responding node sees it, keyed by its name. */
+export type NodeLine =
+  | { readonly node: string; readonly version: string; readonly is: NodeView }
+  | { readonly node: string; readonly gone: true };
+
+export type NamespaceLine =
+  | { readonly namespace: string; readonly version: string; readonly is: NamespaceView }
+  | { readonly namespace: string; readonly gone: true };
+
+/** The reader stores each `version` in `have.event`, so that the next stream resumes after it. */
+export type EventLine =
+  | { readonly event: DeploymentName; readonly version: string; readonly is: HistoryEvent }
+  /** Reports only the reader's position in a history for which no event is sent, as with `tail: 0`. */
+  | { readonly event: DeploymentName; readonly version: string }
+  /** Events between the previous line and the next were lost. */
+  | { readonly event: DeploymentName; readonly missed: true }
+  /** The deployment and its history are deleted. The reader drops the name from `have.event`. */
+  | { readonly event: DeploymentName; readonly gone: true };
+
+/**
+ * A store value without its content, keyed by `NAMESPACE/STORE/KEY`. `version` is the value's own version.
+ */
+export type ValueLine =
+  | {
+      readonly value: string;
+      readonly version: string;
+      readonly is: { readonly bytes: number; readonly secret: boolean };
+    }
+  | { readonly value: string; readonly gone: true };
+
+/** Sent every two seconds. */
+export interface UsageLine {
+  readonly usage: UsageView;
+}
+
+/**
+ * Marks the end of the initial state. The deployments in `unsure` have no reachable leader, so the reader
+ * keeps its possibly outdated state for them. The line is repeated whenever that list changes.
+ */
+export interface SyncedLine {
+  readonly synced: true;
+  readonly unsure: readonly DeploymentName[];
+  /** The same for stores, as `NAMESPACE/STORE`. Present only if the reader watches values. */
+  readonly unsureStores?: readonly string[];
+}
+
+/** A heartbeat with the node's wall-clock time, in milliseconds since the Unix epoch. */
+export interface BeatLine {
+  readonly beat: number;
+}
+
+/** Over HTTP, a stream that the node closes ends with a line `{"problem": …}`, like every other stream. */
+export type WatchLine =
+  | DeploymentLine
+  | NodeLine
+  | NamespaceLine
+  | EventLine
+  | RouteLine
+  | ValueLine
+  | UsageLine
+  | SyncedLine
+  | BeatLine;
