@@ -6,7 +6,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { TlsTransport } from "../src/adapters/transports/tls/tls-transport.ts";
-import { createFleet } from "../src/node/identity/found.ts";
+import { createFleet } from "../src/node/identity/bootstrap-fleet.ts";
 import { saveIdentity } from "../src/node/identity/identity.ts";
 import type { Logger } from "../src/ports/logger.ts";
 import type { TransportHandlers } from "../src/ports/transport.ts";

@@ -1,6 +1,6 @@
 /**
  * The smallest complete driver of the membership core. It sends datagrams over UDP, and full state and stream
- * probes over HTTP, on loopback and without any security. The real driver is src/node/fleet/membership.ts.
+ * probes over HTTP, on loopback and without any security. The real driver is src/node/fleet/membership/membership.ts.
  *
  * Run each command in its own terminal:
  * - `bun examples/membership.ts 7001`

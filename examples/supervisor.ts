@@ -1,7 +1,7 @@
 /**
  * The smallest complete driver of the supervisor, with a promise table in SQLite, and containers, images and
  * network in memory. `bun examples/supervisor.ts` admits a promise, crashes its container, restarts the agent on
- * the same table and machine, and releases the promise. The real driver is src/node/promises/book.ts.
+ * the same table and machine, and releases the promise. The real driver is src/node/promises/promise-table-driver.ts.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

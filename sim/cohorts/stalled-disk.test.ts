@@ -3,7 +3,7 @@
  */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import { stallGraceMs } from "../../src/node/fleet/standstill.ts";
+import { stallGraceMs } from "../../src/node/fleet/node-settings/store-stall.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";

@@ -10,7 +10,7 @@ import type { ContainerTemplate } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import { configPollIntervalMs } from "../../src/node/configs/copy-watch.ts";
+import { configPollIntervalMs } from "../../src/node/configs/config-poller.ts";
 import { seeds } from "../../test/rounds.ts";
 import { lanLink, World } from "../world/world.ts";
 

@@ -11,7 +11,7 @@ import {
 } from "../../src/model/permissions/access.ts";
 import { defined } from "../../src/model/assert.ts";
 import { roles, type Caller } from "../../src/model/permissions/caller.ts";
-import { caughtUpWithinMs } from "../../src/node/fleet/fleet-record.ts";
+import { caughtUpWithinMs } from "../../src/node/fleet/directory/fleet-record.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";

@@ -6,7 +6,7 @@ import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Logger } from "../../src/ports/logger.ts";
-import { Membership } from "../../src/node/fleet/membership.ts";
+import { Membership } from "../../src/node/fleet/membership/membership.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 const clock: Clock = {

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
-import { KnownBlocks } from "../../src/node/network/known-blocks.ts";
-import { KnownReach } from "../../src/node/network/known-reach.ts";
-import { PersistedRecord } from "../../src/node/turn/remembered.ts";
+import { KnownBlocks } from "../../src/node/network/blocks/known-blocks.ts";
+import { KnownReach } from "../../src/node/network/services/known-reach.ts";
+import { PersistedRecord } from "../../src/node/turn/persisted-record.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import type { StoreWrite } from "../../src/ports/store.ts";
 import { VirtualClock } from "../world/virtual-clock.ts";

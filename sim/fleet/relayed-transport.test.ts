@@ -8,7 +8,7 @@ import {
   type Transport,
   type TransportHandlers,
 } from "../../src/ports/transport.ts";
-import { RelayTransport } from "../../src/node/peers/detours.ts";
+import { RelayTransport } from "../../src/node/peers/relay-transport.ts";
 
 const clock: Clock = {
   now: () => performance.now(),

@@ -7,7 +7,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import type { Problem } from "../../src/model/problems/problem.ts";
 import { isStore, storesMax, type ValueConditions } from "../../src/model/storage/store.ts";
-import { indexRefOf, recordsOf } from "../../src/node/fleet/charter-records.ts";
+import { indexRefOf, recordsOf } from "../../src/node/fleet/directory/charter-records.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { StoreRoute } from "../../src/node/stores/store-route.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";

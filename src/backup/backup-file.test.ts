@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { containerResourcesDefault, singleContainer } from "../model/deployment/template.ts";
-import { createFleet } from "../node/identity/found.ts";
+import { createFleet } from "../node/identity/bootstrap-fleet.ts";
 import { sha256Hex } from "../wire/digest.ts";
 import { backupBytesMax, readBackup, writeBackup, type Backup } from "./backup-file.ts";
 

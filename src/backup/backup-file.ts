@@ -9,7 +9,7 @@ import type { AccessView } from "../model/permissions/access.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import type { NamedQuota } from "../model/quota/quota.ts";
 import type { IdentityFiles } from "../node/identity/identity.ts";
-import { usersSchema, quotasSchema, type SavedDeployment } from "../node/identity/restored.ts";
+import { usersSchema, quotasSchema, type SavedDeployment } from "../node/identity/pending-restore.ts";
 import { sha256Hex } from "../wire/digest.ts";
 import { keyChainSchema } from "../wire/key-chain.ts";
 import { pinsSchema } from "../wire/nouns.ts";

@@ -11,7 +11,7 @@ import { issueNodeCertificate } from "../node/identity/certificates.ts";
 import { fingerprintOf, saveIdentity, type IdentityFiles } from "../node/identity/identity.ts";
 import type { JoinDial } from "../node/identity/join.ts";
 import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../node/identity/keys.ts";
-import { restoredFiles } from "../node/identity/restored.ts";
+import { restoredFiles } from "../node/identity/pending-restore.ts";
 import { backupBytesMax, readBackup, type BackupMember, type FleetKeys } from "./backup-file.ts";
 
 const requestSchema = v.object({

@@ -18,7 +18,7 @@ import type { Logger } from "../ports/logger.ts";
 import type { Store } from "../ports/store.ts";
 import type { Address, Transport } from "../ports/transport.ts";
 import type { FileSeal } from "./identity/file-seal.ts";
-import type { InviteStore } from "./identity/invite-book.ts";
+import type { InviteStore } from "./identity/invite-store.ts";
 import type { Keyring } from "./identity/keyring.ts";
 import type { MachineNetwork } from "./network/network.ts";
 

@@ -2,19 +2,19 @@
  * The agent of one node. Starts and stops the modules, and passes events between them.
  * All I/O goes through ports, so the simulator runs this same class.
  */
-import { renewOwnImages } from "./promises/own-image.ts";
+import { renewOwnImages } from "./promises/spec/own-image.ts";
 import type { MembershipEvent } from "../core/membership/protocol.ts";
 import type { PromiseTableSummary } from "../core/placement/promise-table.ts";
 import type { NodeId } from "../model/ids.ts";
 import { pause } from "../ports/clock.ts";
 import type { Address, PeerAddress, TransportHandlers } from "../ports/transport.ts";
 import { memberRecordSchema } from "../wire/membership.ts";
-import { directoryChannel } from "./fleet/directory.ts";
-import { pushPullMethod } from "./fleet/membership.ts";
+import { directoryChannel } from "./fleet/directory/directory.ts";
+import { pushPullMethod } from "./fleet/membership/membership.ts";
 import type { Group } from "./cohorts/group.ts";
-import { prepareShutdown, type ShutdownOptions } from "./requests/leaving.ts";
+import { prepareShutdown, type ShutdownOptions } from "./requests/shutdown/prepare-shutdown.ts";
 import type { Requests } from "./requests/requests.ts";
-import { followingChannel } from "./endpoints/following.ts";
+import { followingChannel } from "./endpoints/endpoints.ts";
 import type { NodeApi } from "./node-api.ts";
 import { Modules } from "./modules.ts";
 import type { AgentOptions } from "./options.ts";

@@ -13,9 +13,9 @@ import type { NetworkApi } from "../api/network.ts";
 import type { StoresApi } from "../api/stores.ts";
 import type { VolumesApi, MovesApi } from "../api/volumes.ts";
 import type { WatchApi } from "../api/watch.ts";
-import type { ProgramsApi } from "./promises/api-sockets.ts";
+import type { ProgramsApi } from "./promises/instances/api-sockets.ts";
 import type { ProgramGauges } from "./metrics/program-gauges.ts";
-import type { ProblemLeases } from "./promises/problem-leases.ts";
+import type { ProblemLeases } from "./promises/leases/problem-leases.ts";
 
 export interface NodeApi {
   readonly watch: WatchApi;

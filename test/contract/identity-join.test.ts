@@ -9,12 +9,12 @@ import { requestJoin, JoinDialError } from "../../src/adapters/transports/tls/tl
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import type { TransportHandlers } from "../../src/ports/transport.ts";
-import { createFleet } from "../../src/node/identity/found.ts";
+import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
 import { loadIdentity, saveIdentity, type Identity } from "../../src/node/identity/identity.ts";
 import { IdentityError } from "../../src/node/identity/identity-error.ts";
 import { createInvite, inviteTtlMsMax, parseInvite } from "../../src/node/identity/invite.ts";
 import { joinFleet, JoinService, type JoinDial } from "../../src/node/identity/join.ts";
-import { InviteStore } from "../../src/node/identity/invite-book.ts";
+import { InviteStore } from "../../src/node/identity/invite-store.ts";
 import { freePort } from "./free-port.ts";
 import { longTimeoutMs } from "./patience.ts";
 

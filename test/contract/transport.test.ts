@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { MemoryNetwork, perfectLink } from "../../src/adapters/transports/memory-network.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
 import { createRng } from "../../src/core/rng.ts";
-import { createFleet } from "../../src/node/identity/found.ts";
+import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
 import { saveIdentity, type Identity } from "../../src/node/identity/identity.ts";
 import { issueNodeCertificate } from "../../src/node/identity/certificates.ts";
 import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../../src/node/identity/keys.ts";

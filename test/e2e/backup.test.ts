@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { writeBackup } from "../../src/backup/backup-file.ts";
 import { containerResourcesDefault, singleContainer } from "../../src/model/deployment/template.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
-import { createFleet } from "../../src/node/identity/found.ts";
+import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, buildIfOld, missingTools, run, type Ran } from "./binary.ts";

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { decode, encode } from "dns-packet";
 import { createRng } from "../../src/core/rng.ts";
-import { DnsResponder } from "../../src/node/names/name-answers.ts";
+import { DnsResponder } from "../../src/node/names/dns-responder.ts";
 import type { NamedDeployment } from "../../src/node/names/name-directory.ts";
 import { run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";

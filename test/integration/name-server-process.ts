@@ -7,7 +7,7 @@ import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/networ
 import { HostNameServer, hostNameServerDefaults } from "../../src/adapters/names/host-name-server.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { createRng } from "../../src/core/rng.ts";
-import { DnsResponder } from "../../src/node/names/name-answers.ts";
+import { DnsResponder } from "../../src/node/names/dns-responder.ts";
 import { quiet } from "./fabric-rig.ts";
 
 const [network = "", holderPath = "", file = "", port = ""] = process.argv.slice(2);

@@ -5,7 +5,7 @@ import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts"
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
 import { WriteRate } from "../../core/cohort/store/write-rate.ts";
-import { bootstrapFleet } from "../../node/identity/found.ts";
+import { bootstrapFleet } from "../../node/identity/bootstrap-fleet.ts";
 import { savedStores } from "../../backup/saved-stores.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { runCli } from "../run-cli.ts";

@@ -26,7 +26,7 @@ export const availabilities = ["open", "cordoned", "draining"] as const;
 export type Availability = (typeof availabilities)[number];
 
 /**
- * The number of address blocks in the default range (`node/network/blocks.ts`). A higher block number is
+ * The number of address blocks in the default range (`node/network/blocks/address-blocks.ts`). A higher block number is
  * gossiped in `farBlock`.
  */
 export const usualBlocks = 2_048;
@@ -53,7 +53,7 @@ export interface MemberMeta {
   /** The number of replicas that the node has promised. */
   readonly promises?: number;
   readonly condition?: MemberCondition;
-  /** The block of IPv4 addresses that its replicas have (`node/network/blocks.ts`). */
+  /** The block of IPv4 addresses that its replicas have (`node/network/blocks/address-blocks.ts`). */
   readonly block?: number;
   /**
    * Replaces `block` for a block outside the default range. Gossiped only while every node supports the

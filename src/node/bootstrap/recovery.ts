@@ -22,11 +22,11 @@ import type { Problem } from "../../model/problems/problem.ts";
 import type { CohortRef } from "../../model/cohort/promise.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Group } from "../cohorts/group.ts";
-import { recoverCohort } from "./found-anew.ts";
-import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./holdings.ts";
-import { settleBootstrap, type LateBootstrapPorts } from "./late-founding.ts";
-import { runRecoveryQuery, queryTimeoutMs, type RecoveryQueryPorts } from "./recovery-answers.ts";
-import { logRecovery, refusalProblem } from "./recovery-words.ts";
+import { recoverCohort } from "./recover-cohort.ts";
+import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./recovery-inputs.ts";
+import { settleBootstrap, type LateBootstrapPorts } from "./late-bootstrap.ts";
+import { runRecoveryQuery, queryTimeoutMs, type RecoveryQueryPorts } from "./recovery-queries.ts";
+import { logRecovery, refusalProblem } from "./recovery-messages.ts";
 
 export type RecoveryPorts = RecoveryQueryPorts & HoldingsPorts & LateBootstrapPorts;
 

@@ -8,7 +8,7 @@
  * when such a release starts.
  */
 import { errorMessage } from "../../model/error-message.ts";
-import { LockClaims } from "./lock-asks.ts";
+import { LockClaims } from "./leader/lock-claims.ts";
 import { CohortMachine } from "../../core/cohort/machine.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
 import type { CohortEffect, CohortInput, Members } from "../../core/cohort/messages.ts";
@@ -34,21 +34,21 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { encode } from "../../wire/codec.ts";
 import { calendar } from "../../model/jobs/calendar.ts";
-import { logConflict } from "./conflict-log.ts";
-import { logConsensus } from "./consensus-log.ts";
-import { EventHub } from "./event-hub.ts";
-import { commandOf, confChangeOf, persistWrites, proposalOf, stateOf } from "./log-form.ts";
-import { MemberRole } from "./member-role.ts";
-import { isBeyondFounding, survivingStateOf, type SurvivingState } from "./remains.ts";
+import { logConflict } from "./history/conflict-log.ts";
+import { logConsensus } from "./raft/event-logging.ts";
+import { EventHub } from "./history/event-hub.ts";
+import { commandOf, confChangeOf, persistWrites, proposalOf, stateOf } from "./raft/log-encoding.ts";
+import { MemberRole } from "./raft/member-role.ts";
+import { isBeyondFounding, survivingStateOf, type SurvivingState } from "./raft/surviving-state.ts";
 import type { LogOptions } from "../log-options.ts";
-import { GroupPeers } from "./mates.ts";
+import { GroupPeers } from "./liveness/group-peers.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Turn, Work } from "../turn/turn.ts";
-import { groupStatusOf, type GroupStatus } from "./group-status.ts";
-import { LeaseRequests } from "./lease-asks.ts";
-import { Snapshots } from "./snapshots.ts";
-import { WaitingRequests } from "./waiting-requests.ts";
-import { Confirmations } from "./confirmations.ts";
+import { groupStatusOf, type GroupStatus } from "./raft/group-status.ts";
+import { LeaseRequests } from "./leader/lease-requests.ts";
+import { Snapshots } from "./raft/snapshots.ts";
+import { WaitingRequests } from "./leader/waiting-requests.ts";
+import { Confirmations } from "./leader/confirmations.ts";
 
 /** An RPC that the leader sends to another node. The response is fed back through the group's methods. */
 export type PendingCall = Extract<CohortEffect, { readonly to: NodeId }>;

@@ -17,7 +17,7 @@ import { decodeAs, encode } from "../../wire/codec.ts";
 import { entrySchema, hardStateSchema, snapshotSchema } from "../../wire/consensus.ts";
 import { charterSchema } from "../../wire/nouns.ts";
 import { ByDeployment } from "./by-deployment.ts";
-import { FleetUpdates } from "./fleet-news.ts";
+import { FleetUpdates } from "./fleet-updates.ts";
 import { Group, type GroupPorts } from "./group.ts";
 import { Joining } from "./joining.ts";
 import type { LogOptions } from "../log-options.ts";

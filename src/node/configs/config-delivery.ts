@@ -12,8 +12,8 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/digest.ts";
-import type { DeploymentRequests } from "../requests/deployment-requests.ts";
-import { configPollIntervalMs } from "./copy-watch.ts";
+import type { DeploymentRequests } from "../requests/deployments/deployment-requests.ts";
+import { configPollIntervalMs } from "./config-poller.ts";
 
 export interface ConfigDeliveryPorts {
   readonly clock: Clock;

@@ -39,12 +39,12 @@ import type { Problem } from "../../model/problems/problem.ts";
 import { behindProblem, protocolOfCopies } from "../../model/fleet/protocol.ts";
 import type { Confinement } from "../../model/permissions/confinement.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
-import { replacementProblem, type PromisesOn } from "./replaced-users.ts";
+import { replacementProblem, type PromisesOn } from "./data-loss-check.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { DeploymentRequests } from "../requests/deployment-requests.ts";
+import type { DeploymentRequests } from "../requests/deployments/deployment-requests.ts";
 import type { ConfigDelivery } from "./config-delivery.ts";
-import { copyFrom, type ConfigRepository, type StoredConfigVersion } from "./config-shelf.ts";
-import { copiesProblem } from "./first-copies.ts";
+import { copyFrom, type ConfigRepository, type StoredConfigVersion } from "./config-repository.ts";
+import { copiesProblem } from "./initial-copies.ts";
 import { reservedProblem } from "./reserved-configs.ts";
 
 export interface ConfigRequestsPorts {

@@ -2,8 +2,8 @@
 import { gatherLivePromises } from "../promises/promise-gathering.ts";
 import { ConfigDelivery, type ConfigDeliveryPorts } from "./config-delivery.ts";
 import { ConfigRequests, type ConfigRequestsPorts } from "./config-requests.ts";
-import { ConfigPoller, type ConfigPollerPorts } from "./copy-watch.ts";
-import type { PromisesOn } from "./replaced-users.ts";
+import { ConfigPoller, type ConfigPollerPorts } from "./config-poller.ts";
+import type { PromisesOn } from "./data-loss-check.ts";
 
 export type ConfigsPorts = Omit<ConfigRequestsPorts, "delivery" | "promisesOn"> &
   ConfigDeliveryPorts &

@@ -12,7 +12,7 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 
 export interface ChosenContainer {
   readonly replica: ReplicaView;

@@ -17,7 +17,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeUsageView, UsageView } from "../../model/usage/usage.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { methods } from "../../wire/calls.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { Forwards, type ForwardsPorts } from "./forwards.ts";
 import { Copies, type CopiesPorts } from "./copies.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";

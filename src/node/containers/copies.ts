@@ -8,7 +8,7 @@ import { decodeAs } from "../../wire/codec.ts";
 import { copyFrameSchema, copyHeaderSchema, copyMethod } from "../../wire/stream-headers.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";
 import { requireRunOf, type ChosenContainer } from "./chosen-container.ts";
 

@@ -11,7 +11,7 @@ import type { Fabric } from "../../ports/fabric.ts";
 import { decodeAs } from "../../wire/codec.ts";
 import { forwardHeaderSchema, forwardMethod } from "../../wire/stream-headers.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { replicaMovedProblem, type ChosenContainer } from "./chosen-container.ts";
 import { openSession, serveSession } from "./session-relay.ts";
 

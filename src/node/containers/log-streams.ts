@@ -18,7 +18,7 @@ import type { Duplex } from "../../ports/transport.ts";
 import { logLinesSchema, logsHeaderSchema, logsMethod } from "../../wire/stream-headers.ts";
 import { decodeAs } from "../../wire/codec.ts";
 import { inBatches } from "../peers/batches.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { asUnreachable } from "./failures.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 import { noReplica, runOf, unknownContainer } from "./chosen-container.ts";

@@ -16,7 +16,7 @@ import {
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
-import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { UsageRings, type Reading } from "./usage-rings.ts";
 

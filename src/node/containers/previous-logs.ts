@@ -10,7 +10,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { methods } from "../../wire/calls.ts";
-import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export async function previousLogs(

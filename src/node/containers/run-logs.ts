@@ -17,8 +17,8 @@ import type { DeploymentView } from "../../model/views.ts";
 import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";
 import type { HeldTry } from "../../wire/run-outputs.ts";
-import { queryTimeoutMs } from "../peers/ask-members.ts";
-import { runBytesMax } from "../promises/run-outputs.ts";
+import { queryTimeoutMs } from "../peers/query-members.ts";
+import { runBytesMax } from "../promises/output/run-outputs.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 import { rangeOf, type Holder, type LogStreams, type LogStreamsPorts } from "./log-streams.ts";
 

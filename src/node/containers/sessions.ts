@@ -8,7 +8,7 @@ import { RuntimeError, type ContainerRuntime } from "../../ports/container-runti
 import { decodeAs } from "../../wire/codec.ts";
 import { attachHeaderSchema, attachMethod, execHeaderSchema, execMethod } from "../../wire/stream-headers.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { requireRunOf, type ChosenContainer } from "./chosen-container.ts";
 import { openSession, serveSession } from "./session-relay.ts";
 

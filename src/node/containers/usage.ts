@@ -13,7 +13,7 @@ import type { ContainerRuntime, ContainerUsage } from "../../ports/container-run
 import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { nodeUsageViewSchema } from "../../wire/views.ts";
-import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface UsagePorts {

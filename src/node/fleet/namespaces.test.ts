@@ -8,9 +8,9 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { namespaceKeyOf, namespaceNumberOf } from "../../wire/digest.ts";
-import { indexEntryOf, namespacesRef } from "./charter-records.ts";
+import { indexEntryOf, namespacesRef } from "./directory/charter-records.ts";
 import { propagationMs, Namespaces } from "./namespaces.ts";
-import { namespacesIn } from "./legacy-directory/records.ts";
+import { namespacesIn } from "./directory/legacy/records.ts";
 
 const self = "a".repeat(32);
 const clock: Clock = { now: () => 0, wallMs: () => 0, at: () => () => {} };

@@ -21,12 +21,12 @@ import { methods } from "../../wire/calls.ts";
 import { namespaceNumberOf, sha256Hex } from "../../wire/digest.ts";
 import { knownNamespacesSchema, type KnownNamespaces } from "../../wire/directory.ts";
 import type { Peers } from "../peers/peers.ts";
-import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
-import type { Directory } from "./directory.ts";
-import { indexEntryOf, indexRefOf, namespacesRef } from "./charter-records.ts";
-import { KnownEntries } from "./known-entries.ts";
-import type { Membership } from "./membership.ts";
-import { namespacesIn } from "./legacy-directory/records.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
+import type { Directory } from "./directory/directory.ts";
+import { indexEntryOf, indexRefOf, namespacesRef } from "./directory/charter-records.ts";
+import { KnownEntries } from "./directory/known-entries.ts";
+import type { Membership } from "./membership/membership.ts";
+import { namespacesIn } from "./directory/legacy/records.ts";
 import { isStore } from "../../model/storage/store.ts";
 
 /** Maximum time until all nodes have a change: one poll interval plus the response time. */

@@ -15,7 +15,7 @@ import {
   type NamedQuota,
   type Quota,
 } from "../../model/quota/quota.ts";
-import { FleetRecord, type FleetRecordPorts } from "./fleet-record.ts";
+import { FleetRecord, type FleetRecordPorts } from "./directory/fleet-record.ts";
 import type { Namespaces } from "./namespaces.ts";
 
 export interface QuotasPorts extends FleetRecordPorts {

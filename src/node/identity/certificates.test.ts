@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createFleet, bootstrapFleet } from "./found.ts";
+import { createFleet, bootstrapFleet } from "./bootstrap-fleet.ts";
 import { loadIdentity } from "./identity.ts";
 import { nodeIdOfKey } from "./keys.ts";
 

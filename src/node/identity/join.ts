@@ -24,7 +24,7 @@ import {
 import { IdentityError } from "./identity-error.ts";
 import { parseInvite, verifyInvite, invalidInviteError, type Invite } from "./invite.ts";
 import { createKeyPem, isSignedText, parsePublicKey, publicKeyOf, signText } from "./keys.ts";
-import type { InviteStore } from "./invite-book.ts";
+import type { InviteStore } from "./invite-store.ts";
 
 /**
  * Sends `request` to the member at `address` and resolves with its response. The member must first prove,

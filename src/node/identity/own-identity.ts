@@ -7,7 +7,7 @@ import type { Admitter } from "../../model/views.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { PeerAddress } from "../../ports/transport.ts";
 import type { NodeOptions } from "../options.ts";
-import { bootstrapFleet } from "./found.ts";
+import { bootstrapFleet } from "./bootstrap-fleet.ts";
 import { IdentityError } from "./identity-error.ts";
 import { fingerprintOf, loadIdentity, type Identity } from "./identity.ts";
 import { parseInvite } from "./invite.ts";

@@ -1,7 +1,7 @@
 /** The production keyring, which generates real keys and stores them with the node's identity. */
 import type { KeyChain } from "../../model/fleet/key-chain.ts";
 import { issueNodeCertificate } from "./certificates.ts";
-import { createAuthority } from "./found.ts";
+import { createAuthority } from "./bootstrap-fleet.ts";
 import { saveKeyChanges, type Identity } from "./identity.ts";
 import { Keyring } from "./keyring.ts";
 import { publicKeyOf } from "./keys.ts";

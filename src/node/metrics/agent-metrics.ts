@@ -3,7 +3,7 @@ import { freeOf, type PromiseTableSummary } from "../../core/placement/promise-t
 import { single, type MetricFamily, type MetricSample } from "../../model/usage/metric.ts";
 import { instancePhases, type InstancePhase } from "../../model/cohort/promise.ts";
 import type { NodeView, StatusView } from "../../model/views.ts";
-import type { GroupStatus } from "../cohorts/group-status.ts";
+import type { GroupStatus } from "../cohorts/raft/group-status.ts";
 
 export interface AgentParts {
   readonly status: StatusView;

@@ -9,7 +9,7 @@ import { hasFailed } from "../../model/jobs/job-problems.ts";
 import type { Run } from "../../model/jobs/job.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { withProblems, type DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
-import { deploymentView, type FleetView } from "../cohorts/views.ts";
+import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
 
 interface Cohort {
   readonly state: CohortState | undefined;

@@ -9,7 +9,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { withTimeout } from "../turn/within.ts";
+import { withTimeout } from "../turn/with-timeout.ts";
 
 const cacheTtlMs = 5_000;
 const timeoutMs = 2_000;

@@ -3,7 +3,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import { scrapePlaceOf, type TargetGroup } from "../../model/usage/scrape-target.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { fleetZone } from "../names/readings.ts";
+import { fleetZone } from "../names/name-candidates.ts";
 
 /** The responding node and its metrics address. */
 interface Self {

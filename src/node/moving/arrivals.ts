@@ -9,14 +9,14 @@ import type { Logger } from "../../ports/logger.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { methods } from "../../wire/calls.ts";
-import type { DataLocations } from "../fleet/data-places.ts";
-import type { VolumeHomes } from "../fleet/volume-homes.ts";
+import type { DataLocations } from "../fleet/directory/data-locations.ts";
+import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { mounts, unfinished } from "./fence.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
 import { askTimeoutMs } from "./targets.ts";
-import { notifyCohorts, type NotifyCohortsPorts } from "./telling.ts";
+import { notifyCohorts, type NotifyCohortsPorts } from "./notify-cohorts.ts";
 
 export interface ArrivalsPorts extends NotifyCohortsPorts {
   readonly ledger: LedgerLane;

@@ -11,13 +11,13 @@ import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import { methods } from "../../wire/calls.ts";
-import { nodeNameOf } from "../cohorts/views.ts";
+import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Transfer, VolumeCopies } from "../containers/volume-copies.ts";
-import type { DataLocations } from "../fleet/data-places.ts";
+import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import { mounts, movedReason, unfinished } from "./fence.ts";
 import { planMove, reasonToWait, type Plan, type PlanningPorts } from "./planning.ts";
 import { askTimeoutMs, pullImages, offersOf, type TargetPorts } from "./targets.ts";
-import { notifyCohorts, type NotifyCohortsPorts } from "./telling.ts";
+import { notifyCohorts, type NotifyCohortsPorts } from "./notify-cohorts.ts";
 
 export interface DeparturesPorts extends PlanningPorts, TargetPorts, NotifyCohortsPorts {
   readonly copier: VolumeCopier;

@@ -10,10 +10,10 @@ import { allVolumeMountsOf, keepsOwnData } from "../../model/deployment/template
 import { commandOf } from "../../model/problems/advice-text.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
-import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
-import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
-import { dataHolderOf, placeOfVolume, type VolumePlace } from "../promises/volume-places.ts";
+import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+import { dataHolderOf, placeOfVolume, type VolumePlace } from "../promises/spec/volume-locations.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
 
 export interface FencePorts {

@@ -14,7 +14,7 @@ import { moveSchema } from "../../wire/moving.ts";
 import { countSchema, idSchema } from "../../wire/scalars.ts";
 import type { Checked } from "../../wire/template.ts";
 import { MachineLane, type LanePorts } from "../turn/machine-lane.ts";
-import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
 import type { Work } from "../turn/turn.ts";
 
 export type StepEffect = Extract<MovingEffect, { readonly kind: "step" }>;

@@ -8,7 +8,7 @@ import type { NodeStatusOf, Step } from "../../core/moving/protocol.ts";
 import { volumeLabel, type MoveSetVolume, type MoveView } from "../../model/storage/volume-move.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { methods } from "../../wire/calls.ts";
-import { nodeNameOf } from "../cohorts/views.ts";
+import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import { VolumeCopies } from "../containers/volume-copies.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import { Arrivals, type ArrivalsPorts } from "./arrivals.ts";

@@ -16,11 +16,11 @@ import { sharedVolumesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { unnamedDataProblem } from "../../model/storage/unnamed-data.ts";
-import { unnamedDataOf, type UnnamedDataRuntime } from "../promises/unnamed-data.ts";
+import { unnamedDataOf, type UnnamedDataRuntime } from "../promises/instances/unnamed-data.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
-import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
-import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
+import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { mounts, placesOf, unfinished } from "./fence.ts";
 
 export interface PlanningPorts {

@@ -12,7 +12,7 @@ import {
 } from "./reverse-names.ts";
 import { isKubernetesBranch, kubernetesRecord } from "./kubernetes-names.ts";
 import type { NameDirectory, NamedDeployment, NamedReplica } from "./name-directory.ts";
-import { fleetZone, kubernetesZone, nameOf, candidatesOf, type NameCandidate } from "./readings.ts";
+import { fleetZone, kubernetesZone, nameOf, candidatesOf, type NameCandidate } from "./name-candidates.ts";
 
 export interface Lookup {
   /** The queried name, in any letter case and without a trailing dot. */

@@ -4,8 +4,8 @@ import type { Clock } from "../../ports/clock.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { NameServer } from "../../ports/name-server.ts";
-import { withTimeout } from "../turn/within.ts";
-import { DnsResponder } from "./name-answers.ts";
+import { withTimeout } from "../turn/with-timeout.ts";
+import { DnsResponder } from "./dns-responder.ts";
 import type { NameDirectory } from "./name-directory.ts";
 
 export interface NameServicePorts {

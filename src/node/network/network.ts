@@ -24,27 +24,27 @@ import type {
   PacketTraceRequest,
   PacketStep,
 } from "../../ports/overlay.ts";
-import { withEffectiveStatus } from "../fleet/fleet-picture.ts";
-import type { Membership } from "../fleet/membership.ts";
+import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
+import type { Membership } from "../fleet/membership/membership.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
-import type { Followed, Following } from "../endpoints/following.ts";
+import type { Followed, Following } from "../endpoints/endpoints.ts";
 import { NameService } from "../names/name-service.ts";
-import type { PromiseTableDriver } from "../promises/book.ts";
-import { ResolvedDeployments } from "./asked-deployments.ts";
-import { formatBlock } from "./blocks.ts";
-import { FollowedNames } from "./followed-names.ts";
-import { HostAddresses } from "./host-addresses.ts";
-import { KnownBlocks } from "./known-blocks.ts";
-import { KnownReach } from "./known-reach.ts";
-import { ListenedFamilies, type ListenedFamiliesPorts } from "./listened-families.ts";
-import { OpenNamespaces } from "./open-namespaces.ts";
-import { OverlayMembership, type OverlayMembershipPorts } from "./own-part.ts";
-import { OwnReplicas } from "./own-replicas.ts";
-import { ReconcileLoop } from "./passes.ts";
-import { PeerTable } from "./peer-table.ts";
-import { PortTable, type PublishedPort } from "./port-table.ts";
-import { ServiceTable } from "./service-table.ts";
-import { HostNetworkMonitor, type HostNetworkMonitorPorts } from "./surroundings.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+import { ResolvedDeployments } from "./dns/resolved-deployments.ts";
+import { formatBlock } from "./blocks/address-blocks.ts";
+import { FollowedNames } from "./dns/followed-names.ts";
+import { HostAddresses } from "./peers/host-addresses.ts";
+import { KnownBlocks } from "./blocks/known-blocks.ts";
+import { KnownReach } from "./services/known-reach.ts";
+import { ListenedFamilies, type ListenedFamiliesPorts } from "./services/listened-families.ts";
+import { OpenNamespaces } from "./services/open-namespaces.ts";
+import { OverlayMembership, type OverlayMembershipPorts } from "./peers/overlay-membership.ts";
+import { OwnReplicas } from "./local-replicas.ts";
+import { ReconcileLoop } from "./reconcile-loop.ts";
+import { PeerTable } from "./peers/peer-table.ts";
+import { PortTable, type PublishedPort } from "./services/port-table.ts";
+import { ServiceTable } from "./services/service-table.ts";
+import { HostNetworkMonitor, type HostNetworkMonitorPorts } from "./blocks/host-network-monitor.ts";
 
 /** Access to the host's own network configuration. */
 export interface MachineNetwork {

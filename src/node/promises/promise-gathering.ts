@@ -6,8 +6,8 @@ import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { promiseViewsSchema } from "../../wire/views.ts";
-import type { FleetView } from "../cohorts/views.ts";
-import { queryMembers } from "../peers/ask-members.ts";
+import type { FleetView } from "../cohorts/views/deployment-views.ts";
+import { queryMembers } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 
 /**

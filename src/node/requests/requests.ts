@@ -1,16 +1,16 @@
 /** Wires up the modules that serve requests from users and from other nodes. */
 import type { PromiseView } from "../../model/views.ts";
-import { unnamedDataOf } from "../promises/unnamed-data.ts";
-import type { HeartbeatBatcherPorts } from "../cohorts/beats.ts";
-import { promiseView } from "../cohorts/views.ts";
+import { unnamedDataOf } from "../promises/instances/unnamed-data.ts";
+import type { HeartbeatBatcherPorts } from "../cohorts/liveness/heartbeat-batcher.ts";
+import { promiseView } from "../cohorts/views/deployment-views.ts";
 import { Containers, type ContainersPorts } from "../containers/containers.ts";
 import type { AgentOptions } from "../options.ts";
-import { DeploymentRequests, type DeploymentRequestsPorts } from "./deployment-requests.ts";
+import { DeploymentRequests, type DeploymentRequestsPorts } from "./deployments/deployment-requests.ts";
 import { FleetRequests, type FleetRequestsPorts } from "./fleet-requests.ts";
-import { RaftTransport } from "./group-mail.ts";
-import { installHandlers, type HandlerPorts } from "./handlers.ts";
-import { NetworkRequests, type NetworkRequestsPorts } from "./network-requests.ts";
-import { NodeVolumes, type NodeVolumesPorts } from "./node-volumes.ts";
+import { RaftTransport } from "./peers/raft-transport.ts";
+import { installHandlers, type HandlerPorts } from "./peers/handlers.ts";
+import { NetworkRequests, type NetworkRequestsPorts } from "./network/network-requests.ts";
+import { NodeVolumes, type NodeVolumesPorts } from "./volumes/node-volumes.ts";
 import { QuotaRequests, type QuotaRequestsPorts } from "./quotas/quota-requests.ts";
 
 /** The dependencies of all modules, except those that they provide to each other. */

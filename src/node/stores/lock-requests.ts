@@ -20,9 +20,13 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/calls.ts";
-import { callSteward, type StewardResponse, type StewardRoutePorts } from "../cohorts/steward-route.ts";
+import {
+  callSteward,
+  type StewardResponse,
+  type StewardRoutePorts,
+} from "../cohorts/routing/steward-route.ts";
 import { storeName, type StoreKey } from "../../model/storage/store.ts";
-import { failedCall } from "../cohorts/ask-for-change.ts";
+import { failedCall } from "../cohorts/routing/change-request.ts";
 import type { StoreRoute } from "./store-route.ts";
 import type { Peers } from "../peers/peers.ts";
 

@@ -16,7 +16,7 @@ import type { Group } from "../cohorts/group.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Turn } from "../turn/turn.ts";
-import { tooManyWrites } from "./store-words.ts";
+import { tooManyWrites } from "./store-messages.ts";
 
 export interface StoreMembersPorts {
   readonly peers: Peers;

@@ -25,15 +25,15 @@ import { singleContainer } from "../../model/deployment/template.ts";
 import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
-import { failedCall } from "../cohorts/ask-for-change.ts";
-import { callSteward, callStewardForUser, type StewardResponse } from "../cohorts/steward-route.ts";
-import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
-import type { LookedUp } from "../fleet/directory.ts";
-import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/founding.ts";
-import { missingDirectoryNodes, lookUp } from "../requests/look-up.ts";
-import { KeyedMutex } from "../requests/one-by-one.ts";
+import { failedCall } from "../cohorts/routing/change-request.ts";
+import { callSteward, callStewardForUser, type StewardResponse } from "../cohorts/routing/steward-route.ts";
+import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import type { LookedUp } from "../fleet/directory/directory.ts";
+import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
+import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
+import { KeyedMutex } from "../requests/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
-import { hasMajority, noStore, tooManyStores, noResponseProblem, unknownStore } from "./store-words.ts";
+import { hasMajority, noStore, tooManyStores, noResponseProblem, unknownStore } from "./store-messages.ts";
 
 export interface StoreRoutePorts extends BootstrapPorts {
   readonly view: FleetView;

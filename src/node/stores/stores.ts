@@ -17,14 +17,14 @@ import {
   type StoreView,
   type ValueView,
 } from "../../model/storage/store.ts";
-import { requestChange } from "../cohorts/ask-for-change.ts";
-import { callStewardForUser } from "../cohorts/steward-route.ts";
-import { nodeNameOf } from "../cohorts/views.ts";
+import { requestChange } from "../cohorts/routing/change-request.ts";
+import { callStewardForUser } from "../cohorts/routing/steward-route.ts";
+import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Recovery } from "../bootstrap/recovery.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { StoreMembers, type StoreMembersPorts } from "./store-members.ts";
 import { StoreRoute, type Selection, type StoreRoutePorts } from "./store-route.ts";
-import { noCopy, noValue, noResponseProblem, unsealable } from "./store-words.ts";
+import { noCopy, noValue, noResponseProblem, unsealable } from "./store-messages.ts";
 
 export type StoresPorts = StoreRoutePorts &
   StoreMembersPorts & { readonly seal: FileSeal; readonly recovery: Pick<Recovery, "recoverManually"> };

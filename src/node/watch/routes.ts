@@ -14,13 +14,13 @@ import { watchBeatMs, type WatchLine } from "../../model/watch/stream.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { idOfName } from "../../wire/digest.ts";
-import type { Membership } from "../fleet/membership.ts";
-import type { Followed, Following } from "../endpoints/following.ts";
-import { missingDirectoryNodes } from "../requests/look-up.ts";
-import { Notifier } from "./bell.ts";
-import { digestOf } from "./cohort-bulletin.ts";
-import { isUp } from "./sources.ts";
-import { unannouncedDeployments, type StewardlessPorts } from "./stewardless.ts";
+import type { Membership } from "../fleet/membership/membership.ts";
+import type { Followed, Following } from "../endpoints/endpoints.ts";
+import { missingDirectoryNodes } from "../requests/deployments/look-up.ts";
+import { Notifier } from "./notifier.ts";
+import { digestOf } from "./cohort-status.ts";
+import { isUp } from "./status-subscriber.ts";
+import { unannouncedDeployments, type StewardlessPorts } from "./leaderless.ts";
 
 /** Time after startup within which a node has received updates from all live leaders. */
 const startupGraceMs = 3_000;

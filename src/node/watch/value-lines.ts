@@ -12,7 +12,7 @@ import type { SyncedLine, Versions, WatchLine } from "../../model/watch/stream.t
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { StoreRoute } from "../stores/store-route.ts";
-import { Poller } from "./round.ts";
+import { Poller } from "./poller.ts";
 
 export interface ValueLinesPorts {
   readonly clock: Clock;

@@ -9,8 +9,8 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { usualWatchKinds, type WatchLine } from "../../model/watch/stream.ts";
 import type { Group } from "../cohorts/group.ts";
-import { WatchDriver, type WatchDriverPorts } from "./audience.ts";
-import { StatusPublisher, type StatusPublisherPorts } from "./own-bulletins.ts";
+import { WatchDriver, type WatchDriverPorts } from "./watch-driver.ts";
+import { StatusPublisher, type StatusPublisherPorts } from "./status-publisher.ts";
 import { ValueLines, type ValueLinesPorts } from "./value-lines.ts";
 
 export const readersMax = 100;

@@ -18,7 +18,7 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
-import { namespacesOfTrace } from "../../node/network/traces.ts";
+import { namespacesOfTrace } from "../../node/network/trace/traces.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { ownLines, refuseScaleWithoutQuota } from "./programs.ts";
 import { redacted } from "./redact.ts";

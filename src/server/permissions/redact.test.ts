@@ -17,8 +17,8 @@ import { quote } from "../../core/placement/quote.ts";
 import { takenPortsProblem } from "../../model/network/port-claims.ts";
 import type { PlacementRequest } from "../../model/scheduling/offers.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
-import { InstanceProbes, type InstanceProbesPorts } from "../../node/promises/instance-probes.ts";
-import { Reservations } from "../../node/promises/kept-rooms.ts";
+import { InstanceProbes, type InstanceProbesPorts } from "../../node/promises/instances/probes.ts";
+import { Reservations } from "../../node/promises/admission/reservations.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { otherDeployment, redacted } from "./redact.ts";
 

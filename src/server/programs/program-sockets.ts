@@ -9,7 +9,7 @@ import { chmodSync, closeSync, mkdirSync, openSync, readdirSync, renameSync, rmS
 import { join, resolve } from "node:path";
 import type { AccessApi } from "../../api/access.ts";
 import { programCaller, socketName, type ProgramReplica } from "../../model/permissions/program.ts";
-import type { SocketServer } from "../../node/promises/api-sockets.ts";
+import type { SocketServer } from "../../node/promises/instances/api-sockets.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { privateName } from "../../api/socket-names.ts";
 import { ReplicaSocket, type ReplicaSocketParts } from "./replica-socket.ts";

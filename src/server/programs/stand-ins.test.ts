@@ -8,7 +8,7 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { programCaller } from "../../model/permissions/program.ts";
 import { tokenHeader, tokenPattern, unknownTokenProblem } from "../../model/permissions/token.ts";
-import { usersSchema } from "../../node/identity/restored.ts";
+import { usersSchema } from "../../node/identity/pending-restore.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { forHolderOf } from "../../client/connection/connector.ts";

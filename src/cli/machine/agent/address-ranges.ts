@@ -1,7 +1,7 @@
 /** Validation of the IPv4 address ranges configured for replicas and services. */
 import { contains, formatIpv4Range, overlaps, parseIpv4Range } from "../../../model/network/ipv4-range.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import { blockSize, reservedRanges } from "../../../node/network/blocks.ts";
+import { blockSize, reservedRanges } from "../../../node/network/blocks/address-blocks.ts";
 
 /**
  * The ranges of RFC 1918, carrier-grade NAT (RFC 6598) and benchmarking (RFC 2544). None of them is routed on

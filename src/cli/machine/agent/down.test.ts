@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
-import { bootstrapFleet } from "../../../node/identity/found.ts";
+import { bootstrapFleet } from "../../../node/identity/bootstrap-fleet.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import type { CliResult } from "../../testing/cli-harness.ts";
 

@@ -7,7 +7,7 @@ import { formatBytes } from "../../../format/bytes.ts";
 import { formatCpu } from "../../../format/cpu.ts";
 import { formatIpv4Range } from "../../../model/network/ipv4-range.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
-import { defaultRange } from "../../../node/network/blocks.ts";
+import { defaultRange } from "../../../node/network/blocks/address-blocks.ts";
 import type { NodeOptions } from "../../../node/options.ts";
 import { usersDirectoryDefault } from "../../../api/socket-names.ts";
 import { defaultPort, parseRecoverAfter } from "../../terminal/flags.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { bytesOfContent } from "../../../model/container/file-content.ts";
-import { createFleet } from "../../../node/identity/found.ts";
+import { createFleet } from "../../../node/identity/bootstrap-fleet.ts";
 import { saveIdentity, type Identity } from "../../../node/identity/identity.ts";
 import { readBackup } from "../../../backup/backup-file.ts";
 

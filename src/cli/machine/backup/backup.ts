@@ -17,7 +17,7 @@ import { pinsField } from "../../../model/images/pin.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { NamedQuota } from "../../../model/quota/quota.ts";
 import { issuerOf, loadIdentity } from "../../../node/identity/identity.ts";
-import type { SavedDeployment } from "../../../node/identity/restored.ts";
+import type { SavedDeployment } from "../../../node/identity/pending-restore.ts";
 import { readBackup, writeBackup, type FleetKeys } from "../../../backup/backup-file.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { connect, dataDirectoryOf, show, type Program } from "../../root.ts";

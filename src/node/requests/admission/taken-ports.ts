@@ -10,11 +10,11 @@ import type { PromiseTableSummary } from "../../../core/placement/promise-table.
 import type { Fabric } from "../../../ports/fabric.ts";
 import { methods } from "../../../wire/calls.ts";
 import { deploymentIdOf } from "../../../wire/digest.ts";
-import type { Membership } from "../../fleet/membership.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Network } from "../../network/network.ts";
-import { queryMembers, queryTimeoutMs } from "../../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { takenPorts } from "../../promises/offers.ts";
+import { takenPorts } from "../../promises/admission/offers.ts";
 import { findDemand, type NamespaceUsePorts } from "../quotas/namespace-use.ts";
 
 export interface TakenPortsPorts extends NamespaceUsePorts {

@@ -17,10 +17,10 @@ import {
 } from "../../../model/quota/quota.ts";
 import type { HeldUpdateView, RolloutView } from "../../../model/views.ts";
 import type { Groups } from "../../cohorts/groups.ts";
-import { nodeNameOf, type FleetView } from "../../cohorts/views.ts";
-import { indexRefOf } from "../../fleet/charter-records.ts";
-import type { Directory } from "../../fleet/directory.ts";
-import { missingDirectoryNodes, lookUp, type LookUpPorts } from "../look-up.ts";
+import { nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import { indexRefOf } from "../../fleet/directory/charter-records.ts";
+import type { Directory } from "../../fleet/directory/directory.ts";
+import { missingDirectoryNodes, lookUp, type LookUpPorts } from "../deployments/look-up.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { isStore } from "../../../model/storage/store.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";

@@ -19,10 +19,10 @@ import { anyOrder, breachesOf, grows, orderOf, type QuotaOrder } from "../../../
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { deploymentIdOf } from "../../../wire/digest.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import type { Directory } from "../../fleet/directory.ts";
+import type { Directory } from "../../fleet/directory/directory.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
-import { lookUp } from "../look-up.ts";
-import { KeyedMutex } from "../one-by-one.ts";
+import { lookUp } from "../deployments/look-up.ts";
+import { KeyedMutex } from "../keyed-mutex.ts";
 import { findDemand, namespaceUse, useIn, type Finding, type NamespaceUsePorts } from "./namespace-use.ts";
 
 export interface QuotaGatePorts extends NamespaceUsePorts {

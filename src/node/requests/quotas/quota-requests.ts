@@ -8,7 +8,7 @@ import { ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { isEmptyQuota, type Intent, type NamedQuota, type Quota } from "../../../model/quota/quota.ts";
 import type { QuotaOrder } from "../../../model/quota/verdict.ts";
-import { caughtUpWithinMs } from "../../fleet/fleet-record.ts";
+import { caughtUpWithinMs } from "../../fleet/directory/fleet-record.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import type { QuotaGate } from "./quota-gate.ts";

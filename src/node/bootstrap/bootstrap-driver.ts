@@ -1,0 +1,173 @@
+/**
+ * The driver of one bootstrap state machine. It executes the effects that a bootstrap node and an elected
+ * leader have in common: waiting for the fleet, querying witnesses and directory nodes, and cancelling the
+ * bootstrap.
+ *
+ * The driver runs outside the node's turns. It persists nothing, so its response need not wait for a commit
+ * in progress.
+ */
+import type { Members } from "../../core/cohort/messages.ts";
+import { BootstrapMachine } from "../../core/bootstrap/machine.ts";
+import type { BootstrapEffect, BootstrapInput } from "../../core/bootstrap/protocol.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { GroupId, NodeId } from "../../model/ids.ts";
+import { type Clock, pause } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { methods } from "../../wire/calls.ts";
+import type { Directory } from "../fleet/directory/directory.ts";
+import { queryWitnesses, type WitnessPorts } from "./witnesses.ts";
+
+export interface BootstrapDriverPorts extends WitnessPorts {
+  readonly directory: Directory;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly fleet: () => Members;
+}
+
+/** The effects that a bootstrap node and an elected leader execute differently. */
+export type RoleEffect = Exclude<
+  BootstrapEffect,
+  { kind: "search" | "ask-witnesses" | "claim" | "publish" | "abandon" }
+>;
+
+export interface BootstrapDriverOptions {
+  readonly isFleetKnown: () => boolean;
+  /** Returns true once this node is no longer responsible for the bootstrap. */
+  readonly isOver?: () => boolean;
+  /**
+   * F8: returns true if the local member has become the leader. The voters would then mistake a cancellation
+   * by the bootstrap node for one by their leader.
+   */
+  readonly isElected?: (group: GroupId) => boolean;
+  readonly runEffect: (effect: RoleEffect) => Promise<void>;
+  /** Called if the bootstrap ends without a result. */
+  readonly failed: (error: unknown) => void;
+}
+
+const searchPauseMs = 20;
+const abandonTimeoutMs = 1_500;
+
+export class BootstrapDriver {
+  readonly #ports: BootstrapDriverPorts;
+  readonly #options: BootstrapDriverOptions;
+  readonly #machine: BootstrapMachine;
+  readonly #effects: BootstrapEffect[] = [];
+  #isRunning = false;
+  #isClosed = false;
+  #cancelTimer: (() => void) | undefined;
+  #directoryError: unknown;
+
+  constructor(ports: BootstrapDriverPorts, options: BootstrapDriverOptions) {
+    this.#ports = ports;
+    this.#options = options;
+    this.#machine = new BootstrapMachine(ports.peers.self);
+  }
+
+  /** The error from querying the directory nodes, if any. */
+  get directoryError(): unknown {
+    return this.#directoryError;
+  }
+
+  feed(input: BootstrapInput): void {
+    if (this.#isClosed) return;
+    this.#effects.push(...this.#machine.step(input, this.#ports.clock.now()));
+    if (!this.#isRunning) void this.#run();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#cancelTimer?.();
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    for (let next = this.#effects.shift(); next !== undefined; next = this.#effects.shift()) {
+      this.#runEffect(next).catch((error: unknown) => this.#fail(error));
+      // Yield, so that an effect's work is queued in the node's turn before the next effect starts.
+      await Promise.resolve();
+    }
+    this.#isRunning = false;
+    this.#rearm();
+  }
+
+  #fail(error: unknown): void {
+    this.close();
+    this.#options.failed(error);
+  }
+
+  #rearm(): void {
+    this.#cancelTimer?.();
+    const deadline = this.#isClosed ? undefined : this.#machine.deadline();
+    this.#cancelTimer =
+      deadline === undefined
+        ? undefined
+        : this.#ports.clock.at(deadline, () => this.#advance({ kind: "timeout" }));
+  }
+
+  #advance(input: BootstrapInput): void {
+    if (this.#isClosed) return;
+    if (this.#options.isOver?.() === true)
+      this.#fail(new Error("this node is no longer responsible for creating the cohort"));
+    else this.feed(input);
+  }
+
+  async #runEffect(effect: BootstrapEffect): Promise<void> {
+    switch (effect.kind) {
+      case "search":
+        return this.#search();
+      case "ask-witnesses":
+        return this.#advance({
+          kind: "witnessed",
+          testimonies: await queryWitnesses(this.#ports, effect.deployment),
+        });
+      case "claim":
+        return this.#claim(effect.charter);
+      case "publish":
+        return this.#publish(effect.charter);
+      case "abandon":
+        return this.#abandon(effect.charter);
+      default:
+        return this.#options.runEffect(effect);
+    }
+  }
+
+  async #search(): Promise<void> {
+    while (!this.#isClosed && !this.#options.isFleetKnown() && this.#options.isOver?.() !== true)
+      await pause(this.#ports.clock, searchPauseMs);
+    this.#advance({ kind: "fleet-met" });
+  }
+
+  async #claim(charter: Charter): Promise<void> {
+    const claim = await this.#orUndefined(this.#ports.directory.claim(charter));
+    const { alive, suspect } = this.#ports.fleet();
+    const idsOf = (members: readonly { readonly id: NodeId }[]) => members.map(({ id }) => id);
+    this.feed({ kind: "claimed", claim, alive: idsOf(alive), suspect: idsOf(suspect) });
+  }
+
+  async #publish(charter: Charter): Promise<void> {
+    const seen = await this.#orUndefined(this.#ports.directory.publish(charter));
+    this.feed({ kind: "charter-seen", charter: seen });
+  }
+
+  /** Resolves to undefined if the directory call fails, for example because the local disk is too slow. */
+  async #orUndefined<Result>(answer: Promise<Result>): Promise<Result | undefined> {
+    try {
+      return await answer;
+    } catch (error) {
+      this.#directoryError = error;
+      this.#ports.logger.debug("directory call failed while creating a cohort", { error: String(error) });
+      return undefined;
+    }
+  }
+
+  #abandon(charter: Charter): void {
+    const { peers, directory, logger } = this.#ports;
+    if (this.#options.isElected?.(charter.group) === true) return;
+    directory.unclaim(charter);
+    const { group, voters } = charter;
+    for (const node of voters)
+      peers.call(node, methods.abandon, { group }, abandonTimeoutMs).catch((error: unknown) => {
+        logger.debug("failed to remove an abandoned group from a voter", { node, error: String(error) });
+      });
+  }
+}

@@ -1,0 +1,121 @@
+/** User-facing errors and notes about creating a deployment. */
+import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
+import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
+import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
+import { unreachable } from "../../model/assert.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import { placementRequestFor, type OfferResults } from "./request-offers.ts";
+import { formatCohortName, isStore } from "../../model/storage/store.ts";
+
+export interface RequestedDeployment {
+  readonly deployment: DeploymentId;
+  readonly spec: DeploymentSpec;
+}
+
+type Policy = Pick<PlacementPolicy, "explain">;
+
+export function namespaceFullProblem(spec: DeploymentSpec): Problem {
+  return {
+    code: "conflict",
+    message: `${deploymentName(spec)} was not created: the namespace ${spec.namespace} has reached its limit of 9,000 deployments`,
+    next: "use another namespace, or delete unused deployments",
+  };
+}
+
+export function unplaceableProblem(
+  policy: Policy,
+  asked: RequestedDeployment,
+  { refusals }: OfferResults,
+): Problem {
+  const { lines } = policy.explain(refusals, [], placementRequestFor(asked.deployment, asked.spec));
+  const isMisplaced = refusals.some(({ reason }) => reason === "place");
+  const next = isMisplaced
+    ? advise`check ${{ kind: "list-nodes" }}, and change a node's labels with ${{ kind: "label-node" }} or its taints`
+    : "free resources, request less, or add a node";
+  return {
+    code: "unplaceable",
+    message: `no node can run ${deploymentName(asked.spec)}: ${lines.join("; ")}`,
+    ...advise`${next}; this deployment was not created`,
+  };
+}
+
+export function noResponseProblem(spec: DeploymentSpec, failure: string | undefined): Problem {
+  const because = failure === undefined ? "" : ` (${failure})`;
+  return {
+    code: "unreachable",
+    message: `${formatCohortName(spec)} was not created: no node responded to the request for offers${because}`,
+    ...advise`try again; ${{ kind: "list-nodes" }} shows which nodes are up`,
+  };
+}
+
+export function unwitnessedProblem(
+  spec: DeploymentSpec,
+  silent: readonly NodeId[],
+  members: readonly MemberRecord[],
+): Problem {
+  const names = silent.map((id) => members.find((one) => one.id === id)?.name ?? id).toSorted();
+  return {
+    code: "no-quorum",
+    message: `${formatCohortName(spec)} was not created: it ${isStore(spec) ? "may already exist" : "is exclusive, and may already be running"} on ${names.join(", ")}, which ${names.length === 1 ? "does" : "do"} not respond`,
+    ...advise`run the command again when these machines respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
+  };
+}
+
+/** Converts a failure reported by the bootstrap state machine into an API error. */
+export function bootstrapProblem(
+  spec: DeploymentSpec,
+  obstacle: Exclude<
+    BootstrapFailure,
+    { readonly kind: "nobody" | "objection" | "unplaceable" | "unwitnessed" }
+  >,
+): Problem {
+  const name = formatCohortName(spec);
+  const again = "run the command again: it will apply to the existing one";
+  switch (obstacle.kind) {
+    case "no-fleet":
+      return {
+        code: "unreachable",
+        message: `${name} was not created: this node has just started and has not reached any other member of its fleet`,
+        next: "try again in a moment, or use another node",
+      };
+    case "exists":
+      return { code: "conflict", message: `${name} already exists`, next: "run the command again" };
+    case "no-quorum": {
+      const { durable, voters, reason } = obstacle;
+      const because = reason === undefined ? "" : ` (${reason})`;
+      return {
+        code: "no-quorum",
+        message: `${name} was not created: only ${durable} of ${voters} voters wrote it to disk${because}`,
+        ...advise`try again; ${{ kind: "list-nodes" }} shows which nodes are up`,
+      };
+    }
+    case "unanswered":
+      return {
+        code: "conflict",
+        message: `timed out while checking whether ${name} exists`,
+        next: again,
+      };
+    case "rival":
+      return {
+        code: "conflict",
+        message: `${name} was created by another node at the same time`,
+        next: again,
+      };
+    default:
+      return unreachable(obstacle);
+  }
+}
+
+export function waitingNote(
+  policy: Policy,
+  { deployment, spec }: RequestedDeployment,
+  placeable: number,
+  { refusals, offers, awaited }: OfferResults,
+): string {
+  const { lines } = policy.explain(refusals, offers, placementRequestFor(deployment, spec));
+  const away = awaited.length === 0 ? [] : [`suitable but not responding: ${awaited.slice(0, 5).join(", ")}`];
+  return `${spec.replicas - placeable} of ${spec.replicas} replicas are not scheduled yet: ${[...lines, ...away].join("; ")}`;
+}

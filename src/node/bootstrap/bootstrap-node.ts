@@ -1,0 +1,281 @@
+/**
+ * Creation of a cohort by the bootstrap node, which is the node that got the create request. This file sends
+ * the state machine's requests to the voters and responds to the user. The spec is part of the first
+ * snapshot, so it is durable on a majority without any log entry.
+ */
+import type { WriteResponse } from "../../api/writes.ts";
+import { fleetOf, supportsProtocol } from "../../core/cohort/fleet.ts";
+import { firstAwards, bootstrapTerm } from "../../core/cohort/bootstrap.ts";
+import { ancestryAfter } from "../../core/cohort/lineages/recovered-state.ts";
+import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
+import { protocolOfState } from "../../core/cohort/state.ts";
+import { toleranceNotes, votersTarget } from "../../core/cohort/voters.ts";
+import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
+import { defined } from "../../model/assert.ts";
+import type { Charter, CharterDeclaration } from "../../model/cohort/charter.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import type { NodeId } from "../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { protocolOfSpec } from "../../model/fleet/protocol.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import type { Entropy } from "../../ports/entropy.ts";
+import { methods } from "../../wire/calls.ts";
+import type { DataLocations } from "../fleet/directory/data-locations.ts";
+import type { Directory } from "../fleet/directory/directory.ts";
+import type { Namespaces } from "../fleet/namespaces.ts";
+import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import {
+  initialPlacement,
+  initialState,
+  type InitialPlacement,
+  type InitialPlacementPorts,
+  type InitialSpec,
+  type InitialState,
+} from "./initial-state.ts";
+import { BootstrapDriver, type RoleEffect } from "./bootstrap-driver.ts";
+import {
+  namespaceFullProblem,
+  noResponseProblem,
+  bootstrapProblem,
+  unplaceableProblem,
+  unwitnessedProblem,
+  waitingNote,
+} from "./bootstrap-messages.ts";
+import type { Groups } from "../cohorts/groups.ts";
+import type { WitnessPorts } from "./witnesses.ts";
+import { requestOffers, type OfferResults, type OfferRequestPorts } from "./request-offers.ts";
+
+export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts, WitnessPorts {
+  readonly directory: Directory;
+  readonly groups: Groups;
+  readonly entropy: Entropy;
+  readonly dataPlaces: DataLocations;
+  readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
+  readonly namespaces: Pick<Namespaces, "admit">;
+  /**
+   * True while this node is searching for its fleet. A deployment that it does not know may then still exist.
+   */
+  readonly isSearching: () => boolean;
+}
+
+export interface BootstrapRequest extends InitialSpec {
+  /** The tombstone's epoch plus one, or 1 if there is no tombstone. */
+  readonly epoch: number;
+  /** The responses to the request for offers, if it was already sent. */
+  readonly volunteers: Promise<OfferResults> | undefined;
+  /** Creates a new namespace as open, because it was open before the restore. */
+  readonly isOpen?: true;
+}
+
+const bootstrapTimeoutMs = 1_500;
+
+export async function bootstrapCohort(
+  ports: BootstrapPorts,
+  request: BootstrapRequest,
+): Promise<Outcome<WriteResponse, Problem>> {
+  return new BootstrapNode(ports, request).result();
+}
+
+class BootstrapNode {
+  readonly #ports: BootstrapPorts;
+  readonly #request: BootstrapRequest;
+  readonly #lane: BootstrapDriver;
+  readonly #result = Promise.withResolvers<Outcome<WriteResponse, Problem>>();
+  #volunteers: OfferResults | undefined;
+  #first: InitialPlacement | undefined;
+  #initialState: InitialState | undefined;
+  /** The error behind the `objected` input that the state machine received. */
+  #objection: Problem | undefined;
+
+  constructor(ports: BootstrapPorts, request: BootstrapRequest) {
+    this.#ports = ports;
+    this.#request = request;
+    this.#lane = new BootstrapDriver(ports, {
+      isFleetKnown: () => !ports.isSearching(),
+      isElected: (group) => ports.groups.get(group)?.isSteward === true,
+      runEffect: (effect) => this.#runEffect(effect),
+      failed: (error) => this.#result.reject(error),
+    });
+  }
+
+  async result(): Promise<Outcome<WriteResponse, Problem>> {
+    const { deployment, epoch, spec, left } = this.#request;
+    const random = Buffer.from(this.#ports.entropy.bytes(4)).toString("hex");
+    const { namespace, name } = spec;
+    const ancestry = left === undefined ? {} : { ancestry: ancestryAfter(left.state) };
+    const declaration = this.#declaration();
+    this.#lane.feed({
+      kind: "declared",
+      deployment,
+      namespace,
+      name,
+      epoch,
+      random,
+      isExclusive: spec.guarantee === "exclusive",
+      ...ancestry,
+      ...declaration,
+    });
+    return this.#result.promise;
+  }
+
+  /**
+   * Returns the spec to store in the directory record, so that the deployment survives the loss of a sole
+   * voter from the start.
+   */
+  #declaration(): { readonly declaration?: CharterDeclaration } {
+    const { spec, templateHash, left, pins = [] } = this.#request;
+    const { clock } = this.#ports;
+    const declaration =
+      left === undefined
+        ? declarationIn({ spec, templateHash, pins, specVersion: 1, declaredMs: clock.wallMs() })
+        : declarationOf(left.state);
+    return declaration === undefined ? {} : { declaration };
+  }
+
+  async #runEffect(effect: RoleEffect): Promise<void> {
+    switch (effect.kind) {
+      case "call":
+        return this.#requestOffers(effect.isAgain);
+      case "admit":
+        return this.#admit();
+      case "found":
+        return this.#bootstrapCohort(effect);
+      case "award":
+        return this.#award();
+      case "lead":
+        return this.#lead(effect.node);
+      case "accept":
+        return this.#result.resolve(ok(this.#accepted(effect.charter)));
+      case "refuse":
+        return this.#refuse(effect.obstacle);
+    }
+  }
+
+  async #requestOffers(isAgain: boolean): Promise<void> {
+    const { deployment, spec } = this.#request;
+    const asked = isAgain ? undefined : this.#request.volunteers;
+    if (this.#ports.directory.isFull(spec.namespace)) return this.#object(namespaceFullProblem(spec));
+    const volunteers = await (asked ?? requestOffers(this.#ports, deployment, spec, isAgain));
+    const first = await initialPlacement(this.#ports, this.#request, volunteers);
+    this.#volunteers = volunteers;
+    this.#first = first;
+    const nodes = this.#withoutLeaving(this.#withProtocolSupport(volunteers.answered));
+    const isPlaceable = first.placeable > 0 || spec.replicas === 0 || first.mayWait;
+    const votersMax = votersTarget(nodes.length, spec.replicas);
+    this.#lane.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
+  }
+
+  /**
+   * Filters out nodes whose release is too old for the spec. One may have joined since the deployment was
+   * first declared.
+   */
+  #withProtocolSupport(nodes: readonly NodeId[]): readonly NodeId[] {
+    const { spec, left } = this.#request;
+    const version = left === undefined ? protocolOfSpec(spec) : protocolOfState(left.state);
+    const behind = this.#ports.fleet().alive.filter((node) => !supportsProtocol(node, version));
+    return nodes.filter((node) => !behind.some(({ id }) => id === node));
+  }
+
+  /**
+   * Filters out leaving nodes, unless no others remain. Such a node does not know about this bootstrap, and
+   * may be gone before the cohort can replace it as a voter.
+   */
+  #withoutLeaving(nodes: readonly NodeId[]): readonly NodeId[] {
+    const leaving = this.#ports.membership
+      .allKnownMembers()
+      .filter(({ meta }) => meta.condition === "leaving");
+    const withoutLeaving = nodes.filter((node) => !leaving.some(({ id }) => id === node));
+    return withoutLeaving.length > 0 ? withoutLeaving : nodes;
+  }
+
+  async #admit(): Promise<void> {
+    const { isOpen, spec } = this.#request;
+    const objection = isOpen === true ? undefined : await this.#ports.namespaces.admit(spec.namespace);
+    if (objection === undefined) this.#lane.feed({ kind: "admitted" });
+    else this.#object(objection);
+  }
+
+  #object(objection: Problem): void {
+    this.#objection = objection;
+    this.#lane.feed({ kind: "objected" });
+  }
+
+  /** Sends the same initial state to all voters: first to the others, then to this node. */
+  #bootstrapCohort({ charter, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
+    const { peers, clock, logger } = this.#ports;
+    const first = defined(this.#first, "the initial placement");
+    this.#initialState ??= initialState(charter, this.#request, first, { lead, atMs: clock.wallMs() });
+    const request = { charter, snapshot: this.#initialState.snapshot, lead };
+    const calls = peers.callEach(nodes, methods.found, request, bootstrapTimeoutMs);
+    for (const [at, node] of nodes.entries())
+      defined(calls[at], "a call for each node").then(
+        () => this.#lane.feed({ kind: "durable", node }),
+        (error: unknown) => {
+          logger.debug("a voter failed to persist a new cohort", { node, error: String(error) });
+          const reason = errorMessage(error);
+          this.#lane.feed({ kind: "not-durable", node, reason });
+        },
+      );
+  }
+
+  /** Sends the first awards on behalf of the leader that this node is about to become. */
+  #award(): void {
+    const { peers, logger } = this.#ports;
+    // In a recovery, the new leader takes care of the existing promises.
+    if (this.#request.left !== undefined) return;
+    const { state, charter } = defined(this.#initialState, "the initial state");
+    const { group, deployment, epoch, founder, voters } = charter;
+    const { place } = state.spec;
+    const cohort = {
+      ...{ group, deployment, epoch, founder, term: bootstrapTerm, voters },
+      ...(place === undefined ? {} : { place }),
+    };
+    for (const [node, promises] of firstAwards(state))
+      peers.call(node, methods.award, { cohort, promises }, bootstrapTimeoutMs).catch((error: unknown) => {
+        logger.debug("failed to send an initial award", { node, error: String(error) });
+      });
+  }
+
+  #lead(node: NodeId): void {
+    const { peers, groups, logger } = this.#ports;
+    const { state, charter } = defined(this.#initialState, "the initial state");
+    const { group } = charter;
+    if (node === peers.self) return groups.lead(group, state.promises.size < state.spec.replicas);
+    peers.call(node, methods.lead, { group }, bootstrapTimeoutMs).catch((error: unknown) => {
+      // Without this call, the voters elect a leader themselves shortly afterwards.
+      logger.debug("failed to reach the first leader", { node, error: String(error) });
+    });
+  }
+
+  #accepted({ voters }: Charter): WriteResponse {
+    const { deployment, spec, templateHash, epoch } = this.#request;
+    const { placeable, isWaiting } = defined(this.#first, "the initial placement");
+    const notes = [...toleranceNotes(voters, fleetOf(this.#ports.fleet()), spec)];
+    if (placeable < spec.replicas && !isWaiting)
+      notes.push(
+        waitingNote(this.#ports.policy, this.#request, placeable, defined(this.#volunteers, "volunteers")),
+      );
+    return { deployment, templateHash, desired: spec.replicas, changed: true, epoch, index: 1, notes };
+  }
+
+  #refuse(obstacle: BootstrapFailure): void {
+    this.#lane.close();
+    const { directoryError } = this.#lane;
+    if (obstacle.kind === "unanswered" && directoryError !== undefined)
+      return this.#result.reject(directoryError);
+    this.#result.resolve(refused(this.#problemOf(obstacle)));
+  }
+
+  #problemOf(obstacle: BootstrapFailure): Problem {
+    if (obstacle.kind === "objection") return defined(this.#objection, "an objection");
+    if (obstacle.kind === "unwitnessed")
+      return unwitnessedProblem(
+        this.#request.spec,
+        obstacle.silent,
+        this.#ports.membership.allKnownMembers(),
+      );
+    if (obstacle.kind === "nobody") return noResponseProblem(this.#request.spec, this.#volunteers?.failure);
+    if (obstacle.kind !== "unplaceable") return bootstrapProblem(this.#request.spec, obstacle);
+    return unplaceableProblem(this.#ports.policy, this.#request, defined(this.#volunteers, "volunteers"));
+  }
+}

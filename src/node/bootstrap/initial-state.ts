@@ -1,0 +1,173 @@
+/**
+ * The initial state of a new cohort: the placement of its first replicas, and the snapshot that each voter
+ * receives.
+ */
+import { recoveredState } from "../../core/cohort/lineages/recovered-state.ts";
+import { initialCohortState } from "../../core/cohort/bootstrap.ts";
+import { homesAmong, type Homes } from "../../core/cohort/scheduling/data-nodes.ts";
+import { encodeState } from "../../core/cohort/state-codec.ts";
+import type { CohortState } from "../../core/cohort/state.ts";
+import { bootstrapState } from "../../core/consensus/bootstrap.ts";
+import type { Snapshot } from "../../core/consensus/entry.ts";
+import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
+import { defined } from "../../model/assert.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import { byField } from "../../model/cohort/event.ts";
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import { pinsField, type Pin } from "../../model/images/pin.ts";
+import type { Run } from "../../model/jobs/job.ts";
+import { isNearOthers } from "../../model/scheduling/constraints.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { keepsData, keepsOwnData, sharedVolumesOf } from "../../model/deployment/template.ts";
+import { encode } from "../../wire/codec.ts";
+import type { DataLocations } from "../fleet/directory/data-locations.ts";
+import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import { placementRequestFor, type OfferResults } from "./request-offers.ts";
+import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
+import { sourceDataNode } from "./one-off-data.ts";
+import type { StoreState } from "../../core/cohort/store/state.ts";
+
+export interface InitialPlacementPorts {
+  readonly policy: PlacementPolicy;
+  readonly dataPlaces: Pick<DataLocations, "of">;
+  readonly volumeHomes: Pick<VolumeHomes, "of">;
+}
+
+/** The deployment or store to create. */
+export interface InitialSpec {
+  readonly deployment: DeploymentId;
+  readonly spec: DeploymentSpec;
+  readonly templateHash: string;
+  /** Set only if all nodes support pins. */
+  readonly pins?: readonly Pin[];
+  readonly requestId: string;
+  /** The caller's name. Set only if all nodes support this field. */
+  readonly by?: string;
+  /** Create the deployment even if no node has capacity for any replica yet. */
+  readonly mayWait?: true;
+  /** Ignore the spec's dependencies, because the deployment had already started before it was restored. */
+  readonly hasBegun?: true;
+  /** The last run of a job that is restored from a backup. */
+  readonly lastRun?: Run;
+  /** The contents of a store that is restored from a backup. */
+  readonly store?: StoreState;
+  /** Set only if all nodes support this field. */
+  readonly afterVersions?: AwaitedVersions;
+  /** In a recovery, the surviving state of the previous cohort and the reason for the recovery. */
+  readonly left?: { readonly state: CohortState; readonly cause: string };
+}
+
+export interface InitialPlacement {
+  /** The nodes that are awarded the first replicas, in replica order. */
+  readonly places: readonly NodeId[];
+  /** The nodes that already have data for its replicas. */
+  readonly homes: Homes;
+  /** The number of replicas for which there is capacity. */
+  readonly placeable: number;
+  /** True if the deployment may be created even though no replica can be scheduled. */
+  readonly mayWait: boolean;
+  /**
+   * True if the deployment waits for its dependencies. It is scheduled only afterwards, because jobs that
+   * finish first free capacity.
+   */
+  readonly isWaiting: boolean;
+}
+
+/**
+ * Maximum number of replicas placed at creation. With more, the bootstrap snapshot would grow and delay the
+ * response.
+ */
+const initialPlacementsMax = 16;
+const noHomes: Homes = new Map();
+
+export async function initialPlacement(
+  { policy, dataPlaces, volumeHomes }: InitialPlacementPorts,
+  { deployment, spec, mayWait, hasBegun }: InitialSpec,
+  { offers, refusals, awaited }: OfferResults,
+): Promise<InitialPlacement> {
+  const { template, replicas } = spec;
+  const found = await Promise.all(sharedVolumesOf(spec).map((volume) => volumeHomes.of(volume)));
+  const shared = found.filter((home) => home !== undefined);
+  const own = keepsData(template) ? await ownHomes(dataPlaces, deployment, spec) : noHomes;
+  const node = shared.find(({ isMade }) => isMade)?.node;
+  const homes =
+    node === undefined || (own.size > 0 && keepsOwnData(template))
+      ? own
+      : new Map(Array.from({ length: replicas }, (_, replica) => [replica, node]));
+  const places = policy.assign(offers, placementRequestFor(deployment, spec));
+  const isWaiting = spec.after !== undefined && hasBegun !== true;
+  // A host directory may exist on a machine that was not sampled.
+  const isElsewhere = shared.length > 0 || refusals.some(({ reason }) => reason === "path");
+  const isMoreImportant = refusals.some(({ displaces }) => displaces !== undefined);
+  return {
+    // If there is existing data, leave scheduling to the leader, which tracks the replicas that wait for it.
+    places:
+      replicas <= initialPlacementsMax && homes.size === 0 && !isWaiting ? places.slice(0, replicas) : [],
+    homes,
+    placeable: places.length,
+    mayWait:
+      mayWait === true ||
+      homes.size > 0 ||
+      isElsewhere ||
+      awaited.length > 0 ||
+      isMoreImportant ||
+      isWaiting ||
+      spec.job?.schedule !== undefined ||
+      isNearOthers(spec.place),
+    isWaiting,
+  };
+}
+
+async function ownHomes(
+  dataPlaces: Pick<DataLocations, "of">,
+  deployment: DeploymentId,
+  { namespace, template, replicas }: DeploymentSpec,
+): Promise<Homes> {
+  const { from, replica = 0 } = template.oneOff ?? {};
+  if (from === undefined) return homesAmong(await dataPlaces.of(deployment), replicas);
+  const node = await sourceDataNode(dataPlaces, { namespace, from, replica });
+  return node === undefined ? noHomes : new Map([[0, node]]);
+}
+
+export interface InitialState {
+  readonly charter: Charter;
+  readonly state: CohortState;
+  /** The encoded state that each voter receives. */
+  readonly snapshot: Snapshot;
+}
+
+export function initialState(
+  charter: Charter,
+  {
+    deployment,
+    spec,
+    templateHash,
+    pins,
+    requestId,
+    by,
+    hasBegun,
+    lastRun,
+    afterVersions,
+    store,
+    left,
+  }: InitialSpec,
+  { places, homes }: InitialPlacement,
+  { lead, atMs }: { readonly lead: NodeId; readonly atMs: number },
+): InitialState {
+  const { group, epoch, founder, voters } = charter;
+  const state =
+    left === undefined
+      ? initialCohortState({
+          ...{ group, deployment, epoch, founder, voters, spec, templateHash, requestId },
+          ...{ places, homes, lead, atMs, ...pinsField(pins), ...byField(by) },
+          ...(hasBegun === undefined ? {} : { hasBegun }),
+          ...(lastRun === undefined ? {} : { lastRun }),
+          ...(store === undefined ? {} : { store }),
+          ...(afterVersions === undefined ? {} : { afterVersions }),
+        })
+      : recoveredState(left.state.homes.size > 0 ? left.state : { ...left.state, homes }, {
+          ...{ group, epoch, founder, voters, lead, atMs, cause: left.cause },
+        });
+  const { snapshot } = bootstrapState(voters, encode(encodeState(state)));
+  return { charter, state, snapshot: defined(snapshot, "a bootstrap snapshot") };
+}

@@ -1,0 +1,36 @@
+/**
+ * Completion of a bootstrap that the bootstrap node never confirmed, because it died or gave up. The voters
+ * keep their initial state, and elect a leader once a majority is up. The user may have seen either success
+ * or failure, and another cohort may have been created for the deployment since. The elected leader therefore
+ * performs the last bootstrap steps itself: it queries the directory nodes, and acknowledges nothing until
+ * they respond.
+ */
+import type { Group } from "../cohorts/group.ts";
+import { BootstrapDriver, type BootstrapDriverPorts } from "./bootstrap-driver.ts";
+
+export interface LateBootstrapPorts extends BootstrapDriverPorts {
+  readonly membership: BootstrapDriverPorts["membership"] & { readonly isSettled: boolean };
+}
+
+/**
+ * Resolves to true, and publishes the cohort, if it is the deployment's valid one. If another cohort is, this
+ * one is cancelled. Also resolves to false if this node loses leadership first. Never rejects.
+ */
+export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): Promise<boolean> {
+  const { charter, state } = group;
+  return new Promise((resolve) => {
+    const lane = new BootstrapDriver(ports, {
+      isFleetKnown: () => ports.membership.isSettled,
+      isOver: () => !group.isSteward,
+      runEffect: async ({ kind }) => {
+        if (kind === "refuse")
+          ports.logger.info("an unconfirmed cohort was superseded and is discarded", {
+            group: charter.group,
+          });
+        if (kind === "accept" || kind === "refuse") resolve(kind === "accept");
+      },
+      failed: () => resolve(false),
+    });
+    lane.feed({ kind: "elected", charter, isExclusive: state?.spec.guarantee === "exclusive" });
+  });
+}

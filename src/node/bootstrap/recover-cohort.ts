@@ -1,0 +1,123 @@
+/**
+ * Recovery after quorum loss. Collects a cohort's surviving state, merges it, and bootstraps a new cohort
+ * from the result.
+ */
+import type { WriteResponse } from "../../api/writes.ts";
+import { applyCommand } from "../../core/cohort/log/apply.ts";
+import { charterWithDeclaration } from "../../core/cohort/charter.ts";
+import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
+import type { CohortState } from "../../core/cohort/state.ts";
+import type {
+  RecoveryResponse,
+  SurvivingState,
+  NodeRemains,
+  RecoveryRequest,
+} from "../../core/bootstrap/recovery/protocol.ts";
+import { lacksDeclared } from "../../model/cohort/ancestry.ts";
+import { defined } from "../../model/assert.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { Outcome } from "../../model/outcome.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { methods } from "../../wire/calls.ts";
+import { stateIn } from "../cohorts/raft/log-encoding.ts";
+import { bootstrapCohort, type BootstrapPorts } from "./bootstrap-node.ts";
+import { recoveryCause, type NamingPorts } from "./recovery-messages.ts";
+
+export interface RecoverCohortPorts extends BootstrapPorts, Pick<NamingPorts, "view"> {}
+
+/** Maximum number of live nodes to query, in addition to the voters. */
+const queriedMax = 256;
+const queryTimeoutMs = 1_500;
+
+export async function gatherSurvivingState(
+  { peers, fleet, logger }: RecoverCohortPorts,
+  { deployment, voters }: Extract<RecoveryRequest, { readonly kind: "gather" }>,
+): Promise<RecoveryResponse> {
+  const toAsk = () => fleet().alive.filter(({ id }, at) => at < queriedMax || voters.includes(id));
+  const asked = toAsk();
+  const calls = peers.callEach(
+    asked.map(({ id }) => id),
+    methods.remains,
+    { deployment },
+    queryTimeoutMs,
+  );
+  const remains: NodeRemains[] = [];
+  const silent: NodeId[] = [];
+  const responses = asked.map(async ({ id: node, name }, at) => {
+    try {
+      const { newest, held } = await defined(calls[at], "a call for each machine");
+      remains.push({ node, log: newest === undefined ? undefined : { decided: 0, ...newest }, held });
+    } catch (error) {
+      logger.info("failed to get a deployment's surviving state from a machine", {
+        node: name,
+        error: String(error),
+      });
+      silent.push(node);
+    }
+  });
+  await Promise.all(responses);
+  // A6: a voter that has returned in the meantime must not count as lost, because its log may be the newest.
+  for (const { id } of toAsk()) if (!asked.some((node) => node.id === id)) silent.push(id);
+  return { kind: "gather", remains, silent, suspect: fleet().suspect.map(({ id }) => id) };
+}
+
+export function readNewest({
+  charter,
+  newest,
+}: Extract<RecoveryRequest, { readonly kind: "read" }>): RecoveryResponse {
+  const state = stateIn(newest.state);
+  const { spec } = withDeclared(state, charter, newest.node);
+  return { kind: "read", known: charterWithDeclaration(state), isExclusive: spec.guarantee === "exclusive" };
+}
+
+export async function recoverCohort(
+  ports: RecoverCohortPorts,
+  left: SurvivingState,
+): Promise<Outcome<WriteResponse, Problem>> {
+  const { charter, newest, remains } = left;
+  const known =
+    newest === undefined
+      ? defined(declaredState(charter), "the spec in the directory record")
+      : withRuns(stateIn(newest.state), charter, newest.node);
+  const state = withHeld(known, remains);
+  const { spec, templateHash, epoch, deployment } = state;
+  const cause = recoveryCause(ports, left);
+  const outcome = await bootstrapCohort(ports, {
+    ...{ deployment, spec, templateHash, epoch: epoch + 1, volunteers: undefined },
+    ...{ requestId: "anew", mayWait: true, hasBegun: true, isOpen: true },
+    left: { state, cause },
+  });
+  if (outcome.ok)
+    ports.logger.info("recovered after quorum loss", { deployment: deploymentName(charter), cause });
+  return outcome;
+}
+
+/** Returns the state, updated with any newer spec from the directory record. */
+function withDeclared(state: CohortState, charter: Charter, node: NodeId): CohortState {
+  if (!lacksDeclared(state, charter)) return state;
+  const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: "declared" } as const;
+  // No other node applies this entry, so its flag can be set regardless of their release.
+  const reminder = { ...restoreChangeOf(charter, node), ...stamp, comparesSettings: true } as const;
+  return applyCommand(state, reminder, state.index + 1).state;
+}
+
+/** Like `withDeclared`, and also adds the job runs that only the directory record has. */
+function withRuns(state: CohortState, charter: Charter, node: NodeId): CohortState {
+  const job = charter.group === state.group ? charter.declaration?.job : undefined;
+  const declared = withDeclared(state, charter, node);
+  return job !== undefined && job.revision > (state.job?.revision ?? 0) ? { ...declared, job } : declared;
+}
+
+/** Adopts the replicas on live nodes, so that they keep running there. */
+function withHeld(state: CohortState, remains: readonly NodeRemains[]): CohortState {
+  let next = state;
+  for (const { node, held } of remains) {
+    const from = { group: state.group, specVersion: 0, line: [] };
+    const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: `held/${node}` } as const;
+    if (held.length > 0)
+      next = applyCommand(next, { kind: "met", node, from, held, ...stamp }, next.index + 1).state;
+  }
+  return next;
+}

@@ -1,0 +1,112 @@
+/**
+ * Builds the recovery state machine's inputs from this node's cohort members, promises and directory records.
+ */
+import { charterWithDeclaration } from "../../core/cohort/charter.ts";
+import type { Members } from "../../core/cohort/messages.ts";
+import type { CohortState } from "../../core/cohort/state.ts";
+import type {
+  FleetInput,
+  LocalCohortState,
+  LineageState,
+  Member,
+  Survey,
+} from "../../core/bootstrap/recovery/protocol.ts";
+import { isUntouched } from "../../core/bootstrap/standing.ts";
+import type { GroupId } from "../../model/ids.ts";
+import type { Group } from "../cohorts/group.ts";
+import type { Groups } from "../cohorts/groups.ts";
+import type { Directory } from "../fleet/directory/directory.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+
+export interface HoldingsPorts {
+  readonly groups: Groups;
+  readonly book: Pick<PromiseTableDriver, "entries" | "held" | "get">;
+  readonly directory: Directory;
+}
+
+export function localStateOf(
+  { groups, book: promiseTable }: HoldingsPorts,
+  group: GroupId,
+): LocalCohortState {
+  const member = groups.get(group);
+  const promises = promiseTable.entries().filter(({ terms }) => terms.group === group);
+  return {
+    member: member === undefined ? undefined : memberOf(member),
+    promisees: promises.map(({ cohort }) => cohort),
+    isRunning: promises.some(({ desired }) => desired === "running"),
+  };
+}
+
+export function surveyOf({ groups, book: promiseTable, directory }: HoldingsPorts): Survey {
+  const lastOfEach = new Map(promiseTable.held().map(({ group, promise }) => [group, promise]));
+  const promisees = [...lastOfEach.values()].flatMap((promise) => promiseTable.get(promise)?.cohort ?? []);
+  return {
+    kind: "surveyed",
+    members: groups.all().map(keptOf),
+    promised: promisees.map((promisee) => ({ promisee, guarded: directory.held(promisee.deployment) })),
+  };
+}
+
+export function fleetInputOf({ groups, directory }: HoldingsPorts, { alive, dead }: Members): FleetInput {
+  const fleet = { kind: "fleet", alive: alive.map(({ id }) => id), dead: dead.map(({ id }) => id) } as const;
+  if (dead.length === 0) return { ...fleet, members: [], guarded: [] };
+  const members = groups
+    .all()
+    .filter(({ state }) => state?.status === "active")
+    .map((member) => {
+      const { voters, votersOutgoing, learners } = member.status();
+      return { deployment: member.charter.deployment, group: member.id, voters, votersOutgoing, learners };
+    });
+  const guarded = directory
+    .guarded()
+    .map((charter) => ({ charter, guardians: directory.directoryNodesOf(charter.deployment) }));
+  return { ...fleet, members, guarded };
+}
+
+function keptOf({
+  serial,
+  charter,
+  standing,
+  isSteward,
+  isCurrentSteward,
+  isLeaderless,
+}: Group): Survey["members"][number] {
+  return {
+    serial,
+    charter,
+    isSteward,
+    isCurrentSteward,
+    isHeadless: isLeaderless,
+    isUntouched: isUntouched(standing),
+  };
+}
+
+function memberOf(member: Group): Member {
+  const { voters, votersOutgoing } = member.status();
+  return {
+    ...keptOf(member),
+    isYielding: member.standing.kind === "yielding",
+    voters,
+    votersOutgoing,
+    applied: lineageOf(member.state),
+    newest: lineageOf(newestOf(member)),
+  };
+}
+
+/**
+ * Returns undefined if the state cannot be computed. An uncommitted entry from a newer release must not
+ * prevent inspecting the member.
+ */
+function newestOf(member: Group): CohortState | undefined {
+  try {
+    return member.remains()?.state;
+  } catch {
+    return undefined;
+  }
+}
+
+function lineageOf(state: CohortState | undefined): LineageState | undefined {
+  if (state === undefined) return undefined;
+  const { group, specVersion, status, relations, spec } = state;
+  return { group, specVersion, status, relations, spec, charter: charterWithDeclaration(state) };
+}

@@ -1,0 +1,144 @@
+/** Errors and log messages for recovery after quorum loss, and for lineages that merge. */
+import type { Members } from "../../core/cohort/messages.ts";
+import type {
+  SurvivingState,
+  RecoveryEvent,
+  RecoveryRefusal,
+} from "../../core/bootstrap/recovery/protocol.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import { unreachable } from "../../model/assert.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { formatImages } from "../../model/deployment/template.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { formatCohortName, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/storage/store.ts";
+
+export interface NamingPorts {
+  readonly view: FleetView;
+  readonly fleet: () => Members;
+}
+
+export function refusalProblem(
+  ports: NamingPorts,
+  { charter, refusal }: { readonly charter: Charter; readonly refusal: RecoveryRefusal },
+): Problem {
+  const name = formatCohortName(charter);
+  switch (refusal.kind) {
+    case "led":
+      return {
+        code: "conflict",
+        message: `${name} has a leader and a quorum: there is nothing to recover`,
+      };
+    case "unanswered":
+      return {
+        code: "unreachable",
+        message: `not every machine that is up has reported its state of ${name}`,
+        next: "run the command again",
+      };
+    case "exclusive":
+      if (isStore(charter))
+        return {
+          code: "conflict",
+          message: `${name} may still be running on unreachable machines: ${deadVoters(ports, charter).join(", ")}`,
+          ...advise`make sure that these machines are off, then give up ${recoveryLoss(charter)}: ${{ kind: "recover-store", store: storeName(storeKeyOf(charter)) }}`,
+        };
+      return {
+        code: "conflict",
+        message: `${name} is exclusive, and may still be running on unreachable machines: ${deadVoters(ports, charter).join(", ")}`,
+        ...advise`make sure that these machines are off, then: ${{ kind: "recover-exclusive", deployment: name }}`,
+      };
+    case "failed":
+      return {
+        code: "internal",
+        message: `${name} was not recovered: ${refusal.error}`,
+        next: "use another node",
+      };
+    default:
+      return unreachable(refusal);
+  }
+}
+
+/** Returns the `cause` of the history event: which voters were lost, and where the state came from. */
+export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voters }: SurvivingState): string {
+  // Use the responses on which the decision was based, because membership may have changed since.
+  const answered = new Set(remains.map(({ node }) => node));
+  const dead = lost.filter((node) => !answered.has(node)).map((node) => nodeNameOf(ports.view, node));
+  const forgetful = lost.filter((node) => answered.has(node)).map((node) => nodeNameOf(ports.view, node));
+  const losses = [
+    ...(dead.length === 0 ? [] : [`${dead.join(", ")} ${dead.length === 1 ? "is" : "are"} lost`]),
+    ...(forgetful.length === 0
+      ? []
+      : [`${forgetful.join(", ")} ${forgetful.length === 1 ? "has" : "have"} forgotten it`]),
+  ];
+  const source =
+    newest === undefined
+      ? "its guardians knew what was declared"
+      : `${nodeNameOf(ports.view, newest.node)} knew it up to entry ${newest.index}`;
+  return `founded anew: ${losses.join(" and ")}, ${lost.length} of its ${voters.length} voters; ${source}`;
+}
+
+function deadVoters({ fleet, view }: NamingPorts, { voters }: Charter): readonly string[] {
+  const { alive, suspect } = fleet();
+  const here = new Set([...alive, ...suspect].map(({ id }) => id));
+  return voters.filter((node) => !here.has(node)).map((node) => nodeNameOf(view, node));
+}
+
+const failures = {
+  founding: ["warn", "recovery after quorum loss has not succeeded yet"],
+  yielding: ["debug", "a lineage has not yielded yet"],
+  confirming: ["debug", "leading without confirmation from the directory nodes"],
+  leftovers: ["warn", "failed to check for leftover cohorts"],
+} as const;
+
+export function logRecovery(logger: Logger, event: RecoveryEvent): void {
+  const about = "charter" in event ? { deployment: deploymentName(event.charter) } : {};
+  switch (event.kind) {
+    case "unlinked":
+      return logger.warn(
+        "recovery after quorum loss is suspended while this machine's link is down or its gateway does not respond",
+      );
+    case "exclusive-waits":
+      return logger.warn("an exclusive deployment is waiting for a majority of its voters", about);
+    case "nothing-left":
+      return logger.error("all machines that had a deployment's spec are lost", about);
+    case "not-founded":
+      return logger.warn("recovery after quorum loss has not succeeded yet", {
+        ...about,
+        reason: event.reason,
+      });
+    case "reminded":
+      return logger.warn(
+        "the latest spec was lost when disks were rolled back; restored it from the directory",
+        about,
+      );
+    case "holds":
+      return logger.info("this lineage wins", { ...about, other: event.other });
+    case "deleted-elsewhere":
+      return logger.info("the deployment was deleted while this cohort was unreachable", {
+        ...about,
+        other: event.other,
+      });
+    case "yielded":
+      return logger.info("another lineage of the deployment wins", {
+        group: event.group,
+        holding: event.holding,
+      });
+    case "declared-in-vain":
+      return logger.warn(
+        "a deployment was deleted while this cohort was unreachable; later changes made here are discarded",
+        {
+          deployment: deploymentName(event.spec),
+          ...{ replicas: event.spec.replicas, images: formatImages(event.spec.template) },
+          next: "apply the deployment again if you still need it",
+        },
+      );
+    case "failed": {
+      const [level, message] = failures[event.at];
+      return logger[level](message, { group: event.group, error: event.error });
+    }
+    default:
+      return unreachable(event);
+  }
+}

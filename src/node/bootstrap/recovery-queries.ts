@@ -1,0 +1,145 @@
+/** Executes the recovery state machine's queries, using RPCs, the directory and the local member. */
+import type { UserChange } from "../../core/cohort/log/commands.ts";
+import { restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
+import type {
+  RecoveryResponse,
+  CohortAddress,
+  RecoveryRequest,
+  StewardReply,
+} from "../../core/bootstrap/recovery/protocol.ts";
+import { branchOf } from "../../model/cohort/ancestry.ts";
+import { unreachable } from "../../model/assert.ts";
+import { shortId, type GroupId } from "../../model/ids.ts";
+import { pinsField } from "../../model/images/pin.ts";
+import { pause } from "../../ports/clock.ts";
+import type { Transport } from "../../ports/transport.ts";
+import { requestChange } from "../cohorts/routing/change-request.ts";
+import { pollVoters } from "../cohorts/routing/poll-voters.ts";
+import { callSteward } from "../cohorts/routing/steward-route.ts";
+import type { Membership } from "../fleet/membership/membership.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+import { heldOf } from "../promises/lineage-handover.ts";
+import { gatherSurvivingState, readNewest, type RecoverCohortPorts } from "./recover-cohort.ts";
+
+export interface RecoveryQueryPorts extends RecoverCohortPorts {
+  readonly book: Pick<PromiseTableDriver, "entries" | "releaseGroup" | "reportAgain">;
+  readonly machineNetwork: {
+    readonly isLinked: (addresses: readonly string[]) => boolean;
+    readonly probeGateways: () => void;
+  };
+  readonly membership: Pick<Membership, "allKnownMembers" | "isSettled">;
+  readonly transport: Pick<Transport, "addresses">;
+}
+
+export const queryTimeoutMs = 1_000;
+const settlePauseMs = 20;
+
+export async function runRecoveryQuery(
+  ports: RecoveryQueryPorts,
+  group: GroupId,
+  question: Exclude<RecoveryRequest, { readonly kind: "found-anew" }>,
+): Promise<RecoveryResponse> {
+  const { groups, directory, peers } = ports;
+  const { kind } = question;
+  switch (kind) {
+    case "look":
+      // If the bootstrap is cancelled in the meantime, there is no member.
+      await groups.joined(group).catch(() => undefined);
+      return { kind };
+    case "meet-fleet":
+      await waitForFleet(ports, group, question.withinMs);
+      return { kind };
+    case "look-up": {
+      const own = question.mayBeOwnCopy === true ? directory.held(question.deployment) : undefined;
+      return { kind, charter: own ?? (await directory.charterOf(question.deployment)) };
+    }
+    case "publish":
+      await directory.publish(question.charter);
+      return { kind };
+    case "poll":
+      return {
+        kind,
+        words: await pollVoters(
+          peers,
+          question.cohort,
+          question.isPatient === true ? queryTimeoutMs : undefined,
+        ),
+      };
+    case "hand-over":
+      return { kind, reply: await handOver(ports, group, question.to) };
+    case "remind": {
+      const { charter, requestId } = question;
+      return {
+        kind,
+        reply: await proposeTo(ports, charter, { requestId, change: restoreChangeOf(charter, peers.self) }),
+      };
+    }
+    case "ask-steward":
+      return { kind, reply: await proposeTo(ports, question.of, question) };
+    case "propose": {
+      const outcome = await groups.get(group)?.change(question.requestId, question.change);
+      return { kind, isTaken: outcome?.ok === true };
+    }
+    case "drop":
+      await groups.drop(group);
+      return { kind };
+    case "report-again":
+      await ports.book.reportAgain(group);
+      return { kind };
+    case "check-link": {
+      const own = ports.transport
+        .addresses()
+        .map((address) => address.replace(/:\d+$/, "").replace(/^\[|\]$/g, ""));
+      return { kind, isLinked: ports.machineNetwork.isLinked(own) };
+    }
+    case "gather":
+      return gatherSurvivingState(ports, question);
+    case "read":
+      return readNewest(question);
+    default:
+      return unreachable(kind);
+  }
+}
+
+async function waitForFleet(
+  { clock, membership, groups }: RecoveryQueryPorts,
+  group: GroupId,
+  withinMs: number,
+): Promise<void> {
+  const end = clock.now() + withinMs;
+  while (!membership.isSettled && clock.now() < end && groups.get(group)?.isSteward === true)
+    await pause(clock, settlePauseMs);
+}
+
+async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAddress): Promise<StewardReply> {
+  const { groups, book: promiseTable, peers, clock } = ports;
+  const member = groups.get(group);
+  const state = member?.remains()?.state ?? member?.state;
+  const met = { kind: "met", node: peers.self, held: heldOf(promiseTable, to.deployment, group) } as const;
+  const requestId = `met/${shortId(peers.self)}/${group.slice(-12)}/${Math.floor(clock.now())}`;
+  if (state === undefined)
+    return proposeTo(ports, to, { requestId, change: { ...met, from: { group, specVersion: 0, line: [] } } });
+  const { spec, templateHash, pins, status } = state;
+  const declared = {
+    spec,
+    templateHash,
+    ...pinsField(pins.get(templateHash)),
+    isDeleted: status !== "active",
+    ...(state.job === undefined ? {} : { job: state.job }),
+  };
+  return proposeTo(ports, to, { requestId, change: { ...met, from: branchOf(state), declared } });
+}
+
+async function proposeTo(
+  ports: RecoveryQueryPorts,
+  cohort: CohortAddress,
+  { requestId, change }: { readonly requestId: string; readonly change: UserChange },
+): Promise<StewardReply> {
+  const { peers, clock } = ports;
+  const request = { group: cohort.group, requestId, change };
+  const answer = await callSteward(ports, cohort, clock.now() + queryTimeoutMs, (node, timeoutMs) =>
+    requestChange(peers, node, request, timeoutMs),
+  );
+  if (answer.ok) return answer.value.ok ? "taken" : "not-taken";
+  return answer.error.isStale ? "forgotten" : "not-taken";
+}

@@ -1,0 +1,115 @@
+/**
+ * The request for offers that precedes a new cohort. It finds the nodes that can be voters or run replicas.
+ */
+import type { Members } from "../../core/cohort/messages.ts";
+import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
+import { resourceRefusal } from "../../core/placement/quote.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import { misfit } from "../../model/scheduling/constraints.ts";
+import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { callNeedsOf } from "../../model/deployment/template.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { methods } from "../../wire/calls.ts";
+import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
+import type { Peers } from "../peers/peers.ts";
+
+export interface OfferRequestPorts {
+  readonly peers: Peers;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly policy: PlacementPolicy;
+  readonly fleet: () => Members;
+  readonly membership: { allKnownMembers(): readonly MemberRecord[] };
+}
+
+export interface OfferResults {
+  readonly offers: readonly Offer[];
+  readonly refusals: readonly Refusal[];
+  /** All nodes that responded, those with offers first. */
+  readonly answered: readonly NodeId[];
+  /**
+   * Names of machines that are down or unresponsive, but would be suitable according to their last gossip.
+   */
+  readonly awaited: readonly string[];
+  /** The error of the first call that failed. */
+  readonly failure: string | undefined;
+}
+
+/** The first timeout is short, because one unresponsive machine delays every creation by that much. */
+const timeoutsMs = { first: 400, again: 3_200 };
+
+export function placementRequestFor(deployment: DeploymentId, spec: DeploymentSpec): PlacementRequest {
+  return { deployment, count: Math.max(1, spec.replicas), ...callNeedsOf(spec) };
+}
+
+/** Resolves once every sampled node has responded or timed out. Never rejects, and reserves nothing. */
+export async function requestOffers(
+  ports: OfferRequestPorts,
+  deployment: DeploymentId,
+  spec: DeploymentSpec,
+  isAgain = false,
+): Promise<OfferResults> {
+  const request = placementRequestFor(deployment, spec);
+  const timeoutMs = isAgain ? timeoutsMs.again : timeoutsMs.first;
+  const { first: sampled } = ports.policy.sample(ports.fleet().alive, request);
+  // Always include this node if the spec mounts a host directory, because the user usually means this
+  // machine.
+  const first = request.paths === undefined ? sampled : [...new Set([ports.peers.self, ...sampled])];
+  const answers = new Map<NodeId, OfferResponse>();
+  let failure: string | undefined;
+  const pending = first.map(async (node) => {
+    try {
+      answers.set(node, await ports.peers.call(node, methods.call, request, timeoutMs));
+    } catch (error) {
+      failure ??= errorMessage(error);
+      ports.logger.debug("no response to a request for offers", { node, error: String(error) });
+    }
+  });
+  await Promise.all(pending);
+  const offers: Offer[] = [];
+  const refusals: Refusal[] = [];
+  for (const answer of answers.values()) {
+    // Any replica that a node has under this name belongs to a deleted predecessor and is being removed.
+    if (answer.kind === "offer") offers.push({ ...answer.offer, held: 0 });
+    else refusals.push(answer.refusal);
+  }
+  // Sort the least loaded nodes first.
+  offers.sort(
+    (a, b) =>
+      a.promises - b.promises || b.free.memoryBytes - a.free.memoryBytes || (a.node < b.node ? -1 : 1),
+  );
+  // A published port is occupied on every machine, so waiting for other machines cannot help.
+  const isHopeless = refusals.some(({ reason }) => reason === "port-taken");
+  const awaited = ports.membership
+    .allKnownMembers()
+    .map((member) => withEffectiveStatus(member, ports.peers.self))
+    .filter(({ id, status }) => !answers.has(id) && (status !== "alive" || first.includes(id)))
+    .filter((member) => !isHopeless && wouldFit(member, request));
+  return {
+    awaited: awaited.map(({ name }) => name).toSorted(),
+    offers,
+    refusals,
+    failure,
+    answered: [...offers.map(({ node }) => node), ...refusals.map(({ node }) => node).sort()],
+  };
+}
+
+/**
+ * Returns true if the member would be suitable once it is back. Its full capacity counts, because its
+ * replicas may have moved elsewhere by then.
+ */
+function wouldFit({ id, name, status, meta }: MemberRecord, { place, resources }: PlacementRequest): boolean {
+  const { condition, labels, taints = [] } = meta;
+  if (status === "left" || condition === "leaving" || condition === "cordoned" || condition === "draining")
+    return false;
+  const site = { ...meta, id, name, ...(labels === undefined ? {} : { marks: { labels, taints } }) };
+  const capacity = {
+    cpuMillis: meta.capacityCpuMillis ?? meta.freeCpuMillis,
+    memoryBytes: meta.capacityMemoryBytes ?? meta.freeMemoryBytes,
+  };
+  return misfit(place, site) === undefined && resourceRefusal(id, capacity, resources) === undefined;
+}

@@ -1,0 +1,168 @@
+/** A cohort's history as a stream: stored events first, then live events, without duplicates. */
+import * as v from "valibot";
+import type { HistoryQuery } from "../../../api/deployments.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import type { HistoryEvent } from "../../../model/cohort/event.ts";
+import type { GroupId } from "../../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { type Clock, pause } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { eventsMethod } from "../../../wire/stream-headers.ts";
+import { historyEventSchema } from "../../../wire/cohort.ts";
+import type { Group } from "../group.ts";
+import type { Groups } from "../groups.ts";
+import { MessageStream } from "../../peers/message-stream.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { mayRespond, type FleetView } from "../views/deployment-views.ts";
+
+/**
+ * Yields the local member's stored events, then live events until the member stops or the reader lags too far
+ * behind.
+ */
+export async function* followHistory(
+  group: Group,
+  { follow, sinceIndex, tail, signal }: HistoryQuery,
+): AsyncGenerator<HistoryEvent> {
+  // Subscribe before reading the stored events, so that no event is missed.
+  const live = follow ? group.events.follow(signal) : undefined;
+  const first = live?.next();
+  let last = 0;
+  const kept = (group.state?.history ?? []).filter(({ index }) => index >= sinceIndex);
+  for (const event of lastOf(kept, tail)) {
+    last = event.index;
+    yield event;
+  }
+  if (live === undefined || first === undefined) return;
+  for (let next = await first; next.done !== true; next = await live.next()) {
+    // Events are stored before they are published, so skip those that were already yielded.
+    if (next.value.index > last && next.value.index >= sinceIndex) yield next.value;
+  }
+}
+
+function lastOf(events: readonly HistoryEvent[], count = Infinity): readonly HistoryEvent[] {
+  return events.slice(Math.max(0, events.length - count));
+}
+
+export interface HistoryPorts {
+  readonly clock: Clock;
+  readonly groups: Groups;
+  readonly peers: Peers;
+  readonly logger: Logger;
+  readonly view: FleetView;
+  /** Returns the deployment's current directory record, or undefined if the deployment does not exist. */
+  readonly charter: () => Promise<Charter | undefined>;
+}
+
+/**
+ * The first timeout is short, because any voter will do. If none responds, the live voters may just be slow
+ * and get more time.
+ */
+const openTimeoutsMs = { first: 1_000, again: 3_000 };
+const reopenPauseMs = 100;
+
+/**
+ * Opens the history from the local member if there is one, otherwise from the first voter that responds. A
+ * following stream reconnects to another member when its source ends, until the deployment is deleted.
+ * Returns undefined if the deployment does not exist.
+ */
+export async function openHistory(
+  ports: HistoryPorts,
+  query: HistoryQuery,
+): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem> | undefined> {
+  const charter = await ports.charter();
+  if (charter === undefined) return undefined;
+  const { tail } = query;
+  // Fetch at least one event, to learn the index at which the history ends.
+  const first = tail === undefined ? query : { ...query, follow: false, tail: Math.max(1, tail) };
+  const opened = await openMember(ports, charter, first);
+  if (!opened.ok) return opened;
+  const begin = { group: charter.group, source: opened.value };
+  if (tail !== undefined) return ok(fromTail(ports, begin, query));
+  return query.follow ? ok(followMembers(ports, begin, query)) : opened;
+}
+
+interface StreamStart {
+  readonly group: GroupId;
+  readonly source: AsyncIterable<HistoryEvent> | undefined;
+}
+
+/** Yields the last `tail` events, then follows by a second request. The source has at least one event, also for a `tail` of 0. */
+async function* fromTail(
+  ports: HistoryPorts,
+  { group, source }: StreamStart,
+  { tail, ...query }: HistoryQuery,
+): AsyncGenerator<HistoryEvent> {
+  const kept = await Array.fromAsync(source ?? []);
+  yield* lastOf(kept, tail);
+  const sinceIndex = Math.max(query.sinceIndex, (kept.at(-1)?.index ?? 0) + 1);
+  if (query.follow) yield* followMembers(ports, { group, source: undefined }, { ...query, sinceIndex });
+}
+
+async function* followMembers(
+  ports: HistoryPorts,
+  begin: StreamStart,
+  query: HistoryQuery,
+): AsyncGenerator<HistoryEvent> {
+  const { clock, groups, logger } = ports;
+  let { source } = begin;
+  // One log entry can produce several events. After a reconnect the new member resends all events of the last
+  // entry, so count those already yielded.
+  let index = query.sinceIndex;
+  let yieldedCount = 0;
+  while (!query.signal.aborted && !groups.isClosed) {
+    let known = yieldedCount;
+    try {
+      for await (const event of source ?? []) {
+        if (event.index === index && known > 0) {
+          known -= 1;
+          continue;
+        }
+        yieldedCount = event.index === index ? yieldedCount + 1 : 1;
+        index = event.index;
+        yield event;
+      }
+    } catch (error) {
+      logger.debug("event stream interrupted", { error: String(error) });
+    }
+    await pause(clock, reopenPauseMs);
+    const charter = await ports.charter();
+    // A later deployment with the same name has a separate history.
+    if (charter?.group !== begin.group) return;
+    const next = await openMember(ports, charter, { ...query, sinceIndex: index });
+    source = next.ok ? next.value : undefined;
+  }
+}
+
+async function openMember(
+  { groups, peers, logger, view }: HistoryPorts,
+  charter: Charter,
+  query: HistoryQuery,
+): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>> {
+  const here = groups.get(charter.group);
+  if (here?.state !== undefined) return ok(followHistory(here, query));
+  const { follow, sinceIndex, tail } = query;
+  const header = { group: charter.group, follow, sinceIndex, ...(tail === undefined ? {} : { tail }) };
+  const { first, again } = openTimeoutsMs;
+  const tries = [first, again].flatMap((timeoutMs) => charter.voters.map((voter) => ({ voter, timeoutMs })));
+  for (const { voter, timeoutMs } of tries) {
+    if (timeoutMs === again && !mayRespond(view, voter)) continue;
+    try {
+      const duplex = await peers.open(voter, eventsMethod, header, timeoutMs);
+      query.signal.addEventListener("abort", () => duplex.abort(), { once: true });
+      return ok(parsedEvents(new MessageStream(duplex)));
+    } catch (error) {
+      logger.debug("failed to get events from a voter", { voter, error: String(error) });
+    }
+  }
+  return refused({
+    code: "unreachable",
+    message: `no voter of ${charter.namespace}/${charter.name} can be reached`,
+    ...advise`${{ kind: "list-nodes" }} shows which nodes are up`,
+  });
+}
+
+async function* parsedEvents(stream: MessageStream): AsyncGenerator<HistoryEvent> {
+  for await (const message of stream.messages()) yield v.parse(historyEventSchema, message);
+}

@@ -1,0 +1,73 @@
+/**
+ * Lease requests from nodes to a leader. The leader first confirms its leadership with a quorum, so a deposed
+ * leader grants nothing. The cohort then decides from its current state.
+ */
+import type { CohortInput } from "../../../core/cohort/messages.ts";
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import type { Clock } from "../../../ports/clock.ts";
+
+export interface Deciders {
+  /** Starts a ReadIndex request. The result arrives through `onReadIndex` with the same context. */
+  readonly confirm: (context: string) => void;
+  readonly decide: (input: Extract<CohortInput, { readonly kind: "lease-asked" }>) => void;
+}
+
+interface PendingRequest {
+  readonly node: NodeId;
+  readonly promises: readonly PromiseId[];
+  readonly answer: (granted: readonly PromiseId[]) => void;
+}
+
+/** The caller has timed out by then. */
+const requestTimeoutMs = 2_000;
+
+export class LeaseRequests {
+  readonly #clock: Clock;
+  readonly #deciders: Deciders;
+  readonly #pending = new Map<number, PendingRequest>();
+  #next = 1;
+
+  constructor({ clock }: { readonly clock: Clock }, deciders: Deciders) {
+    this.#clock = clock;
+    this.#deciders = deciders;
+  }
+
+  /** Returns the subset of `promises` for which `node` is granted a lease. */
+  async ask(node: NodeId, promises: readonly PromiseId[]): Promise<readonly PromiseId[]> {
+    const clock = this.#clock;
+    const ask = this.#next++;
+    const { promise, resolve } = Promise.withResolvers<readonly PromiseId[]>();
+    const cancel = clock.at(clock.now() + requestTimeoutMs, () => this.granted({ ask, promises: [] }));
+    this.#pending.set(ask, { node, promises, answer: resolve });
+    this.#deciders.confirm(contextOf(ask));
+    return promise.finally(cancel);
+  }
+
+  onReadIndex({
+    kind,
+    context,
+  }: {
+    readonly kind: "read-ready" | "read-dropped";
+    readonly context: string;
+  }): void {
+    const ask = requestNumberOf(context);
+    const pending = this.#pending.get(ask);
+    if (pending === undefined) return;
+    const { node, promises } = pending;
+    if (kind === "read-dropped") this.granted({ ask, promises: [] });
+    else this.#deciders.decide({ kind: "lease-asked", ask, node, promises });
+  }
+
+  granted({ ask, promises }: { readonly ask: number; readonly promises: readonly PromiseId[] }): void {
+    this.#pending.get(ask)?.answer(promises);
+    this.#pending.delete(ask);
+  }
+}
+
+function contextOf(ask: number): string {
+  return `lease ${ask}`;
+}
+
+function requestNumberOf(context: string): number {
+  return Number(context.split(" ")[1]);
+}

@@ -1,0 +1,85 @@
+/**
+ * Lock claims sent to a leader. As with leases, a quorum confirms the leadership before the cohort decides.
+ */
+import type { CohortInput } from "../../../core/cohort/messages.ts";
+import {
+  lockBeatMs,
+  waitersMax,
+  type Claim,
+  type ClaimResponse,
+  type Locks,
+} from "../../../model/storage/lock.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
+
+interface Deciders {
+  readonly confirm: (context: string) => void;
+  readonly decide: (input: Extract<CohortInput, { readonly kind: "lock-claimed" }>) => void;
+}
+
+const requestTimeoutMs = 2_000;
+const contextPrefix = "lock ";
+
+export class LockClaims {
+  readonly #clock: Clock;
+  readonly #deciders: Deciders;
+  readonly #pending = new Map<
+    number,
+    { claim: Claim; resolve: (answer: ClaimResponse | undefined) => void }
+  >();
+  /** Waiting claims, keyed by claim ID. */
+  readonly #waiting = new Map<string, AbortController>();
+  #locks: Locks | undefined;
+  #next = 1;
+
+  constructor({ clock }: { readonly clock: Clock }, deciders: Deciders) {
+    this.#clock = clock;
+    this.#deciders = deciders;
+  }
+
+  /** Resolves to undefined if no quorum has confirmed that this member leads. */
+  async ask(claim: Claim, isWaiting: boolean): Promise<ClaimResponse | undefined> {
+    if (isWaiting) await this.#waitForLock(claim);
+    const ask = this.#next++;
+    const { promise, resolve } = Promise.withResolvers<ClaimResponse | undefined>();
+    const cancel = this.#clock.at(this.#clock.now() + requestTimeoutMs, () => this.answered({ ask }));
+    this.#pending.set(ask, { claim, resolve });
+    this.#deciders.confirm(`${contextPrefix}${ask}`);
+    return promise.finally(cancel);
+  }
+
+  /** Handles a ReadIndex result. Returns false if the request did not come from this class. */
+  onReadIndex({
+    kind,
+    context,
+  }: {
+    readonly kind: "read-ready" | "read-dropped";
+    readonly context: string;
+  }): boolean {
+    if (!context.startsWith(contextPrefix)) return false;
+    const ask = Number(context.slice(contextPrefix.length));
+    const claim = this.#pending.get(ask)?.claim;
+    if (claim === undefined || kind === "read-dropped") this.answered({ ask });
+    else this.#deciders.decide({ kind: "lock-claimed", ask, claim });
+    return true;
+  }
+
+  answered({ ask, answer }: { readonly ask: number; readonly answer?: ClaimResponse }): void {
+    this.#pending.get(ask)?.resolve(answer);
+    this.#pending.delete(ask);
+  }
+
+  /** Wakes the waiting claims that have acquired their lock. */
+  stepped(locks: Locks | undefined): void {
+    if (locks === this.#locks) return;
+    this.#locks = locks;
+    for (const { id } of locks?.held ?? []) this.#waiting.get(id)?.abort();
+  }
+
+  async #waitForLock({ id }: Claim): Promise<void> {
+    if (this.#locks?.held.some((one) => one.id === id) || this.#waiting.size >= 2 * waitersMax) return;
+    const turn = new AbortController();
+    this.#waiting.set(id, turn);
+    await pause(this.#clock, lockBeatMs, turn.signal);
+    if (this.#waiting.get(id) === turn) this.#waiting.delete(id);
+  }
+}

@@ -1,0 +1,65 @@
+/** The other members of one group, and the liveness information that a quiescent group needs about them. */
+import type { ConsensusMachine } from "../../../core/consensus/consensus-machine.ts";
+import type { ConsensusInput } from "../../../core/consensus/effect.ts";
+import type { ConfState } from "../../../core/consensus/entry.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Clock } from "../../../ports/clock.ts";
+
+/**
+ * Time without a leader message after which the leader counts as unresponsive. This spans many heartbeats,
+ * and is needed because a learner has no election timeout.
+ */
+const leaderTimeoutMs = 5_000;
+
+export interface GroupPeersPorts {
+  readonly clock: Clock;
+  readonly consensus: Pick<ConsensusMachine, "isQuiesced">;
+  readonly lane: () => { feed(input: ConsensusInput): void };
+}
+
+export class GroupPeers {
+  readonly #ports: GroupPeersPorts;
+  #ids: readonly NodeId[] = [];
+  #healthy: ReadonlySet<NodeId> | undefined;
+  #isQuiescent = false;
+  /** Time of the last leader message, or of the end of quiescence. */
+  #lastLeaderContactAt: number;
+
+  constructor(ports: GroupPeersPorts) {
+    this.#ports = ports;
+    this.#lastLeaderContactAt = ports.clock.now();
+  }
+
+  /** All voters and learners, including this node. */
+  get ids(): readonly NodeId[] {
+    return this.#ids;
+  }
+
+  /** True if the leader has sent nothing for `leaderTimeoutMs` although the group is not quiescent. */
+  get isLeaderUnresponsive(): boolean {
+    return !this.#isQuiescent && this.#ports.clock.now() - this.#lastLeaderContactAt > leaderTimeoutMs;
+  }
+
+  changed({ voters, votersOutgoing, learners, learnersNext }: ConfState): void {
+    this.#ids = [...new Set([...voters, ...votersOutgoing, ...learners, ...learnersNext])];
+  }
+
+  recordLeaderContact(): void {
+    this.#lastLeaderContactAt = this.#ports.clock.now();
+  }
+
+  /** Called after each step of the local member. */
+  stepped(): void {
+    const { isQuiesced: isQuiescent } = this.#ports.consensus;
+    if (isQuiescent === this.#isQuiescent) return;
+    this.#isQuiescent = isQuiescent;
+    this.recordLeaderContact();
+  }
+
+  /** Passes Raft the peers that `Watch` considers healthy. The group may quiesce among these peers. */
+  watched(healthy: ReadonlySet<NodeId>): void {
+    if (healthy === this.#healthy) return;
+    this.#healthy = healthy;
+    this.#ports.lane().feed({ kind: "watched", members: healthy });
+  }
+}

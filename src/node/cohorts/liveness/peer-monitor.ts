@@ -1,0 +1,149 @@
+/**
+ * Liveness monitoring of the nodes that share cohorts with this one, which lets idle groups quiesce
+ * (`src/core/consensus/quiescence.ts`). One check per pair of nodes replaces the heartbeats of all the groups that
+ * they share.
+ *
+ * A peer is healthy if a message from it arrived recently, its agent has not restarted, and membership
+ * reports it as alive. In a small fleet the membership probes are sufficient. Peers that rarely probe each
+ * other, or only reach each other through a third node, also exchange keepalives, unless an active group
+ * already sends heartbeats between them.
+ */
+import type { Instant } from "../../../core/machine.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import { withEffectiveStatus } from "../../fleet/membership/fleet-state.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
+import type { GroupPeers } from "./group-peers.ts";
+
+/**
+ * Health timeout. It does not exceed an election timeout, so an isolated leader notices as quickly as it
+ * would with heartbeats.
+ */
+const healthTimeoutMs = 1_000;
+/**
+ * The interval at which membership probes each peer in a three-node fleet. Wakeups are the main cost of an
+ * idle node, so no extra checks run while probes arrive this often.
+ */
+const probeIntervalMs = 620;
+/** After a peer misses that probe interval, it gets keepalives for this long. */
+const keepaliveWindowMs = 10_000;
+const keepaliveIntervalMs = 500;
+const minCheckIntervalMs = 250;
+/** Interval for refreshing the set of peers. A new group may have to wait this long before it can quiesce. */
+const peerRefreshMs = 5_000;
+
+export interface PeerMonitorPorts {
+  readonly clock: Clock;
+  readonly groups: { all(): readonly { readonly peers: Pick<GroupPeers, "ids" | "watched"> }[] };
+  readonly membership: Pick<Membership, "record" | "lastDatagramAt">;
+  /** Sends a keepalive. */
+  readonly sendKeepalive: (to: NodeId) => void;
+}
+
+export class PeerMonitor {
+  readonly #ports: PeerMonitorPorts;
+  readonly #self: NodeId;
+  readonly #postedAt = new Map<NodeId, Instant>();
+  /** The last time that each peer exceeded the probe interval. */
+  readonly #probeMissedAt = new Map<NodeId, Instant>();
+  /** The last time that a keepalive or heartbeat was sent to each peer. */
+  readonly #sentAt = new Map<NodeId, Instant>();
+  readonly #bootIds = new Map<NodeId, number | undefined>();
+  /** The healthy peers. The set keeps its identity until its contents change. */
+  #healthy: ReadonlySet<NodeId> = new Set();
+  #peers: ReadonlySet<NodeId> = new Set();
+  #refreshAt: Instant = 0;
+  #timer: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(ports: PeerMonitorPorts, options: { readonly self: NodeId }) {
+    this.#ports = ports;
+    this.#self = options.self;
+  }
+
+  /**
+   * Records a direct message from a peer. Starts the checks if necessary, because this may be the node's
+   * first shared group.
+   */
+  received(from: NodeId): void {
+    const { clock } = this.#ports;
+    this.#postedAt.set(from, clock.now());
+    if (!this.#isClosed) this.#timer ??= clock.at(clock.now() + minCheckIntervalMs, () => this.check());
+  }
+
+  /** Records a message sent to a peer, which makes a keepalive unnecessary. */
+  sent(to: NodeId): void {
+    this.#sentAt.set(to, this.#ports.clock.now());
+  }
+
+  /** Checks all peers, and schedules the next check if there are any. */
+  check(): void {
+    if (this.#isClosed) return;
+    this.#timer?.();
+    this.#timer = undefined;
+    const { clock, groups } = this.#ports;
+    const isRefreshDue = clock.now() >= this.#refreshAt;
+    if (isRefreshDue) this.#refreshPeers();
+    const healthy = new Set([...this.#peers].filter((id) => this.#isHealthy(id)));
+    const again = Math.min(...Array.from(this.#peers, (id) => (healthy.has(id) ? this.#nextCheckAt(id) : 0)));
+    const hasChanged =
+      healthy.size !== this.#healthy.size || [...healthy].some((id) => !this.#healthy.has(id));
+    if (hasChanged) this.#healthy = healthy;
+    if (hasChanged || isRefreshDue) for (const { peers } of groups.all()) peers.watched(this.#healthy);
+    if (this.#peers.size > 0)
+      this.#timer = clock.at(Math.max(again, clock.now() + minCheckIntervalMs), () => this.check());
+  }
+
+  #refreshPeers(): void {
+    const { clock, groups } = this.#ports;
+    this.#refreshAt = clock.now() + peerRefreshMs;
+    const ids = new Set(groups.all().flatMap(({ peers }) => peers.ids));
+    ids.delete(this.#self);
+    this.#peers = ids;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.();
+  }
+
+  #isHealthy(id: NodeId): boolean {
+    const { clock, membership } = this.#ports;
+    const record = withEffectiveStatus(membership.record(id), this.#self);
+    const life = record?.meta.life;
+    const isSameLife = this.#bootIds.get(id) === life;
+    this.#bootIds.set(id, life);
+    // Without a boot ID, the peer does not support quiescence or the fleet has not enabled it yet.
+    if (life === undefined || record?.status !== "alive") return false;
+    this.#sendKeepaliveIfNeeded(id);
+    return isSameLife && clock.now() - this.#lastContactAt(id) < healthTimeoutMs;
+  }
+
+  #sendKeepaliveIfNeeded(id: NodeId): void {
+    const { clock, membership, sendKeepalive } = this.#ports;
+    const now = clock.now();
+    const isProbed = now - (membership.lastDatagramAt(id) ?? -Infinity) <= probeIntervalMs;
+    if (!isProbed || !this.#probeMissedAt.has(id)) this.#probeMissedAt.set(id, now);
+    if (!this.#isRarelyProbed(id) || now - (this.#sentAt.get(id) ?? -Infinity) < keepaliveIntervalMs) return;
+    this.sent(id);
+    sendKeepalive(id);
+  }
+
+  #isRarelyProbed(id: NodeId): boolean {
+    return this.#ports.clock.now() - (this.#probeMissedAt.get(id) ?? -Infinity) < keepaliveWindowMs;
+  }
+
+  #lastContactAt(id: NodeId): Instant {
+    return Math.max(
+      this.#ports.membership.lastDatagramAt(id) ?? -Infinity,
+      this.#postedAt.get(id) ?? -Infinity,
+    );
+  }
+
+  #nextCheckAt(id: NodeId): Instant {
+    const endsAt = this.#lastContactAt(id) + healthTimeoutMs;
+    return this.#isRarelyProbed(id)
+      ? Math.min(endsAt, (this.#sentAt.get(id) ?? 0) + keepaliveIntervalMs)
+      : endsAt;
+  }
+}

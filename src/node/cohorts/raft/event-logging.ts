@@ -1,0 +1,52 @@
+/**
+ * Logging of Raft events. Data loss on a disk is logged as a warning or an error, and other events are for
+ * debugging.
+ */
+import type { ConsensusEvent } from "../../../core/consensus/event.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import type { Logger } from "../../../ports/logger.ts";
+
+/**
+ * `isResumed` is true if the member started with a log from disk. Otherwise its whole log came from the
+ * leader.
+ */
+export function logConsensus(
+  logger: Logger,
+  charter: Charter,
+  event: ConsensusEvent,
+  isResumed: boolean,
+): void {
+  const { group } = charter;
+  const about = { deployment: deploymentName(charter), group };
+  // A member that was dropped and joins again may get an old snapshot, and then a delayed heartbeat that counts on its former log.
+  if (event.kind === "self-forgot" && !isResumed)
+    logger.info(
+      "the leader expects the log from this node's earlier membership; this node joins the cohort again",
+      about,
+    );
+  else if (event.kind === "self-forgot")
+    logger.warn(
+      "this disk is older than the log entries that this node acknowledged; resetting the local cohort member",
+      {
+        ...about,
+        acknowledged: event.acknowledged,
+        has: event.lastIndex,
+      },
+    );
+  else if (event.kind === "self-overruled")
+    logger.error("the disks of most voters were rolled back: changes accepted after that point are lost", {
+      ...about,
+      from: event.from,
+      to: event.committed,
+    });
+  else if (event.kind === "voter-forgot")
+    logger.warn(
+      "a voter lacks log entries: it missed the cohort's creation, or its disk was rolled back; it catches up before it votes",
+      {
+        ...about,
+        voter: event.member,
+      },
+    );
+  else if (event.kind !== "conf-changed") logger.debug(event.kind, { group });
+}

@@ -1,0 +1,71 @@
+/** The encoding of cohort commands and snapshots in the Raft log and on disk. */
+import * as v from "valibot";
+import type { CohortCommand } from "../../../core/cohort/log/commands.ts";
+import type { VoterChange } from "../../../core/cohort/messages.ts";
+import type { CohortState } from "../../../core/cohort/state.ts";
+import { decodeState, encodeState } from "../../../core/cohort/state-codec.ts";
+import type { ConfChange, MemberChange } from "../../../core/consensus/confchange/conf-change.ts";
+import type { ConsensusEffect, PersistEffect } from "../../../core/consensus/effect.ts";
+import type { Entry, Snapshot } from "../../../core/consensus/entry.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import type { StoreWrite } from "../../../ports/store.ts";
+import { cohortCommandSchema, cohortStateSchema } from "../../../wire/cohort.ts";
+import { decodeAs, encode } from "../../../wire/codec.ts";
+
+const proposalSchema = v.object({ proposal: v.number() });
+
+/**
+ * Decodes an entry's command. Returns undefined for Raft's internal entries, and throws for a command that
+ * this release does not know.
+ */
+export function commandOf(entry: Entry): CohortCommand | undefined {
+  if (entry.kind !== "normal" || entry.data.byteLength === 0) return undefined;
+  return decodeAs(cohortCommandSchema, entry.data);
+}
+
+export function stateOf(snapshot: Snapshot): CohortState {
+  return stateIn(snapshot.data);
+}
+
+export function stateIn(data: Uint8Array): CohortState {
+  return decodeState(decodeAs(cohortStateSchema, data));
+}
+
+export function snapshotDataOf(state: CohortState): Uint8Array {
+  return encode(encodeState(state));
+}
+
+/** Extracts the proposal number from a proposal that Raft dropped. */
+export function proposalOf(
+  refused: Extract<ConsensusEffect, { kind: "proposal-dropped" }>["proposal"],
+): number {
+  return refused.kind === "propose"
+    ? decodeAs(cohortCommandSchema, refused.data).proposal
+    : decodeAs(proposalSchema, refused.change.context).proposal;
+}
+
+/** Builds a Raft configuration change. It carries `proposal`, so that a dropped change can be identified. */
+export function confChangeOf(change: VoterChange, proposal: number): ConfChange {
+  const changes: MemberChange[] = [
+    ...change.addLearners.map((member): MemberChange => ({ kind: "add-learner", member })),
+    ...change.promote.map((member): MemberChange => ({ kind: "add-voter", member })),
+    ...change.remove.map((member): MemberChange => ({ kind: "remove", member })),
+  ];
+  return { transition: "auto", changes, context: encode({ proposal }) };
+}
+
+/** Returns the store writes for a Raft persist effect. */
+export function persistWrites(charter: Charter, effect: PersistEffect): readonly StoreWrite[] {
+  const { group } = charter;
+  const { snapshot, discardTo, truncateFrom, entries, hardState } = effect;
+  const writes: StoreWrite[] = [];
+  if (snapshot !== undefined)
+    writes.push({ kind: "put", table: "snapshots", key: group, value: encode({ charter, snapshot }) });
+  if (discardTo !== undefined) writes.push({ kind: "compact", group, throughIndex: discardTo });
+  if (truncateFrom !== undefined) {
+    const encoded = entries.map((entry) => encode(entry));
+    writes.push({ kind: "append", group, firstIndex: truncateFrom, entries: encoded });
+  }
+  writes.push({ kind: "put", table: "hard-states", key: group, value: encode(hardState) });
+  return writes;
+}

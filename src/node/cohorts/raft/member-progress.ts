@@ -1,0 +1,43 @@
+/**
+ * Tracks which members are close enough to the leader's log to be promoted to voters, or to remain as the
+ * voters when others leave.
+ */
+import type { NodeId } from "../../../model/ids.ts";
+import type { RaftStatus } from "../../../core/consensus/raw-node.ts";
+
+/** A member within this many entries of the commit index counts as caught up. */
+const caughtUpEntries = 64;
+
+export class MemberProgress {
+  /** The status that was last reported to the leader, per member. */
+  readonly #caughtUp = new Map<NodeId, boolean>();
+
+  /**
+   * True if all members have caught up. A member that falls behind is detected when the next entries are
+   * applied.
+   */
+  get isAllCaughtUp(): boolean {
+    return this.#caughtUp.size > 0 && [...this.#caughtUp.values()].every(Boolean);
+  }
+
+  clear(): void {
+    this.#caughtUp.clear();
+  }
+
+  /** Returns the members that have caught up or fallen behind since the last call. */
+  changes({
+    progress,
+    conf,
+    commit,
+  }: RaftStatus): readonly { readonly node: NodeId; readonly caughtUp: boolean }[] {
+    const members = [...conf.voters, ...conf.learners];
+    for (const node of this.#caughtUp.keys()) if (!members.includes(node)) this.#caughtUp.delete(node);
+    return members.flatMap((node) => {
+      const match = progress.get(node)?.match ?? 0;
+      const caughtUp = match > 0 && commit - match <= caughtUpEntries;
+      if (this.#caughtUp.get(node) === caughtUp) return [];
+      this.#caughtUp.set(node, caughtUp);
+      return [{ node, caughtUp }];
+    });
+  }
+}

@@ -1,0 +1,66 @@
+/** Raft snapshots of one member: when to take them, which index they cover, and reporting them as sent. */
+import type { CohortMachine } from "../../../core/cohort/machine.ts";
+import type { ConsensusInput } from "../../../core/consensus/effect.ts";
+import type { Entry, Snapshot } from "../../../core/consensus/entry.ts";
+import type { Message } from "../../../core/consensus/message.ts";
+import { snapshotDataOf } from "./log-encoding.ts";
+
+export interface SnapshotsPorts {
+  readonly consensusLane: { feed(input: ConsensusInput): void };
+  readonly cohortLane: { feedWith(make: () => undefined): void };
+  readonly cohort: Pick<CohortMachine, "state">;
+}
+
+export class Snapshots {
+  readonly #ports: SnapshotsPorts;
+  readonly #entriesPerSnapshot: number;
+  /** Index of the last entry of any kind that was passed to the cohort. */
+  #appliedIndex: number;
+  #appliedSinceLast = 0;
+
+  constructor(
+    ports: SnapshotsPorts,
+    options: { readonly entriesPerSnapshot: number; readonly appliedIndex: number },
+  ) {
+    this.#ports = ports;
+    this.#entriesPerSnapshot = options.entriesPerSnapshot;
+    this.#appliedIndex = options.appliedIndex;
+  }
+
+  /** Records that these entries were passed to the cohort. */
+  applied(entries: readonly Entry[]): void {
+    this.#appliedIndex = entries.at(-1)?.index ?? this.#appliedIndex;
+    this.#appliedSinceLast += entries.length;
+    if (this.#appliedSinceLast >= this.#entriesPerSnapshot) this.take();
+  }
+
+  restored({ index }: Snapshot): void {
+    this.#appliedIndex = index;
+  }
+
+  /**
+   * Takes a snapshot in the cohort's lane, after all entries applied so far. Its index also covers
+   * configuration changes, which do not alter the state, because a new learner needs a snapshot whose
+   * configuration includes it.
+   */
+  take(): void {
+    const { consensusLane, cohortLane, cohort } = this.#ports;
+    this.#appliedSinceLast = 0;
+    const index = this.#appliedIndex;
+    cohortLane.feedWith(() => {
+      const { state } = cohort;
+      if (state !== undefined)
+        consensusLane.feed({ kind: "snapshot-taken", index, data: snapshotDataOf(state) });
+      return undefined;
+    });
+  }
+
+  /**
+   * Reports snapshots as sent. Delivery is not acknowledged, so this makes the leader probe the follower for
+   * its progress.
+   */
+  sent(messages: readonly Message[]): void {
+    for (const { kind, to } of messages)
+      if (kind === "snapshot") this.#ports.consensusLane.feed({ kind: "snapshot-sent", peer: to, ok: true });
+  }
+}

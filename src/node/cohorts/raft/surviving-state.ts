@@ -1,0 +1,36 @@
+/**
+ * A member's surviving cohort state, including uncommitted log entries. Used for recovery after quorum loss.
+ */
+import { applyCommand } from "../../../core/cohort/log/apply.ts";
+import { bootstrapIndex } from "../../../core/cohort/bootstrap.ts";
+import type { CohortState } from "../../../core/cohort/state.ts";
+import type { LogDump } from "../../../core/consensus/consensus-machine.ts";
+import type { StoredState } from "../../../core/consensus/entry-log.ts";
+import { commandOf } from "./log-encoding.ts";
+
+/** Members compare the term and index of their last entry, committed or not, to find the newest state. */
+export interface SurvivingState {
+  readonly term: number;
+  readonly index: number;
+  /** Index of the last entry that the member knows to be committed. */
+  readonly decided: number;
+  readonly state: CohortState;
+}
+
+export function survivingStateOf(
+  applied: CohortState,
+  { term, index, decided, entries }: LogDump,
+): SurvivingState {
+  let state = applied;
+  for (const entry of entries) {
+    const command = entry.index > state.index ? commandOf(entry) : undefined;
+    if (command !== undefined) ({ state } = applyCommand(state, command, entry.index));
+  }
+  return { term, index, decided, state };
+}
+
+/** Returns true if the log has more than the bootstrap snapshot and the empty entries of elected leaders. */
+export function isBeyondFounding({ snapshot, entries }: Pick<StoredState, "snapshot" | "entries">): boolean {
+  if ((snapshot?.index ?? 0) > bootstrapIndex) return true;
+  return entries.some((entry) => entry.kind !== "normal" || entry.data.byteLength > 0);
+}

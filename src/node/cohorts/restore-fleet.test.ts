@@ -1,0 +1,67 @@
+import { expect, test } from "bun:test";
+import { createMemoryNode } from "../../../test/memory-node.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
+import { pause } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { restoreFleet } from "./restore-fleet.ts";
+
+const key = { namespace: "shop", name: "web" };
+
+test("a deployment from a backup is created once, in the next epoch, and is not restored again after its deletion", async () => {
+  const node = await createMemoryNode();
+  try {
+    const { deployments } = node.agent;
+    const saved = { epoch: 4, spec: { ...key, replicas: 2, template: singleContainer({ image: "web" }) } };
+    expect(await deployments.restore(saved)).toMatchObject({ ok: true, value: { epoch: 5, desired: 2 } });
+    expect(await deployments.restore(saved)).toBeUndefined();
+    expect((await deployments.delete(key, { requestId: "d" })).ok).toBe(true);
+    expect(await deployments.restore(saved)).toBeUndefined();
+  } finally {
+    await node.close();
+  }
+});
+
+test("a restored deployment is created even if no node has capacity, unlike a declared one", async () => {
+  const node = await createMemoryNode();
+  try {
+    const { deployments } = node.agent;
+    const resources = { cpuMillis: 10 ** 9, memoryBytes: 1, pids: 1, ephemeralBytes: 1 };
+    const spec = { ...key, replicas: 1, template: singleContainer({ image: "web", resources }) };
+    const declared = await deployments.declare(spec, { requestId: "a", createOnly: true });
+    expect(declared).toMatchObject({ ok: false, error: { code: "unplaceable" } });
+    expect(await deployments.restore({ epoch: 1, spec })).toMatchObject({ ok: true });
+    expect(await deployments.inspect(key)).toMatchObject({ ok: true, value: { running: 0, desired: 1 } });
+  } finally {
+    await node.close();
+  }
+});
+
+test("restore keeps quotas, even exceeded or unused ones, and an open namespace stays open", async () => {
+  const node = await createMemoryNode();
+  try {
+    const { deployments, access, quotas, namespaces } = node.agent;
+    const quiet = (): void => {};
+    const logger: Logger = { error: quiet, warn: quiet, info: quiet, debug: quiet, child: () => logger };
+    const ports = { clock: node.world.clock, logger, access, quotas, lookAt: async () => {} };
+    const saved = {
+      deployments: [{ epoch: 1, spec: { ...key, replicas: 2, template: singleContainer({ image: "web" }) } }],
+      quotas: ["blog", "shop"].map((name) => ({ name, quota: { replicas: 1 } })),
+      missing: [],
+      addresses: [],
+    };
+    await restoreFleet(
+      { ...ports, stores: node.agent.stores, restore: (one) => deployments.restore(one) },
+      saved,
+      node.directory,
+    );
+    // Wait for the leader to publish the directory record, and with it the namespace.
+    for (let looks = 0; looks < 100 && namespaces.open?.length !== 1; looks++) await pause(ports.clock, 100);
+    expect(await quotas.namespaces()).toMatchObject([
+      { name: "blog", isOpen: false, quota: { replicas: 1 } },
+      { name: "shop", isOpen: true, quota: { replicas: 1 }, use: { replicas: 2 } },
+    ]);
+    expect(await namespaces.set("blog", true)).toMatchObject({ ok: true });
+  } finally {
+    await node.close();
+  }
+});

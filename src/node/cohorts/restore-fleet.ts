@@ -1,0 +1,74 @@
+/**
+ * Recreates the deployments of a restored fleet. They are created concurrently, so that they share disk
+ * commits.
+ */
+import type { AccessView } from "../../model/permissions/access.ts";
+import type { Outcome } from "../../model/outcome.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import type { NamedQuota } from "../../model/quota/quota.ts";
+import { pause, type Clock } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { deleteRestored, type Restored, type SavedDeployment } from "../identity/pending-restore.ts";
+import type { SavedStore } from "../../model/storage/store.ts";
+
+const concurrency = 32;
+/**
+ * Longer than the time for which a node, after an interrupted start, searches for a fleet that it may have
+ * met.
+ */
+const retryTimeoutMs = 15_000;
+const retryIntervalMs = 200;
+
+export interface RestoringPorts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Resolves to undefined if the fleet already has the deployment. */
+  readonly restore: (one: SavedDeployment) => Promise<Outcome<unknown, Problem> | undefined>;
+  /** Does nothing if the fleet already has the store. */
+  readonly stores: { restore(one: SavedStore): Promise<Outcome<unknown, Problem>> };
+  readonly access: { restore(saved: AccessView): Promise<void> };
+  readonly quotas: { restore(saved: readonly NamedQuota[], founded: ReadonlySet<string>): Promise<void> };
+  /** Adds addresses at which to search for the fleet's machines. They persist across restarts. */
+  readonly lookAt: (addresses: readonly string[]) => Promise<void>;
+}
+
+/**
+ * Rejects with ProblemError if a deployment is still refused after all retries. The next agent start resumes
+ * the restore.
+ */
+export async function restoreFleet(
+  ports: RestoringPorts,
+  { deployments, missing, addresses, people: users, quotas, stores = [] }: Restored,
+  dataDirectory: string,
+): Promise<void> {
+  const rest = deployments.values();
+  const work = async (): Promise<void> => {
+    for (const one of rest) await retryUntilCreated(ports.clock, () => ports.restore(one));
+  };
+  await Promise.all(Array.from({ length: concurrency }, work));
+  // Restore stores after the deployments, which determine whether a namespace is open.
+  for (const one of stores) await retryUntilCreated(ports.clock, () => ports.stores.restore(one));
+  if (users !== undefined) await ports.access.restore(users);
+  if (quotas !== undefined)
+    await ports.quotas.restore(quotas, new Set(deployments.map(({ spec }) => spec.namespace)));
+  await ports.lookAt(addresses);
+  deleteRestored(dataDirectory);
+  ports.logger.info("fleet restored", { deployments: deployments.length });
+  if (missing.length > 0)
+    ports.logger.warn("the backup is missing some of the fleet's deployments", {
+      deployments: missing.join(", "),
+    });
+}
+
+async function retryUntilCreated(
+  clock: Clock,
+  restore: () => ReturnType<RestoringPorts["restore"]>,
+): Promise<void> {
+  const giveUpAt = clock.now() + retryTimeoutMs;
+  for (;;) {
+    const outcome = await restore();
+    if (outcome === undefined || outcome.ok) return;
+    if (clock.now() > giveUpAt) throw new ProblemError(outcome.error);
+    await pause(clock, retryIntervalMs);
+  }
+}

@@ -1,0 +1,57 @@
+/** A single attempt to send a change to a node that may be the deployment's leader. */
+import type { WriteResponse } from "../../../api/writes.ts";
+import type { UserChange } from "../../../core/cohort/log/commands.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { TransportError } from "../../../ports/transport.ts";
+import { methods } from "../../../wire/calls.ts";
+import { sha256Hex } from "../../../wire/digest.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { StewardResponse } from "./steward-route.ts";
+
+export interface ChangeRequest {
+  readonly group: GroupId;
+  readonly requestId: string;
+  readonly change: UserChange;
+  /** The caller's name, for the history. */
+  readonly by?: string;
+}
+
+/** Transport errors after which the other node may still have received the request. */
+const mayHaveArrived: ReadonlySet<TransportError["info"]["code"]> = new Set(["timeout", "closed"]);
+
+export async function requestChange(
+  peers: Peers,
+  node: NodeId,
+  request: ChangeRequest,
+  timeoutMs: number,
+): Promise<StewardResponse<Outcome<WriteResponse, Problem>>> {
+  try {
+    const answer = await peers.call(node, methods.change, { ...request, isRelayed: false }, timeoutMs);
+    switch (answer.kind) {
+      case "receipt":
+        return { kind: "done", value: ok(answer.receipt) };
+      case "problem":
+        return { kind: "done", value: refused(answer.problem) };
+      default:
+        return answer;
+    }
+  } catch (error) {
+    return failedCall(error);
+  }
+}
+
+export function failedCall(error: unknown): Extract<StewardResponse<never>, { readonly kind: "failed" }> {
+  const mayBeDone = error instanceof TransportError && mayHaveArrived.has(error.info.code);
+  return { kind: "failed", reason: errorMessage(error), mayBeDone };
+}
+
+/**
+ * Returns the request ID for one attempt. The cohort remembers a refusal by request ID, so each retry needs a
+ * new one. The ID is deterministic, so a repeated request yields the same IDs.
+ */
+export function attemptId(requestId: string, attempt: number): string {
+  return attempt === 1 ? requestId : sha256Hex(`${requestId} ${attempt}`);
+}

@@ -1,0 +1,106 @@
+/**
+ * Routes a request from any node to a cohort's leader. It tries the leader known to the local member, then
+ * hints, then the voters.
+ */
+import type { Charter } from "../../../model/cohort/charter.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import { type Clock, pause } from "../../../ports/clock.ts";
+import { mayRespond, type FleetView } from "../views/deployment-views.ts";
+
+/** A node's response to a request that is meant for the leader. */
+export type StewardResponse<T> =
+  | { readonly kind: "done"; readonly value: T }
+  | { readonly kind: "not-steward"; readonly steward?: NodeId | undefined }
+  | { readonly kind: "unknown-group" }
+  /** `mayBeDone` is true if the node may have received the request but did not respond. */
+  | { readonly kind: "failed"; readonly reason: string; readonly mayBeDone?: boolean };
+
+export interface StewardRoutePorts {
+  readonly clock: Clock;
+  readonly peers: { readonly leewayMs: number };
+  /** Provides the leader according to the local member. */
+  readonly groups: { get(group: GroupId): { readonly steward: NodeId | undefined } | undefined };
+}
+
+export interface RouteFailure {
+  /** The last response of each node that was tried. */
+  readonly tried: ReadonlyMap<NodeId, string>;
+  /** True if no voter knew the group, so the directory record may be outdated. */
+  readonly isStale: boolean;
+  /** True if a node that did not respond may still execute the request. */
+  readonly mayBeDone: boolean;
+}
+
+const retryPauseMs = 50;
+/** Timeout for one attempt. The node may have died during the request, and is retried later. */
+const attemptTimeoutMs = 500;
+/** A user gets a "no quorum" error within two seconds. */
+const userDeadlineMs = 1_950;
+/**
+ * Extra time for an election. Voters take up to 2.4 s to notice that the leader's agent has stopped, and a
+ * split vote takes another 1.9 s.
+ */
+const electionGraceMs = 3_000;
+
+type Route = Pick<Charter, "group" | "voters">;
+type Call<T> = (node: NodeId, timeoutMs: number) => Promise<StewardResponse<T>>;
+type Routed<T> =
+  { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: RouteFailure };
+
+/**
+ * Routes a user request that fails without a leader. The deadline is extended while a quorum exists: either
+ * most voters respond and none leads, or the sole voter is alive and has the request, for example when its
+ * disk stalls.
+ */
+export function callStewardForUser<T>(
+  ports: StewardRoutePorts & { readonly view: Pick<FleetView, "member"> },
+  charter: Route,
+  ask: Call<T>,
+): Promise<Routed<T>> {
+  const { voters } = charter;
+  return callSteward(ports, charter, ports.clock.now() + userDeadlineMs, ask, ({ tried, mayBeDone }) => {
+    const isElecting = voters.filter((node) => tried.get(node) === "not-steward").length > voters.length / 2;
+    const isSlow = mayBeDone && voters.length === 1 && voters.every((node) => mayRespond(ports.view, node));
+    return isElecting || isSlow ? electionGraceMs : 0;
+  });
+}
+
+/**
+ * Retries until a leader responds or the deadline passes. `extensionMs` extends the deadline based on the
+ * responses so far. `ask` receives the remaining time and must be idempotent. The deadline and the attempt
+ * timeout both grow by `leewayMs`, because the leader's voters may be on high-latency links.
+ */
+export async function callSteward<T>(
+  ports: StewardRoutePorts,
+  charter: Route,
+  baseDeadline: number,
+  ask: Call<T>,
+  extensionMs: (soFar: Omit<RouteFailure, "isStale">) => number = () => 0,
+): Promise<Routed<T>> {
+  const { leewayMs } = ports.peers;
+  const tried = new Map<NodeId, string>();
+  let mayBeDone = false;
+  const timeLeftMs = (): number =>
+    baseDeadline + leewayMs + extensionMs({ tried, mayBeDone }) - ports.clock.now();
+  for (;;) {
+    const local = ports.groups.get(charter.group);
+    const queue = [...(local?.steward === undefined ? [] : [local.steward]), ...charter.voters];
+    const asked = new Set<NodeId>();
+    let unknownGroupCount = 0;
+    for (let node = queue.shift(); node !== undefined; node = queue.shift()) {
+      if (asked.has(node)) continue;
+      asked.add(node);
+      const leftMs = timeLeftMs();
+      if (leftMs <= 0) return { ok: false, error: { tried, isStale: false, mayBeDone } };
+      const answer = await ask(node, Math.min(leftMs, attemptTimeoutMs + leewayMs));
+      if (answer.kind === "done") return { ok: true, value: answer.value };
+      if (answer.kind === "unknown-group") unknownGroupCount += 1;
+      if (answer.kind === "not-steward" && answer.steward !== undefined) queue.unshift(answer.steward);
+      if (answer.kind === "failed" && answer.mayBeDone === true) mayBeDone = true;
+      tried.set(node, answer.kind === "failed" ? answer.reason : answer.kind);
+    }
+    if (unknownGroupCount === asked.size) return { ok: false, error: { tried, isStale: true, mayBeDone } };
+    if (timeLeftMs() <= retryPauseMs) return { ok: false, error: { tried, isStale: false, mayBeDone } };
+    await pause(ports.clock, retryPauseMs);
+  }
+}

@@ -1,0 +1,35 @@
+/**
+ * The label that the first release added to a template to restart a deployment. Stored specs still have it. A
+ * deployment with this label counts as equal to its manifest.
+ */
+import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { templateHashOf } from "../../../wire/digest.ts";
+
+const restartLabel = "muster.restarted";
+
+/**
+ * Returns the spec to declare. It keeps the current restart label if nothing else in the template changed, so
+ * that reapplying a manifest does not undo the restart.
+ */
+export function keepingRestart(
+  declared: DeploymentSpec,
+  held: { readonly spec: DeploymentSpec; readonly templateHash: string },
+): DeploymentSpec {
+  const label = held.spec.template.labels[restartLabel];
+  if (label === undefined || declared.template.labels[restartLabel] !== undefined) return declared;
+  const labelled = withLabel(declared, label);
+  return templateHashOf(labelled.template) === hashAlone(held.templateHash) ? labelled : declared;
+}
+
+/** Returns the spec without the restart label, as the user declared it. */
+export function withoutRestart(spec: DeploymentSpec): DeploymentSpec {
+  if (spec.template.labels[restartLabel] === undefined) return spec;
+  const { [restartLabel]: _restarted, ...labels } = spec.template.labels;
+  return { ...spec, template: { ...spec.template, labels } };
+}
+
+function withLabel(spec: DeploymentSpec, value: string): DeploymentSpec {
+  const { template } = spec;
+  return { ...spec, template: { ...template, labels: { ...template.labels, [restartLabel]: value } } };
+}

@@ -1,0 +1,104 @@
+/**
+ * Seals the secret files of a declared spec before it enters the log, and fills in omitted content from the
+ * current spec.
+ */
+import { programsDigestOf } from "../../../model/deployment/programs.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Confinement } from "../../../model/permissions/confinement.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { reachOf } from "../../../model/network/reach.ts";
+import { bytesOfContent, contentOfBytes, type FileContent } from "../../../model/container/file-content.ts";
+import { isSealed, withFiles } from "../../../model/container/secret-file.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
+
+/** The spec of a deployment at the time it was read. */
+export type CurrentSpec = Pick<DeploymentView, "spec" | "templateHash">;
+
+/**
+ * A version that matches no deployment. A request conditional on it is refused with `changed`, unless it
+ * repeats a request that already has a result.
+ */
+export const unmatchableVersion: SpecVersion = { templateHash: "none", replicas: 0 };
+
+/** Returns true if a file omits its content, which means that the current content is kept. */
+export function omitsContent({ template }: DeploymentSpec): boolean {
+  return [...template.initContainers, ...template.containers].some(({ files }) =>
+    files.some(({ content, from }) => content === undefined && from === undefined),
+  );
+}
+
+/**
+ * Returns the spec with its secret files sealed. `held` is the current spec, which supplies omitted content.
+ */
+export function sealedSpec(
+  spec: DeploymentSpec,
+  held: DeploymentSpec | undefined,
+  seal: FileSeal,
+  { isConfined }: Confinement = {},
+): Outcome<DeploymentSpec, Problem> {
+  const name = deploymentName(spec);
+  const problems: Problem[] = [];
+  const template = withFiles(spec.template, (file, container) => {
+    if (file.secret !== true) return file;
+    const source = file.content === undefined ? fileIn(held, container.name, file.path) : file;
+    const { content } = source ?? {};
+    if (source === undefined || content === undefined) {
+      problems.push({
+        code: "invalid-spec",
+        message: `${name} has no existing content of ${file.path} to keep; nothing was changed`,
+        next: "provide the file's content once, either in the manifest or through the Compose file that it came from",
+      });
+      return file;
+    }
+    const plain = isSealed(content) ? seal.unseal(content) : bytesOfContent(source);
+    if (plain === undefined) {
+      problems.push({
+        code: "invalid-spec",
+        message: `the content of ${file.path} of ${name} was sealed by another fleet, or is damaged; nothing was changed`,
+        next: "provide the file's content in plain text",
+      });
+      return file;
+    }
+    const sealed = seal.seal(plain, `${name} ${container.name} ${file.path}`);
+    // Sealed values are committed to repositories. Without this check, a user could declare another
+    // deployment's value and read it in their own container.
+    if (isConfined === true && file.content !== undefined && isSealed(content) && sealed !== content)
+      problems.push({
+        code: "forbidden",
+        message: `the content of ${file.path} of ${name} was sealed for another deployment, container or path, and only an operator may move a sealed file`,
+        next: "provide the file's content in plain text",
+      });
+    // Derive the binary flag from the bytes, so that kept or already sealed content retains it.
+    const { binary: _binary, ...rest } = file;
+    return { ...rest, ...contentOfBytes(plain), content: sealed };
+  });
+  const [fault] = problems;
+  return fault === undefined ? ok({ ...spec, template }) : refused(fault);
+}
+
+function fileIn(
+  held: DeploymentSpec | undefined,
+  name: string,
+  path: string,
+): Partial<FileContent> | undefined {
+  const { containers = [], initContainers = [] } = held?.template ?? {};
+  const container = [...initContainers, ...containers].find((one) => one.name === name);
+  return container?.files.find((file) => file.path === path);
+}
+
+export function versionOf({ spec, templateHash }: CurrentSpec): SpecVersion {
+  const { replicas, scale, after, place } = spec;
+  const programsDigest = programsDigestOf(spec.programs);
+  return {
+    templateHash,
+    replicas,
+    ...(scale === undefined ? {} : { scale }),
+    ...reachOf(spec),
+    ...(after === undefined ? {} : { after }),
+    ...(place === undefined ? {} : { place }),
+    ...(programsDigest === undefined ? {} : { programsDigest }),
+  };
+}

@@ -1,0 +1,397 @@
+/** Pure functions that convert a cohort member's state into API views. */
+import { advise } from "../../../model/problems/advice-text.ts";
+import { machineAccessOf } from "../../../model/permissions/machine-access.ts";
+import { helpsField, type Advice } from "../../../model/problems/advice.ts";
+import { pinsField } from "../../../model/images/pin.ts";
+import type { GroupStatus } from "../raft/group-status.ts";
+import { jobView } from "./run-views.ts";
+import { whyOf } from "./scheduling-reasons.ts";
+import { isWantedSlot } from "../../../core/cohort/slots.ts";
+import { isWaiting, hasFailedDependency } from "../../../core/cohort/dependencies.ts";
+import { hasRun } from "../../../core/cohort/scheduling/data-nodes.ts";
+import { isSpent } from "../../../core/cohort/run-once.ts";
+import { isRunning, type CohortState, type PromiseRecord } from "../../../core/cohort/state.ts";
+import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
+import { replicaAddress } from "../../../model/network/address.ts";
+import { shortId, type NodeId } from "../../../model/ids.ts";
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+import type { NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import { keepingNumber } from "../../../model/deployment/autoscaling.ts";
+import { demandOf, limitsOf } from "../../../model/quota/quota.ts";
+import { constraintParts, misfit } from "../../../model/scheduling/constraints.ts";
+import type {
+  CohortView,
+  DeploymentView,
+  FormerVersionView,
+  Freshness,
+  NodeView,
+  PromiseView,
+  ReplicaView,
+  RolloutView,
+} from "../../../model/views.ts";
+import { configNamesOf } from "../../../model/storage/config.ts";
+import { deploymentName, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { heldFor, waitingUpdate } from "../../../core/cohort/versions/held-update.ts";
+import {
+  formatImages,
+  keepsData,
+  portsOf,
+  requestOf,
+  versionContents,
+} from "../../../model/deployment/template.ts";
+
+/** What the node knows about the fleet, for names and statuses. */
+export interface FleetView {
+  readonly fleetPrefix: string;
+  member(id: NodeId): MemberRecord | undefined;
+}
+
+/** Returns true if the node is alive or suspect. Its agent may still be slow to respond. */
+export function mayRespond(fleet: Pick<FleetView, "member">, id: NodeId): boolean {
+  const status = fleet.member(id)?.status;
+  return status === "alive" || status === "suspect";
+}
+
+export function nodeNameOf(fleet: FleetView, id: NodeId): string {
+  return fleet.member(id)?.name ?? shortId(id);
+}
+
+export function nodeView(member: MemberRecord, self: NodeId, own: NodeMarks): NodeView {
+  const { meta } = member;
+  const { labels = {}, taints = [] } = member.id === self ? own : meta;
+  return {
+    id: member.id,
+    name: member.name,
+    status: member.status,
+    addresses: member.addresses,
+    version: meta.version ?? "unknown",
+    protocol: meta.protocolVersions[1],
+    ...(meta.life === undefined ? {} : { life: meta.life }),
+    architecture: meta.architecture ?? "unknown",
+    capacity: { cpuMillis: meta.capacityCpuMillis ?? 0, memoryBytes: meta.capacityMemoryBytes ?? 0 },
+    free: { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes },
+    ...(meta.zone === undefined ? {} : { zone: meta.zone }),
+    labels,
+    ...(taints.length === 0 ? {} : { taints }),
+    self: member.id === self,
+  };
+}
+
+/** The assessment is `late` if the replica is promised but currently not running or not ready. */
+export function promiseView(
+  { terms, report }: PromiseEntryView,
+  node: { readonly id: NodeId; readonly name: string },
+): PromiseView {
+  const isUnready = report.phase === "running" && !report.ready;
+  const isLate =
+    isUnready || report.phase === "backoff" || report.phase === "starting" || report.phase === "admitted";
+  return {
+    promise: terms.id,
+    namespace: terms.namespace,
+    name: terms.name,
+    replica: terms.replica,
+    node: node.id,
+    nodeName: node.name,
+    phase: report.phase,
+    assessment: isLate ? "late" : "kept",
+    restarts: report.restarts,
+    sinceMs: report.sinceMs,
+    ...(report.message === undefined ? {} : { message: report.message }),
+    resources: requestOf(terms.template),
+  };
+}
+
+/**
+ * Returns true if the promise's node is gone and the log has not recorded that yet. Without a leader, this
+ * can last a long time.
+ */
+function isOfLostNode(state: CohortState, promise: PromiseRecord, fleet: FleetView): boolean {
+  const status = fleet.member(promise.node)?.status;
+  if (promise.stage === "broken") return false;
+  // A run-once promise stays in the log even after membership has forgotten its node.
+  if (isSpent(state, promise)) return promise.phase !== "completed" && !isUp(fleet, promise.node);
+  return status === "dead" || status === "left";
+}
+
+function misfitOf({ spec }: CohortState, member: MemberRecord | undefined): string | undefined {
+  if (member === undefined) return undefined;
+  const { zone, architecture, labels, taints = [] } = member.meta;
+  return misfit(spec.place, {
+    id: member.id,
+    name: member.name,
+    ...(zone === undefined ? {} : { zone }),
+    ...(architecture === undefined ? {} : { architecture }),
+    ...(labels === undefined ? {} : { marks: { labels, taints } }),
+  });
+}
+
+function wantedOnField({ spec }: CohortState): Pick<ReplicaView, "wantedOn"> {
+  const named = spec.place?.on?.map(constraintParts).find((one) => one?.name === "node" && one.isWanted);
+  return named?.value === undefined ? {} : { wantedOn: named.value };
+}
+
+function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetView): ReplicaView {
+  if (isOfLostNode(state, promise, fleet)) {
+    const hasLeft = fleet.member(promise.node)?.status === "left";
+    const cause = `${nodeNameOf(fleet, promise.node)} ${hasLeft ? "has left the fleet" : "is dead"}`;
+    const restart: Advice = { kind: "restart", deployment: deploymentName(state.spec) };
+    const { next: message, helps } = isSpent(state, promise)
+      ? advise`${cause}, and this run-once replica may have run there; use ${restart} to run it again`
+      : advise`${cause}`;
+    return { ...replicaView(state, { ...promise, stage: "broken", message }, fleet), ...helpsField(helps) };
+  }
+  const unfit = misfitOf(state, fleet.member(promise.node));
+  return {
+    replica: promise.replica,
+    promise: promise.id,
+    node: promise.node,
+    nodeName: nodeNameOf(fleet, promise.node),
+    phase: promise.stage === "promised" ? promise.phase : promise.stage,
+    ready: isRunning(promise),
+    restarts: promise.restarts,
+    ...(promise.exitCode === undefined ? {} : { exitCode: promise.exitCode }),
+    ...(promise.message === undefined ? {} : { message: promise.message }),
+    sinceMs: promise.sinceMs,
+    templateHash: promise.templateHash,
+    ...(promise.chosenPorts === undefined ? {} : { chosenPorts: promise.chosenPorts }),
+    ...(promise.network === undefined ? {} : { ipv4: promise.network.ipv4 }),
+    ...(unfit === undefined ? {} : { misfit: unfit, ...wantedOnField(state) }),
+    ...(promise.problems === undefined ? {} : { problems: promise.problems }),
+    containers: promise.containers,
+    address: replicaAddress(fleet.fleetPrefix, state.deployment, promise.replica),
+  };
+}
+
+/**
+ * Returns the promises to display. A broken promise is shown until its slot has a live one, because it
+ * explains why a replica is missing.
+ */
+function shownPromises(state: CohortState): readonly PromiseRecord[] {
+  const served = new Set<number>();
+  for (const promise of state.promises.values()) if (promise.stage !== "broken") served.add(promise.replica);
+  return [...state.promises.values()]
+    .filter(
+      (promise) =>
+        promise.stage !== "broken" || (!served.has(promise.replica) && isWantedSlot(state, promise.replica)),
+    )
+    .sort((a, b) => a.replica - b.replica || (a.id < b.id ? -1 : 1));
+}
+
+export function deploymentView(
+  state: CohortState,
+  fleet: FleetView,
+  steward: NodeId | undefined,
+  freshness: Freshness,
+  loadPercent?: number,
+): DeploymentView {
+  const promises = [...state.promises.values()];
+  const { obstacles, helps } = state.unplaced;
+  return {
+    id: state.deployment,
+    namespace: state.spec.namespace,
+    name: state.spec.name,
+    spec: state.spec,
+    templateHash: state.templateHash,
+    ...pinsField(state.pins.get(state.templateHash)),
+    status: state.status,
+    running: promises.filter((promise) => isRunning(promise) && !isOfLostNode(state, promise, fleet)).length,
+    desired: desiredOf(state),
+    ...(steward === undefined ? {} : { steward }),
+    voters: state.voters,
+    tolerates: Math.max(0, lossesOf(state.voters, fleet, freshness).spare),
+    epoch: state.epoch,
+    replicas: shownPromises(state).map((promise) => replicaView(state, promise, fleet)),
+    ...homesField(state, fleet),
+    unplaced: state.unplaced.reasons,
+    ...(obstacles === undefined ? {} : { obstacles, why: whyOf(state, obstacles) }),
+    ...helpsField(helps),
+    rollout: { ...rolloutView(state), ...heldFailure(state) },
+    ...heldUpdateField(state),
+    ...(isWaiting(state) ? { awaits: state.awaits } : {}),
+    ...(state.job === undefined
+      ? {}
+      : { job: jobView(state.job, state.spec, (node) => nodeNameOf(fleet, node)) }),
+    ...(hasFailedDependency(state) ? { awaitsInVain: true } : {}),
+    ...scaleField(state, loadPercent),
+    freshness,
+  };
+}
+
+function heldUpdateField(state: CohortState): Pick<DeploymentView, "heldUpdate"> {
+  const update = waitingUpdate(state);
+  if (update === undefined) return {};
+  const { templateHash, declaredMs, reasons, spec } = update;
+  const about = {
+    images: formatImages(spec.template),
+    desired: keepingNumber(state.spec, spec).replicas,
+    ...((spec.scale ?? spec.job) === undefined ? {} : { peak: demandOf({ ...spec, replicas: 1 }).replicas }),
+    limits: limitsOf(spec.template),
+    ...usesOf(spec.template),
+  };
+  return { heldUpdate: { templateHash, declaredMs, ...about, awaits: heldFor(state), reasons } };
+}
+
+/** Reports a held update that was cancelled before it started as a failed update. */
+function heldFailure({ heldUpdate }: CohortState): Pick<RolloutView, "failure"> {
+  if (heldUpdate?.failure === undefined) return {};
+  return { failure: { ...heldUpdate.failure, templateHash: heldUpdate.templateHash, wasHeld: true } };
+}
+
+function scaleField(
+  { spec, isOverloaded }: CohortState,
+  loadPercent: number | undefined,
+): Pick<DeploymentView, "scale"> {
+  if (spec.scale === undefined) return {};
+  const load = loadPercent === undefined ? {} : { loadPercent };
+  return { scale: { ...spec.scale, ...(isOverloaded === true ? { isOverloaded } : {}), ...load } };
+}
+
+function homesField({ homes, spec }: CohortState, fleet: FleetView): Pick<DeploymentView, "homes"> {
+  if (homes.size === 0 || !keepsData(spec.template)) return {};
+  const all = [...homes].map(([replica, node]) => ({ replica, node, nodeName: nodeNameOf(fleet, node) }));
+  return { homes: all.toSorted((a, b) => a.replica - b.replica) };
+}
+
+/** Returns the desired replica count. A job has replicas only during a run. */
+function desiredOf({ status, spec, job }: CohortState): number {
+  if (status !== "active") return 0;
+  return job === undefined ? spec.replicas : (job.work?.tasks.length ?? 0);
+}
+
+/**
+ * Returns true if no replica of the first version has run yet; that version has no rollout record. Returns
+ * false if the history is truncated, and for a job, whose runs show its status.
+ */
+function hasYetToStart({ spec, job, promises, history, historyCount }: CohortState): boolean {
+  return (
+    job === undefined &&
+    spec.replicas > 0 &&
+    historyCount === history.length &&
+    !history.some(({ kind }) => kind === "running" || kind === "ready") &&
+    ![...promises.values()].some(({ phase }) => hasRun(phase))
+  );
+}
+
+function rolloutView(state: CohortState): RolloutView {
+  const { rollout, declaredMs, pins } = state;
+  if (rollout === undefined)
+    return { version: 1, declaredMs, status: hasYetToStart(state) ? "under-way" : "done", former: [] };
+  const { isPaused, isUnderWay, hasRun: _hasRun, former, failure, ...rest } = rollout;
+  return {
+    ...rest,
+    ...(failure === undefined || failure.isOver === true ? {} : { failure }),
+    status: isPaused === true ? "paused" : isUnderWay ? "under-way" : "done",
+    former: former.map(({ template, ...one }) => ({
+      ...one,
+      images: formatImages(template),
+      ...(template.configs === undefined ? {} : { contents: versionContents(template) }),
+      ...usesOf(template),
+      ...publishedField(template),
+      limits: limitsOf(template),
+      reserved: requestOf(template),
+      ...pinsField(pins.get(one.templateHash)),
+    })),
+  };
+}
+
+function usesOf(template: ReplicaTemplate): Pick<FormerVersionView, "machineAccess" | "configNames"> {
+  const [machineAccess, configNames] = [machineAccessOf(template), configNamesOf(template)];
+  return {
+    ...(machineAccess.length === 0 ? {} : { machineAccess }),
+    ...(configNames.length === 0 ? {} : { configNames }),
+  };
+}
+
+function publishedField(template: ReplicaTemplate): Pick<FormerVersionView, "ports"> {
+  const ports = portsOf(template).filter(({ published }) => published !== undefined);
+  return ports.length === 0 ? {} : { ports };
+}
+
+export function cohortView(
+  state: CohortState,
+  status: GroupStatus,
+  fleet: FleetView,
+  freshness: Freshness,
+): CohortView {
+  const holders = new Set<NodeId>();
+  for (const promise of state.promises.values()) if (promise.stage !== "broken") holders.add(promise.node);
+  const ids = [...new Set([...status.voters, ...status.learners, ...holders])].sort();
+  const { down, spare } = lossesOf(status.voters, fleet, freshness);
+  const tolerates = Math.max(0, spare);
+  const note = spare > 0 ? undefined : noLossNote(state.spec, status.voters, down, spare, fleet);
+  return {
+    deployment: state.deployment,
+    namespace: state.spec.namespace,
+    name: state.spec.name,
+    group: state.group,
+    epoch: state.epoch,
+    term: status.term,
+    ...(status.leader === undefined ? {} : { steward: status.leader }),
+    members: ids.map((id) => {
+      const match = status.match.get(id);
+      return {
+        node: id,
+        name: nodeNameOf(fleet, id),
+        roles: rolesOf(id, status, holders),
+        status: fleet.member(id)?.status ?? "unknown",
+        ...(match === undefined ? {} : { match }),
+      };
+    }),
+    commitIndex: status.commitIndex,
+    tolerates,
+    ...(note === undefined ? {} : { note }),
+    freshness,
+  };
+}
+
+/** `spare` is the number of live voters beyond a quorum. It is negative if there is no quorum. */
+function lossesOf(
+  voters: readonly NodeId[],
+  fleet: FleetView,
+  { source }: Freshness,
+): { readonly down: readonly NodeId[]; readonly spare: number } {
+  // Without a leader, count only nodes known to be alive: a node that has just started does not know yet
+  // which others are up.
+  const down = voters.filter(
+    (id) => !(source === "steward" ? isUp(fleet, id) : fleet.member(id)?.status === "alive"),
+  );
+  const quorum = Math.floor(voters.length / 2) + 1;
+  return { down, spare: voters.length - down.length - quorum };
+}
+
+function rolesOf(
+  id: NodeId,
+  status: GroupStatus,
+  holders: ReadonlySet<NodeId>,
+): CohortView["members"][number]["roles"] {
+  const roles: ("steward" | "voter" | "learner" | "holder" | "witness")[] = [];
+  if (id === status.leader) roles.push("steward");
+  if (status.voters.includes(id)) roles.push("voter");
+  if (status.learners.includes(id)) roles.push("learner");
+  if (holders.has(id)) roles.push("holder");
+  else if (status.voters.includes(id)) roles.push("witness");
+  return roles;
+}
+
+function isUp(fleet: FleetView, id: NodeId): boolean {
+  const status = fleet.member(id)?.status;
+  return status === "alive" || status === "suspect";
+}
+
+function noLossNote(
+  { guarantee }: CohortState["spec"],
+  voters: readonly NodeId[],
+  down: readonly NodeId[],
+  spare: number,
+  fleet: FleetView,
+): string {
+  const namesOf = (ids: readonly NodeId[]): string => ids.map((id) => nodeNameOf(fleet, id)).join(" and ");
+  const isExclusive = guarantee === "exclusive";
+  if (spare < 0)
+    return isExclusive
+      ? `changes are blocked: ${namesOf(down)} must come back; existing replicas keep running`
+      : `changes are blocked until ${namesOf(down)} is back or declared lost; existing replicas keep running`;
+  const howLong = isExclusive ? "until a voter is back" : "for a few seconds";
+  if (down.length > 0) return `${namesOf(down)} is down: losing one more voter blocks changes ${howLong}`;
+  return `losing one voter blocks changes ${howLong}: the log is on ${namesOf(voters)}; three nodes are needed to survive a failure without a pause`;
+}

@@ -1,0 +1,55 @@
+/** Converts the reasons why replicas cannot be scheduled into the uniform `Why` shape of the API. Pure. */
+import { slotsByHome } from "../../../core/cohort/scheduling/data-nodes.ts";
+import { wantedSlots } from "../../../core/cohort/slots.ts";
+import { isOccupying, type CohortState } from "../../../core/cohort/state.ts";
+import { unreachable } from "../../../model/assert.ts";
+import {
+  awayDataAdvice,
+  storedFitNodeText,
+  formatWaitingForData,
+  type Obstacle,
+  type Why,
+} from "../../../model/scheduling/unschedulable.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+
+export function whyOf(state: CohortState, obstacles: readonly Obstacle[]): readonly Why[] {
+  return obstacles.flatMap((obstacle): readonly Why[] => {
+    const { kind: reason } = obstacle;
+    if (obstacle.kind === "no-place") {
+      const { refusals = [{ reason, nodes: [], detail: obstacle.reasons.join("; ") }] } = obstacle;
+      const replicas = countUnscheduled(state);
+      return refusals.map((refusal) => ({ replicas, ...refusal }));
+    }
+    const { nodeName } = obstacle;
+    const at = { reason, nodes: [nodeName] };
+    switch (obstacle.kind) {
+      case "no-image":
+        return [{ replicas: 0, ...at, detail: obstacle.detail }];
+      case "data-away": {
+        const { next } = awayDataAdvice(deploymentName(state.spec), nodeName);
+        return [{ replicas: obstacle.replicas.length, ...at, detail: formatWaitingForData(obstacle), next }];
+      }
+      case "data-refused":
+        return [
+          {
+            replicas: obstacle.replicas.length,
+            ...at,
+            detail: obstacle.detail,
+            next: storedFitNodeText(nodeName),
+          },
+        ];
+      default:
+        return unreachable(obstacle);
+    }
+  });
+}
+
+/**
+ * Counts the unscheduled replicas. The count is not in the log, because no entry is written when one replica
+ * is scheduled and the reasons stay the same.
+ */
+function countUnscheduled(state: CohortState): number {
+  const taken = new Set([...state.promises.values()].filter(isOccupying).map(({ replica }) => replica));
+  const empty = wantedSlots(state).filter((slot) => !taken.has(slot));
+  return slotsByHome(state, empty).free.length;
+}

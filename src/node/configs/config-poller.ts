@@ -1,0 +1,97 @@
+/**
+ * Polling for new config versions. A leader checks the store when it is elected, after each new version of
+ * the deployment, and every ten minutes. A config version whose delivery failed is therefore still rolled
+ * out.
+ */
+import { newerCopiesFor } from "../../model/storage/config.ts";
+import type { GroupId } from "../../model/ids.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { sha256Hex } from "../../wire/digest.ts";
+import type { Group } from "../cohorts/group.ts";
+import { copyFrom, type ConfigRepository } from "./config-repository.ts";
+
+export interface ConfigPollerPorts {
+  readonly repository: ConfigRepository;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly groups: { get(id: GroupId): Group | undefined };
+}
+
+export const configPollIntervalMs = 10 * 60_000;
+/**
+ * Initial backoff after a failed poll, doubled each time. After a power failure the store may elect its
+ * leader slightly later.
+ */
+const retryMs = 2_000;
+
+interface Watched {
+  readonly occasion: string;
+  cancel: () => void;
+}
+
+export class ConfigPoller {
+  readonly #ports: ConfigPollerPorts;
+  readonly #watched = new Map<GroupId, Watched>();
+  #isClosed = false;
+
+  constructor(ports: ConfigPollerPorts) {
+    this.#ports = ports;
+  }
+
+  stepped(group: Group): void {
+    const occasion = this.#isClosed ? undefined : pollKeyOf(group);
+    const known = this.#watched.get(group.id);
+    if (known?.occasion === occasion) return;
+    known?.cancel();
+    this.#watched.delete(group.id);
+    if (occasion === undefined) return;
+    const watched = { occasion, cancel: () => {} };
+    this.#watched.set(group.id, watched);
+    this.#schedulePoll(0, group.id, watched, 0);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const { cancel } of this.#watched.values()) cancel();
+    this.#watched.clear();
+  }
+
+  #schedulePoll(delayMs: number, id: GroupId, watched: Watched, failures: number): void {
+    const { clock, groups, logger } = this.#ports;
+    const poll = async (): Promise<void> => {
+      const group = groups.get(id);
+      if (group === undefined) return void this.#watched.delete(id);
+      const failure = await this.#poll(group).catch(String);
+      if (this.#watched.get(id) !== watched) return;
+      if (failure === undefined) return this.#schedulePoll(configPollIntervalMs, id, watched, 0);
+      logger.debug("failed to poll configs", { group: id, error: failure });
+      this.#schedulePoll(Math.min(configPollIntervalMs, retryMs * 2 ** failures), id, watched, failures + 1);
+    };
+    watched.cancel = clock.at(clock.now() + delayMs, () => void poll());
+  }
+
+  /** Polls the store once and proposes any newer versions. Returns an error message on failure. */
+  async #poll(group: Group): Promise<string | undefined> {
+    if (group.state === undefined) return undefined;
+    const { spec, index } = group.state;
+    const names = (spec.template.configs ?? []).map(({ name }) => name);
+    const newest = await this.#ports.repository.newest(spec.namespace, names, false);
+    if (!newest.ok) return newest.error.message;
+    const copies = newerCopiesFor(spec.template, newest.value.map(copyFrom));
+    if (copies.length === 0) return undefined;
+    const requestId = sha256Hex(`look ${index} ${copies.map(({ setMs }) => setMs).join()}`);
+    const answer = await group.change(requestId, { kind: "configs", copies }, undefined);
+    return answer.ok ? undefined : answer.error.message;
+  }
+}
+
+/** Returns a key that changes whenever the group should poll again, or undefined if it need not poll. */
+function pollKeyOf({ state, isSteward }: Group): string | undefined {
+  const { configs, oneOff } = state?.spec.template ?? {};
+  if (state?.status !== "active" || configs === undefined || oneOff !== undefined || !isSteward)
+    return undefined;
+  // A lineage that has yielded to this one may have received a version that this one missed.
+  const met = state.relations?.met.map(({ group }) => group) ?? [];
+  return [state.stewardTerm, state.templateHash, ...met].join(" ");
+}

@@ -1,0 +1,164 @@
+/**
+ * Wraps this node's volume store, and keeps each volume listed in the fleet's data register for as long as it
+ * exists.
+ */
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import type {
+  OwnedData,
+  StoredVolume,
+  VolumeOwner,
+  VolumeStore,
+  VolumeUser,
+} from "../../ports/volume-store.ts";
+import { DataLocations, type DataLocationsPorts } from "../fleet/directory/data-locations.ts";
+import type { Directory } from "../fleet/directory/directory.ts";
+import { VolumeHomes, type VolumeHomesPorts } from "../fleet/directory/volume-homes.ts";
+
+export interface DataPorts extends DataLocationsPorts, VolumeHomesPorts {
+  readonly directory: Directory;
+  /** The local volume store. */
+  readonly volumes: VolumeStore;
+}
+
+/** Creates this node's volume store and the fleet's registers of which node has which data. */
+export function openData(
+  ports: DataPorts,
+  self: NodeId,
+): {
+  readonly volumes: RegisteredVolumes;
+  readonly dataPlaces: DataLocations;
+  readonly volumeHomes: VolumeHomes;
+} {
+  const dataPlaces = new DataLocations(ports);
+  const volumeHomes = new VolumeHomes(ports, self);
+  const parts = { ...ports, store: ports.volumes, places: dataPlaces, homes: volumeHomes };
+  return { dataPlaces, volumeHomes, volumes: new RegisteredVolumes(parts, self) };
+}
+
+interface RegisteredVolumesPorts {
+  readonly store: VolumeStore;
+  readonly places: DataLocations;
+  readonly homes: Pick<VolumeHomes, "claim" | "beforeCreate" | "registerExisting" | "abandon">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+const registerIntervalMs = 300_000;
+
+export class RegisteredVolumes implements VolumeStore {
+  readonly #store: VolumeStore;
+  readonly #places: DataLocations;
+  readonly #homes: RegisteredVolumesPorts["homes"];
+  readonly #ports: Pick<RegisteredVolumesPorts, "clock" | "logger">;
+  readonly #self: NodeId;
+  #timer: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(ports: RegisteredVolumesPorts, self: NodeId) {
+    this.#ports = ports;
+    this.#store = ports.store;
+    this.#places = ports.places;
+    this.#homes = ports.homes;
+    this.#self = self;
+  }
+
+  /**
+   * Registers all local volumes, now and periodically. An entry is lost if all nodes that stored it fail
+   * together, and releases without the register never created one.
+   */
+  start(): void {
+    this.#registerAll()
+      .catch((error: unknown) => {
+        this.#ports.logger.warn("failed to scan volumes", { error: String(error) });
+      })
+      .finally(() => {
+        const { clock } = this.#ports;
+        if (!this.#isClosed) this.#timer = clock.at(clock.now() + registerIntervalMs, () => this.start());
+      });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.();
+  }
+
+  async #registerAll(): Promise<void> {
+    for (const { owner, uses, volumes } of await this.#store.owners())
+      if (owner.name === undefined)
+        for (const volume of volumes) await this.#homes.registerExisting(`${owner.namespace}/${volume}`);
+      else
+        for (const use of uses) await this.#places.register(owner.deployment, { node: this.#self, ...use });
+  }
+
+  async directory(
+    owner: VolumeOwner,
+    volume: string,
+    user: VolumeUser,
+  ): Promise<{ readonly path: string; readonly sinceMs: number }> {
+    if (owner.name === undefined) {
+      // A volume that exists locally belongs to this node. A missing volume may already have been created on
+      // another node.
+      if (!(await this.#has(owner.deployment)))
+        await this.#homes.beforeCreate(`${owner.namespace}/${volume}`);
+      return this.#store.directory(owner, volume, user);
+    }
+    const place = await this.#store.directory(owner, volume, user);
+    void this.#places.register(owner.deployment, {
+      node: this.#self,
+      replica: user.replica,
+      atMs: place.sinceMs,
+    });
+    return place;
+  }
+
+  release(deployment: DeploymentId, volume: string, atMs: number): Promise<void> {
+    return this.#store.release(deployment, volume, atMs);
+  }
+
+  list(): Promise<readonly StoredVolume[]> {
+    return this.#store.list();
+  }
+
+  owners(): Promise<readonly OwnedData[]> {
+    return this.#store.owners();
+  }
+
+  async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
+    const own = (await this.#store.owners()).find((one) => one.owner.deployment === deployment);
+    const shared = `${owner.namespace}/${volume}`;
+    if (own?.volumes.includes(volume) !== true || (await this.#homes.claim([shared])) !== undefined)
+      return false;
+    await this.#homes.beforeCreate(shared);
+    return this.#unregisterIfEmptyAfter(deployment, () => this.#store.share(deployment, volume, owner));
+  }
+
+  firstMissingPath(paths: readonly string[]): Promise<string | undefined> {
+    return this.#store.firstMissingPath(paths);
+  }
+
+  async remove(deployment: DeploymentId, volume: string): Promise<boolean> {
+    const owner = (await this.#store.owners()).find((one) => one.owner.deployment === deployment)?.owner;
+    const isRemoved = await this.#unregisterIfEmptyAfter(deployment, () =>
+      this.#store.remove(deployment, volume),
+    );
+    if (isRemoved && owner !== undefined && owner.name === undefined)
+      await this.#homes.abandon(`${owner.namespace}/${volume}`, this.#self);
+    return isRemoved;
+  }
+
+  async #has(owner: DeploymentId): Promise<boolean> {
+    return (await this.#store.owners()).some((one) => one.owner.deployment === owner);
+  }
+
+  /** Runs `change`, and removes the deployment from the register if none of its data is left on this node. */
+  async #unregisterIfEmptyAfter(deployment: DeploymentId, change: () => Promise<boolean>): Promise<boolean> {
+    const isOf = ({ owner }: OwnedData): boolean => owner.deployment === deployment;
+    const before = (await this.#store.owners()).find(isOf);
+    const isChanged = await change();
+    if (before?.owner.name !== undefined && !(await this.#has(deployment)))
+      for (const use of before.uses) await this.#places.unregister(deployment, { node: this.#self, ...use });
+    return isChanged;
+  }
+}

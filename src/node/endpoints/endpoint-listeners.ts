@@ -1,0 +1,106 @@
+/**
+ * Notifies this node's routing components of endpoint changes, one change at a time per deployment, and
+ * acknowledges each change once they have applied it.
+ */
+import type { PendingAck } from "../../core/endpoints/protocol.ts";
+import type { Followed } from "../../core/endpoints/machine.ts";
+import type { DeploymentId } from "../../model/ids.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { withTimeout } from "../turn/with-timeout.ts";
+
+/**
+ * Called for each change. The returned promise is awaited before the change is acknowledged to the
+ * deployment's leader. The leader stops a removed replica only after that ack.
+ */
+export type FollowingListener = (followed: Followed) => void | Promise<void>;
+
+export interface EndpointListenersPorts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly current: (deployment: DeploymentId) => Followed;
+  readonly taken: (debt: PendingAck) => void;
+}
+
+/** Equal to the leader's own timeout, after which withholding the ack achieves nothing. */
+const ackTimeoutMs = 2_000;
+
+export class EndpointListeners {
+  readonly #ports: EndpointListenersPorts;
+  readonly #listeners = new Set<FollowingListener>();
+  readonly #last = new Set<FollowingListener>();
+  /**
+   * Deployments with a notification in progress: whether another change has arrived meanwhile, and the acks
+   * that are owed for it.
+   */
+  readonly #busy = new Map<DeploymentId, { isNews: boolean; readonly debts: PendingAck[] }>();
+
+  constructor(ports: EndpointListenersPorts) {
+    this.#ports = ports;
+  }
+
+  listen(listener: FollowingListener): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /**
+   * Adds a listener that runs after the others have applied a change. The listener must enforce its own
+   * timeout. It delays the ack, but not later changes.
+   */
+  listenLast(listener: FollowingListener): void {
+    this.#last.add(listener);
+  }
+
+  changed(deployment: DeploymentId, debts: readonly PendingAck[]): void {
+    const busy = this.#busy.get(deployment);
+    if (busy !== undefined) {
+      busy.isNews = true;
+      busy.debts.push(...debts);
+      return;
+    }
+    const followed = this.#ports.current(deployment);
+    const pending = notify(this.#listeners, followed);
+    if (pending.length > 0) void this.#await(followed, pending, debts);
+    else this.#finish(followed, debts);
+  }
+
+  #finish(followed: Followed, debts: readonly PendingAck[]): void {
+    const ack = (): void => debts.forEach((debt) => this.#ports.taken(debt));
+    const pending = notify(this.#last, followed);
+    if (pending.length === 0) ack();
+    else void Promise.allSettled(pending).then(ack);
+  }
+
+  async #await(
+    followed: Followed,
+    pending: readonly Promise<void>[],
+    debts: readonly PendingAck[],
+  ): Promise<void> {
+    const { clock, logger } = this.#ports;
+    const { deployment } = followed;
+    const busy = { isNews: false, debts: [] };
+    this.#busy.set(deployment, busy);
+    try {
+      await withTimeout(clock, ackTimeoutMs, Promise.all(pending), () => new Error("timed out"));
+    } catch (error) {
+      logger.warn("failed to apply an endpoint change; connections may still go to removed replicas", {
+        deployment,
+        error: String(error),
+      });
+    }
+    this.#busy.delete(deployment);
+    this.#finish(followed, debts);
+    if (busy.isNews) this.changed(deployment, busy.debts);
+  }
+}
+
+function notify(listeners: ReadonlySet<FollowingListener>, followed: Followed): readonly Promise<void>[] {
+  return [...listeners].flatMap((listener) => {
+    try {
+      return listener(followed) ?? [];
+    } catch (error) {
+      return [Promise.reject(error)];
+    }
+  });
+}

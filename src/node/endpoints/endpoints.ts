@@ -1,0 +1,269 @@
+/**
+ * Tracks the endpoints (ready replicas) of deployments for the components of this node that route
+ * connections: DNS, load balancing and ingress routes.
+ *
+ * Every node automatically follows a deployment that publishes ports. Other deployments are followed only on
+ * request.
+ */
+import { endpointsOf } from "../../core/cohort/endpoints.ts";
+import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
+import type { Members } from "../../core/cohort/messages.ts";
+import type { CohortState } from "../../core/cohort/state.ts";
+import { EndpointsMachine, type Followed } from "../../core/endpoints/machine.ts";
+import { endpointsDefaults } from "../../core/endpoints/options.ts";
+import {
+  fullUpdateOf,
+  type EndpointsEffect,
+  type EndpointsInput,
+  type EndpointsMessage,
+  type Listing,
+} from "../../core/endpoints/protocol.ts";
+import { createRng } from "../../core/rng.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import type { Store } from "../../ports/store.ts";
+import { decodeAs } from "../../wire/codec.ts";
+import { followingMessageSchema } from "../../wire/following.ts";
+import type { Group } from "../cohorts/group.ts";
+import type { Peers } from "../peers/peers.ts";
+import { MachineLane } from "../turn/machine-lane.ts";
+import { Turn, type Work } from "../turn/turn.ts";
+import { AwaitedDeployments } from "./awaited-deployments.ts";
+import { EndpointListeners, type FollowingListener } from "./endpoint-listeners.ts";
+
+export type { Followed };
+
+export const followingChannel = "following";
+
+export interface FollowingPorts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly store: Store;
+  readonly peers: Peers;
+  readonly groups: {
+    get(group: GroupId): Group | undefined;
+    of(deployment: DeploymentId): Group | undefined;
+  };
+  readonly charterOf: (deployment: DeploymentId) => Promise<Charter | undefined>;
+  /** Until membership has settled, other nodes may know more than this one. */
+  readonly membership: { readonly isSettled: boolean };
+}
+
+export class Following {
+  readonly #ports: FollowingPorts;
+  readonly #self: NodeId;
+  readonly #machine: EndpointsMachine;
+  readonly #lane: MachineLane<EndpointsInput, EndpointsEffect>;
+  readonly #listeners: EndpointListeners;
+  readonly #awaited: AwaitedDeployments;
+  /** The number of local followers of each deployment. */
+  readonly #followerCounts = new Map<DeploymentId, number>();
+  /** The cohorts that this node leads, each with the state that was last published. */
+  readonly #leading = new Map<GroupId, CohortState>();
+  /**
+   * The led cohorts with unpublished changes. They are published in one batch, however many log entries were
+   * applied.
+   */
+  readonly #dirty = new Set<GroupId>();
+  readonly #waits = new Map<number, () => void>();
+  #isDoubted: (deployment: DeploymentId) => boolean = () => false;
+  #nextWait = 1;
+  #isClosed = false;
+
+  constructor(ports: FollowingPorts, { self, seed }: { readonly self: NodeId; readonly seed: number }) {
+    const { clock } = ports;
+    this.#ports = ports;
+    this.#self = self;
+    this.#machine = new EndpointsMachine({ self, rng: createRng(seed) }, endpointsDefaults);
+    // This machine persists nothing, so it has its own turn and need not wait for disk commits.
+    const turn = new Turn(ports);
+    this.#lane = new MachineLane<EndpointsInput, EndpointsEffect>(
+      { turn, clock },
+      { machine: this.#machine, timeout: { kind: "timeout" }, work: (effect) => this.#work(effect) },
+    );
+    this.#awaited = new AwaitedDeployments(this);
+    this.#listeners = new EndpointListeners({
+      ...ports,
+      current: (deployment) =>
+        this.current(deployment) ?? { deployment, endpoints: undefined, isFresh: true },
+      taken: (debt) => this.#lane.feed({ kind: "taken", debt }),
+    });
+    this.listen((followed) => this.#awaited.changed(followed));
+  }
+
+  /** Starts following a deployment. Calls are reference-counted, so pair each with one `unfollow`. */
+  follow(deployment: DeploymentId): void {
+    const others = this.#followerCounts.get(deployment) ?? 0;
+    this.#followerCounts.set(deployment, others + 1);
+    if (others === 0) this.#lane.feed({ kind: "follow", deployment });
+  }
+
+  unfollow(deployment: DeploymentId): void {
+    const others = (this.#followerCounts.get(deployment) ?? 0) - 1;
+    if (others > 0) this.#followerCounts.set(deployment, others);
+    else if (this.#followerCounts.delete(deployment)) this.#lane.feed({ kind: "unfollow", deployment });
+  }
+
+  /** Returns undefined if this node does not follow the deployment. */
+  current(deployment: DeploymentId): Followed | undefined {
+    return this.#machine.current(deployment);
+  }
+
+  all(): readonly Followed[] {
+    return this.#machine.all();
+  }
+
+  /** Adds a listener, and returns a function that removes it. */
+  listen(listener: FollowingListener): () => void {
+    return this.#listeners.listen(listener);
+  }
+
+  /**
+   * Adds a listener that runs after the others, so that programs learn of a replica only once this node can
+   * route to it.
+   */
+  listenLast(listener: FollowingListener): void {
+    this.#listeners.listenLast(listener);
+  }
+
+  /**
+   * Marks deployments for which a missing directory record does not prove absence, so the lookup continues.
+   */
+  doubtAbsenceOf(isDoubted: (deployment: DeploymentId) => boolean): void {
+    this.#isDoubted = isDoubted;
+  }
+
+  /**
+   * Resolves once every live follower routes new connections according to the cohort's current state, or
+   * after the timeout. Only the leader's node can know this; on other nodes there is nothing to wait for.
+   */
+  async settled(group: Group, timeoutMs: number): Promise<void> {
+    if (this.#isClosed) return;
+    this.stepped(group);
+    const wait = this.#nextWait++;
+    const until = this.#ports.clock.now() + timeoutMs;
+    await new Promise<void>((resolve) => {
+      this.#waits.set(wait, resolve);
+      this.#lane.feed({ kind: "settle", wait, group: group.id, until });
+    });
+  }
+
+  /**
+   * Called after each step of a local cohort member, which may have a new state to publish or may have lost
+   * leadership.
+   */
+  stepped(group: Group): void {
+    const { id, state, isCurrentSteward, steward } = group;
+    this.#awaited.stepped(group);
+    const published = this.#leading.get(id);
+    if (isCurrentSteward && state !== undefined) {
+      if (published === state) return;
+      this.#leading.set(id, state);
+      if (this.#dirty.size === 0) this.#lane.feedWith(() => this.#drainDirty());
+      this.#dirty.add(id);
+    } else if (published !== undefined) {
+      this.#leading.delete(id);
+      const known = steward === undefined || steward === this.#self ? {} : { steward };
+      this.#lane.feed({ kind: "led", group: id, ...known });
+    }
+  }
+
+  #drainDirty(): EndpointsInput {
+    const states = [...this.#dirty].flatMap((id) => this.#leading.get(id) ?? []);
+    this.#dirty.clear();
+    const listings = states.map((state) => ({
+      ...listingOf(state),
+      isFounded: state.stewardTerm === bootstrapTerm,
+    }));
+    return { kind: "leading", listings };
+  }
+
+  fleetChanged({ alive, suspect }: Members): void {
+    const known = [
+      ...alive.map((node) => ({ ...node, isSuspect: false })),
+      ...suspect.map((node) => ({ ...node, isSuspect: true })),
+    ];
+    const isPart = known.some(({ id }) => id === this.#self);
+    const nodes = isPart ? known.map(({ id, isSuspect }) => ({ id, isSuspect })) : [];
+    this.#lane.feed({ kind: "members", nodes });
+  }
+
+  /** Handles a message from a peer. Throws WireError if the payload is malformed. */
+  receive(from: NodeId, payload: Uint8Array): void {
+    this.#deliver(from, decodeAs(followingMessageSchema, payload));
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#lane.close();
+    for (const resolve of this.#waits.values()) resolve();
+    this.#waits.clear();
+  }
+
+  #deliver(from: NodeId, message: EndpointsMessage): void {
+    this.#lane.feed({ kind: "message", from, message });
+  }
+
+  #work(effect: EndpointsEffect): Work {
+    return { kind: "do", run: () => this.#execute(effect) };
+  }
+
+  #execute(effect: EndpointsEffect): void {
+    switch (effect.kind) {
+      case "send":
+        return this.#send(effect.to, effect.message);
+      case "find":
+        return void this.#find(effect.deployment);
+      case "refer":
+        return this.#refer(effect.to, effect.group);
+      case "changed":
+        return this.#listeners.changed(effect.deployment, effect.debt === undefined ? [] : [effect.debt]);
+      case "settled":
+        if (effect.late.length > 0)
+          this.#ports.logger.warn("some nodes may still route connections to replicas that are stopping", {
+            nodes: effect.late.join(", "),
+          });
+        this.#waits.get(effect.wait)?.();
+        this.#waits.delete(effect.wait);
+    }
+  }
+
+  #send(to: readonly NodeId[], message: EndpointsMessage): void {
+    if (to.includes(this.#self)) this.#deliver(this.#self, message);
+    const others = to.filter((node) => node !== this.#self);
+    if (others.length > 0) this.#ports.peers.postEach(others, followingChannel, message);
+  }
+
+  async #find(deployment: DeploymentId): Promise<void> {
+    const { charterOf, groups, membership } = this.#ports;
+    const published = await charterOf(deployment).catch(() => "unknown" as const);
+    // The directory nodes and the voters may all be dead, as in a fleet of two. For programs, fall back to
+    // the local cohort member.
+    const own = groups.of(deployment);
+    const named = own?.state?.status === "active" && own.state.spec.programs !== undefined ? own : undefined;
+    const charter = typeof published === "object" ? published : (named?.charter ?? published);
+    const isCertain = charter !== undefined || (membership.isSettled && !this.#isDoubted(deployment));
+    this.#lane.feed({ kind: "found", deployment, charter: isCertain ? charter : "unknown" });
+    if (typeof charter !== "object" || charter.deleted || charter.group !== named?.id) return;
+    if (this.current(deployment)?.endpoints === undefined) this.#refer(this.#self, charter.group);
+  }
+
+  #refer(to: NodeId, id: GroupId): void {
+    const group = this.#ports.groups.get(id);
+    const { state, steward } = group ?? {};
+    this.#send([to], {
+      kind: "hearsay",
+      group: id,
+      ...(state === undefined ? {} : { piece: fullUpdateOf(listingOf(state)) }),
+      ...(steward === undefined ? {} : { steward }),
+    });
+  }
+}
+
+function listingOf(state: CohortState): Listing {
+  const { founder, status, relations } = state;
+  const listing = { endpoints: endpointsOf(state), founder, isOver: status !== "active" };
+  return relations?.first === undefined ? listing : { ...listing, first: relations.first };
+}

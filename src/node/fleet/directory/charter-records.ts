@@ -1,0 +1,52 @@
+/**
+ * The directory records of a deployment: its own record (`Charter`), its entry in the namespace's index, and
+ * the namespace's entry in the list of namespaces.
+ */
+import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
+import { firstEntryOf } from "../../../core/directory/kinds/namespaces.ts";
+import type { DirectoryRecord, RecordRef } from "../../../core/directory/record.ts";
+import { firstOf, lineageOf, type Charter } from "../../../model/cohort/charter.ts";
+import { isStore, storeKeyOf, storePrefix } from "../../../model/storage/store.ts";
+import { namespaceKeyOf } from "../../../wire/digest.ts";
+
+/** The single record that lists all namespaces. */
+export const namespacesRef: RecordRef<"namespaces"> = { kind: "namespaces", key: namespaceKeyOf("") };
+
+export function indexRefOf(namespace: string): RecordRef<"index"> {
+  return { kind: "index", key: namespaceKeyOf(namespace) };
+}
+
+/** Returns the ref of the namespace's index of stores, which is separate from its index of deployments. */
+export function storeIndexRefOf(namespace: string): RecordRef<"index"> {
+  return indexRefOf(`${storePrefix}${namespace}`);
+}
+
+export function charterRecordOf(charter: Charter): DirectoryRecord<"charter"> {
+  return { kind: "charter", key: charter.deployment, entries: [charter] };
+}
+
+export function indexEntryOf(charter: Charter): IndexEntry {
+  const { name, deployment: id, version } = charter;
+  // A deployment that was recovered after quorum loss keeps the index entry of its first lineage.
+  const first = firstOf(charter);
+  const { epoch } = first;
+  const lineage = lineageOf(first);
+  // The entry changes only when the deployment is created or deleted, not with each change of voters.
+  return charter.deleted
+    ? { name, id, epoch, version, lineage, isPresent: false }
+    : { name, id, epoch, version: 0, lineage, isPresent: true };
+}
+
+export function recordsOf(charter: Charter): readonly DirectoryRecord[] {
+  const { namespace } = charter;
+  return [
+    charterRecordOf(charter),
+    isStore(charter)
+      ? {
+          ...storeIndexRefOf(namespace),
+          entries: [{ ...indexEntryOf(charter), name: storeKeyOf(charter).name }],
+        }
+      : { ...indexRefOf(namespace), entries: [indexEntryOf(charter)] },
+    { ...namespacesRef, entries: [firstEntryOf(namespace)] },
+  ];
+}

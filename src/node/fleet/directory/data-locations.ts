@@ -1,0 +1,72 @@
+/**
+ * The directory record of which nodes have a deployment's data. It outlives the deployment. Each node
+ * registers its own data for as long as it has it.
+ */
+import type { RecordRef } from "../../../core/directory/record.ts";
+import type { DeploymentId, NodeId } from "../../../model/ids.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { VolumeUse } from "../../../ports/volume-store.ts";
+import { sha256Hex } from "../../../wire/digest.ts";
+import type { Keyring } from "../../identity/keyring.ts";
+import type { Directory } from "./directory.ts";
+
+export interface DataLocation extends VolumeUse {
+  readonly node: NodeId;
+}
+
+export interface DataLocationsPorts {
+  readonly directory: Pick<Directory, "get" | "put">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly keyring: Pick<Keyring, "isForgotten">;
+}
+
+export class DataLocations {
+  readonly #ports: DataLocationsPorts;
+
+  constructor(ports: DataLocationsPorts) {
+    this.#ports = ports;
+  }
+
+  /** Returns the data locations, newest first. Machines that the fleet has forgotten are omitted. */
+  async of(deployment: DeploymentId): Promise<readonly DataLocation[]> {
+    const { entries } = await this.#ports.directory.get(refOf(deployment));
+    return entries
+      .filter(({ node, isGone }) => !isGone && !this.#ports.keyring.isForgotten(node))
+      .map(({ isGone: _isGone, ...place }) => place)
+      .toSorted((a, b) => b.atMs - a.atMs || (a.node < b.node ? -1 : 1));
+  }
+
+  /**
+   * Registers a location. Never rejects: it is retried when the replica next starts, and when the agent
+   * starts.
+   */
+  register(deployment: DeploymentId, place: DataLocation): Promise<void> {
+    return this.#put(deployment, place, false);
+  }
+
+  /** Marks the data as deleted or abandoned. */
+  unregister(deployment: DeploymentId, place: DataLocation): Promise<void> {
+    return this.#put(
+      deployment,
+      { ...place, atMs: Math.max(place.atMs + 1, this.#ports.clock.wallMs()) },
+      true,
+    );
+  }
+
+  async #put(
+    deployment: DeploymentId,
+    { node, replica, atMs }: DataLocation,
+    isGone: boolean,
+  ): Promise<void> {
+    const entry = { node, ...(replica === undefined ? {} : { replica }), atMs: Math.round(atMs), isGone };
+    await this.#ports.directory.put(refOf(deployment), entry).catch((error: unknown) => {
+      this.#ports.logger.warn("failed to publish a data location", { deployment, error: String(error) });
+    });
+  }
+}
+
+function refOf(deployment: DeploymentId): RecordRef<"data-places"> {
+  return { kind: "data-places", key: sha256Hex(`data of ${deployment}`).slice(0, 32) };
+}

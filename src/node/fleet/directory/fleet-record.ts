@@ -1,0 +1,248 @@
+/**
+ * A directory record that is replicated to every node and stored on its disk, so that reads are local.
+ *
+ * A change is broadcast to all nodes immediately. For anti-entropy, each node periodically compares its copy
+ * with a directory node's. Both use direct RPCs.
+ */
+import * as v from "valibot";
+import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
+import { kinds, type Entries, type RecordKind } from "../../../core/directory/kinds/table.ts";
+import { directoryDefaults } from "../../../core/directory/protocol.ts";
+import { entriesMax, recordHash, recordOf, type RecordRef } from "../../../core/directory/record.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { sha256Hex } from "../../../wire/digest.ts";
+import { copyMethodOf } from "../../../wire/directory.ts";
+import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
+import type { Directory } from "./directory.ts";
+import { KnownEntries } from "./known-entries.ts";
+import { DroppedMembers, type DroppedMembersSource } from "../membership/dropped-members.ts";
+import type { Membership } from "../membership/membership.ts";
+
+export interface FleetRecordPorts extends PersistedRecordPorts {
+  readonly peers: Pick<Peers, "self" | "handle" | "call">;
+  readonly directory: Pick<Directory, "putAll" | "heldEntries" | "listen">;
+  readonly membership: DroppedMembersSource & Pick<Membership, "isSettled">;
+}
+
+export interface FleetRecordOptions<K extends RecordKind> {
+  /** The record kind. Only one record of this kind exists. */
+  readonly kind: K;
+  /** A description of the record for log messages. */
+  readonly subject: string;
+}
+
+/**
+ * Maximum time for a reconnected node to receive a missed change: one poll by the node that has the change,
+ * and one of its own.
+ */
+export const caughtUpWithinMs = 20_000;
+const pollIntervalMs = 8_000;
+/** Poll interval until the first response, and while all other nodes are unreachable. */
+const fastPollIntervalMs = 500;
+/** After this many polls that no live directory node responds to, a starting node trusts its disk. */
+const initialPollsMax = 5;
+/** Includes a disk write on the other node. */
+const broadcastTimeoutMs = 2_000;
+
+const searching: Problem = {
+  code: "unreachable",
+  message: "this node has just started, and is still looking for its fleet",
+  next: "run the command again in a few seconds",
+};
+
+export class FleetRecord<K extends RecordKind> {
+  readonly #ports: FleetRecordPorts;
+  readonly #options: FleetRecordOptions<K>;
+  readonly #ref: RecordRef<K>;
+  readonly #method: ReturnType<typeof copyMethodOf<Entries[K]>>;
+  readonly #known: KnownEntries<Entries[K]>;
+  readonly #disk: PersistedRecord<readonly Entries[K][]>;
+  readonly #longLost: DroppedMembers;
+  readonly #listeners: (() => void)[] = [];
+  #hash: string | undefined;
+  #initialPollsLeft = initialPollsMax;
+  #cancel = (): void => {};
+  #isClosed = false;
+
+  constructor(ports: FleetRecordPorts, options: FleetRecordOptions<K>) {
+    const { kind, subject } = options;
+    this.#ports = ports;
+    this.#options = options;
+    this.#ref = { kind, key: sha256Hex(`fleet-record\0${kind}`).slice(0, 32) };
+    this.#known = new KnownEntries(kinds[kind]);
+    this.#longLost = new DroppedMembers(ports.membership);
+    const schema = v.pipe(v.array(kinds[kind].schema), v.maxLength(entriesMax));
+    this.#disk = new PersistedRecord<readonly Entries[K][]>(ports, { key: `known-${kind}`, schema, subject });
+    this.#method = copyMethodOf(kind, schema);
+    ports.peers.handle(this.#method, async (_from, { hash, entries }) => {
+      this.#merge(entries);
+      if (entries.length > 0) await this.save();
+      return hash === this.#ownHash() ? {} : { entries: this.entries };
+    });
+  }
+
+  async start(): Promise<void> {
+    const { directory, clock } = this.#ports;
+    this.#merge([...((await this.#disk.read()) ?? []), ...directory.heldEntries(this.#ref)]);
+    directory.listen(this.#ref.key, () => this.#merge(directory.heldEntries(this.#ref)));
+    this.#schedulePoll(clock.now());
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#disk.close();
+    this.#cancel();
+  }
+
+  /** The locally known entries, sorted by name. The array keeps its identity until an entry changes. */
+  get entries(): readonly Entries[K][] {
+    return this.#known.all;
+  }
+
+  get(name: string): Entries[K] | undefined {
+    return this.#known.get(name);
+  }
+
+  /**
+   * False after a start until a directory node has responded or none was found. Until then the copy on disk
+   * may be arbitrarily old.
+   */
+  get hasCaughtUp(): boolean {
+    return this.#initialPollsLeft <= 0;
+  }
+
+  /** Called when `entries` or `hasCaughtUp` has changed. */
+  listen(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /**
+   * Returns an error if writes are not allowed yet, because this node could not list the machines that it
+   * fails to reach.
+   */
+  unsettled(): Problem | undefined {
+    return this.#ports.membership.isSettled ? undefined : searching;
+  }
+
+  /**
+   * Synchronizes with all directory nodes. Never rejects: without a response the local entries stay
+   * unchanged.
+   */
+  async read(): Promise<void> {
+    const { isSettled } = this.#ports.membership;
+    const directoryNodes = this.#directoryNodes().filter((id) => id !== this.#ports.peers.self);
+    const answers = await Promise.all(directoryNodes.map((directoryNode) => this.#compare(directoryNode)));
+    if (this.hasCaughtUp || !isSettled) return;
+    this.#initialPollsLeft =
+      answers.includes(true) || directoryNodes.length === 0 ? 0 : this.#initialPollsLeft - 1;
+    if (this.hasCaughtUp) this.#changed();
+  }
+
+  /**
+   * Broadcasts the entries to all nodes and merges their responses. Resolves with the names of the nodes that
+   * did not confirm a durable write. With no entries, this only fetches.
+   */
+  async broadcast(entries: readonly Entries[K][]): Promise<readonly string[]> {
+    const { directory, logger } = this.#ports;
+    const { kind } = this.#options;
+    this.#merge(entries);
+    const names = new Set(entries.map(kinds[kind].name));
+    const merged = this.entries.filter((entry) => names.has(kinds[kind].name(entry)));
+    if (merged.length > 0)
+      directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
+        logger.debug("failed to write entries to the directory", { kind, error: String(error) });
+      });
+    const result = await queryMembers(this.#ports.membership.allKnownMembers(), ({ id }) =>
+      this.#exchange(id, entries, broadcastTimeoutMs),
+    );
+    return [...result.unreachable, ...this.#longLost.names()].toSorted();
+  }
+
+  /** Resolves once all known entries are on this node's disk. Rejects if the write fails. */
+  async save(): Promise<void> {
+    await this.#disk.save(this.entries);
+  }
+
+  /** Returns the directory nodes among the live nodes, the nearest first. */
+  #directoryNodes(): readonly NodeId[] {
+    const live = this.#ports.membership
+      .allKnownMembers()
+      .filter(({ status }) => status === "alive" || status === "suspect");
+    return nearestIds(this.#ref.key, live.map(({ id }) => id).toSorted(), directoryDefaults.guardians);
+  }
+
+  /**
+   * Exchanges entries with one node. Resolves with that node's entries if they differ from the local ones.
+   */
+  async #exchange(
+    node: NodeId,
+    entries: readonly Entries[K][],
+    timeoutMs: number,
+  ): Promise<readonly Entries[K][] | undefined> {
+    const request = { hash: this.#ownHash(), entries };
+    const answer = await this.#ports.peers.call(node, this.#method, request, timeoutMs);
+    this.#merge(answer.entries ?? []);
+    return answer.entries;
+  }
+
+  /**
+   * Synchronizes with one directory node, and returns whether it responded. Entries that it lacks are
+   * broadcast, because other nodes may have missed them too.
+   */
+  async #compare(directoryNode: NodeId): Promise<boolean> {
+    try {
+      const theirs = await this.#exchange(directoryNode, [], queryTimeoutMs);
+      const missing = theirs === undefined ? [] : this.#known.missingFrom(theirs);
+      if (missing.length > 0) void this.broadcast(missing);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  #schedulePoll(when: number): void {
+    const { clock } = this.#ports;
+    if (this.#isClosed) return;
+    this.#cancel = clock.at(when, () => {
+      void this.#poll().then((pauseMs) => this.#schedulePoll(clock.now() + pauseMs));
+    });
+  }
+
+  /**
+   * Polls once, and resolves with the delay until the next poll. Each node queries one directory node, whose
+   * response is a few bytes if nothing has changed.
+   */
+  async #poll(): Promise<number> {
+    const { membership, peers } = this.#ports;
+    if (!membership.isSettled) return fastPollIntervalMs;
+    const directoryNodes = this.#directoryNodes();
+    // All directory nodes query the first one, so that the nodes cannot split into two groups that never
+    // synchronize.
+    const directoryNode = directoryNodes.includes(peers.self)
+      ? directoryNodes.find((id) => id !== peers.self)
+      : directoryNodes[Number.parseInt(peers.self.slice(0, 8), 16) % directoryNodes.length];
+    if (!this.hasCaughtUp || directoryNode === undefined || !(await this.#compare(directoryNode)))
+      await this.read();
+    const isCutOff =
+      directoryNode === undefined && membership.allKnownMembers().some(({ status }) => status === "dead");
+    return this.hasCaughtUp && !isCutOff ? pollIntervalMs : fastPollIntervalMs;
+  }
+
+  #merge(found: readonly Entries[K][]): void {
+    if (!this.#known.mergeAll(found)) return;
+    this.#hash = undefined;
+    this.#disk.saveInBackground(() => this.entries);
+    this.#changed();
+  }
+
+  #changed(): void {
+    for (const listener of this.#listeners) listener();
+  }
+
+  #ownHash(): string {
+    return (this.#hash ??= recordHash(recordOf(this.#ref, this.entries)));
+  }
+}

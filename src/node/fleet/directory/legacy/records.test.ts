@@ -1,0 +1,168 @@
+import { expect, test } from "bun:test";
+import fc from "fast-check";
+import * as v from "valibot";
+import type { IndexEntry } from "../../../../core/directory/kinds/deployment-index.ts";
+import { compareText } from "../../../../core/directory/kinds/kind.ts";
+import {
+  mergeRecords,
+  recordHash,
+  refText,
+  type DirectoryRecord,
+  type RecordRef,
+} from "../../../../core/directory/record.ts";
+import { anyRecord } from "../../../../core/directory/testing/any-records.ts";
+import { defined } from "../../../../model/assert.ts";
+import type { Charter } from "../../../../model/cohort/charter.ts";
+import { deploymentIdOf, namespaceKeyOf, volumeIdOf } from "../../../../wire/digest.ts";
+import { namespacesRef } from "../charter-records.ts";
+import { eitherMessageSchema, withNewRefs } from "./messages.ts";
+import { newFormOf, oldFormOf, type OldRecord } from "./records.ts";
+
+// The merge and hash rules of 0.1.0. They are released, so do not update them when the production code
+// changes.
+
+function charterText(charter: Charter): string {
+  return JSON.stringify(Object.entries(charter).sort(([a], [b]) => compareText(a, b)));
+}
+
+/** Compares deployment records that have no ancestry or declaration. */
+function compareCharters(a: Charter, b: Charter): number {
+  return (
+    a.epoch - b.epoch ||
+    compareText(b.group.at(-8) ?? "", a.group.at(-8) ?? "") ||
+    compareText(b.founder, a.founder) ||
+    compareText(b.group, a.group) ||
+    Number(a.deleted) - Number(b.deleted) ||
+    a.version - b.version ||
+    compareText(charterText(a), charterText(b))
+  );
+}
+
+function compareEntries(a: IndexEntry, b: IndexEntry): number {
+  if (a.epoch !== b.epoch) return a.epoch - b.epoch;
+  if (a.lineage !== b.lineage) return compareText(b.lineage, a.lineage);
+  if (a.version !== b.version) return a.version - b.version;
+  if (a.isPresent !== b.isPresent) return a.isPresent ? -1 : 1;
+  return compareText(b.id, a.id);
+}
+
+function mergeOld(a: OldRecord, b: OldRecord): OldRecord {
+  if (a.kind === "charter" && b.kind === "charter") return compareCharters(a.charter, b.charter) >= 0 ? a : b;
+  const all = [a, b].flatMap((record) => (record.kind === "index" ? record.entries : []));
+  const winners = new Map(all.toSorted(compareEntries).map((entry) => [entry.name, entry]));
+  return {
+    kind: "index",
+    key: a.key,
+    entries: [...winners.values()].sort((x, y) => compareText(x.name, y.name)),
+  };
+}
+
+function hashOld(record: OldRecord): string {
+  const text =
+    record.kind === "charter"
+      ? charterText(record.charter)
+      : record.entries
+          .map(({ name, id, epoch, version, lineage, isPresent }) =>
+            JSON.stringify([name, id, epoch, version, lineage, isPresent]),
+          )
+          .join("\n");
+  const fnv = (basis: number): number =>
+    Buffer.from(text).reduce((hash, code) => Math.imul(hash ^ code, 0x01000193), basis);
+  return [0x811c9dc5, 0x050c5d1f].map((basis) => (fnv(basis) >>> 0).toString(16).padStart(8, "0")).join("");
+}
+
+const old = (record: DirectoryRecord): OldRecord => defined(oldFormOf(record), "an old form");
+
+/** Returns one message of each kind about a record. `claimed` is the field that has the record in a claim. */
+function messagesOf(record: object, ref: RecordRef, hash: string, claimed: object): readonly object[] {
+  const digests = [{ ...ref, hash }];
+  const copy = { record, gone: [{ name: "", forMs: 5 }] };
+  return [
+    { kind: "store", sequence: 1, copies: [copy] },
+    { kind: "stored", sequence: 1, digests, newer: [copy] },
+    { kind: "fetch", sequence: 1, ref },
+    { kind: "found", sequence: 1, copy },
+    { kind: "compare", digests, range: { after: "", through: "~" } },
+    { kind: "compared", same: digests, wanted: [ref], copies: [copy] },
+    { kind: "claim", sequence: 1, ...claimed },
+    { kind: "claimed", sequence: 1, ...claimed, isPublished: true },
+    { kind: "unclaim", ...claimed },
+  ];
+}
+
+const refs: readonly RecordRef[] = [
+  { kind: "charter", key: deploymentIdOf("shop", "web") },
+  { kind: "index", key: namespaceKeyOf("shop") },
+  namespacesRef,
+  { kind: "data-places", key: "d".repeat(32) },
+  { kind: "volume-home", key: volumeIdOf("shop/data") },
+];
+
+for (const ref of refs) {
+  const record = anyRecord(ref);
+
+  test(`${ref.kind}: both forms are equivalent, and merge as the legacy form does in 0.1.0`, () => {
+    fc.assert(
+      fc.property(record, record, (a, b) => {
+        expect(newFormOf(old(a))).toEqual(a);
+        expect(newFormOf(a)).toBe(a);
+        expect(old(mergeRecords(a, b))).toEqual(mergeOld(old(a), old(b)));
+        expect(mergeRecords(newFormOf(old(b)), a)).toEqual(mergeRecords(a, b));
+      }),
+      { seed: 3, numRuns: 500 },
+    );
+  });
+
+  test(`${ref.kind}: a legacy message of 0.2.0 decodes to the same message as the current form`, () => {
+    fc.assert(
+      fc.property(record, (one) => {
+        const held = (asked: RecordRef) => (refText(asked) === refText(ref) ? one : undefined);
+        const legacy = old(one);
+        const current = messagesOf(one, ref, recordHash(one), { record: one });
+        const claimed = legacy.kind === "charter" ? { charter: legacy.charter } : { record: one };
+        for (const sent of [
+          current,
+          messagesOf(legacy, { ...ref, kind: legacy.kind }, hashOld(legacy), claimed),
+        ])
+          expect<readonly object[]>(
+            sent.map((message) => withNewRefs(v.parse(eitherMessageSchema, message), held)),
+          ).toEqual(current);
+      }),
+      { seed: 3, numRuns: 20 },
+    );
+  });
+}
+
+test("records written by 0.1.0 keep their meaning", () => {
+  const node = "a".repeat(32);
+  const entry = { id: node, epoch: 0, version: 0, lineage: "", isPresent: true };
+  const entriesOf = (key: string, one: IndexEntry) =>
+    newFormOf({ kind: "index", key, entries: [one] }).entries;
+  expect(
+    [0, 1, 2].flatMap((version): readonly object[] =>
+      entriesOf(namespacesRef.key, { ...entry, name: "shop", version }),
+    ),
+  ).toEqual([
+    { name: "shop", isOpen: true, reopenings: 0 },
+    { name: "shop", isOpen: false, reopenings: 0 },
+    { name: "shop", isOpen: true, reopenings: 1 },
+  ]);
+  expect(entriesOf(node, { ...entry, name: `2@${node}`, epoch: 1_700 })).toEqual([
+    { node, replica: 2, atMs: 1_700, isGone: false },
+  ]);
+  const key = volumeIdOf("shop/data");
+  const names = { deployment: key, namespace: "shop", name: "data", group: `${key}.1.caaaaaaa` };
+  const homeOf = (version: number, deleted: boolean) =>
+    newFormOf({
+      kind: "charter",
+      key,
+      charter: { ...names, epoch: 1, version, founder: node, voters: [node], deleted },
+    }).entries[0];
+  const home = { volume: "shop/data", node, epoch: 1, reach: 3 };
+  expect([homeOf(1, false), homeOf(2, false), homeOf(2, true), homeOf(3, true)]).toEqual([
+    { ...home, isMade: false, isGivenUp: false },
+    { ...home, isMade: true, isGivenUp: false },
+    { ...home, isMade: false, isGivenUp: true },
+    { ...home, isMade: true, isGivenUp: true },
+  ]);
+});

@@ -1,0 +1,202 @@
+/**
+ * Tracks which node has a volume that several deployments share. That node is called the volume's home. Two
+ * deployments that are created concurrently must not each start their own copy, so a node claims the volume
+ * before it promises a replica that mounts it, and only one claim succeeds.
+ *
+ * The directory has one record per shared volume. Claims use the same mechanism as concurrent creations of a
+ * deployment (`claims.ts`), and the higher epoch wins.
+ *
+ * - S1: Only the home creates the volume's directory on disk, and only after the record says that it exists
+ *   (`isMade`).
+ * - S2: Before that, another node may become the home if the current one is dead or has no promise that
+ *   mounts the volume. No data is lost.
+ * - S3: After that, the volume is abandoned only by a user, or when the fleet forgets the machine.
+ * - S4: A node that restarted before creating the directory may have been replaced by a node that is now
+ *   unreachable. It continues only if it sees more than half of the fleet.
+ */
+import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-location.ts";
+import type { RecordRef } from "../../../core/directory/record.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import type { SharedVolume } from "../../../model/deployment/template.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
+import { VolumeError } from "../../../ports/volume-store.ts";
+import { methods } from "../../../wire/calls.ts";
+import { volumeIdOf } from "../../../wire/digest.ts";
+import type { Keyring } from "../../identity/keyring.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { Directory } from "./directory.ts";
+
+export interface VolumeHomesPorts {
+  readonly directory: Pick<Directory, "get" | "put" | "claimEntry">;
+  readonly peers: Peers;
+  readonly clock: Clock;
+  readonly keyring: Pick<Keyring, "isForgotten">;
+  readonly membership: { allKnownMembers(): readonly MemberRecord[]; readonly isSettled: boolean };
+}
+
+const requestTimeoutMs = 300;
+const searchPauseMs = 20;
+
+export class VolumeHomes {
+  readonly #ports: VolumeHomesPorts;
+  readonly #self: NodeId;
+  /** Volumes claimed in this agent run, for promises requested since it started. */
+  readonly #claimed = new Set<SharedVolume>();
+
+  constructor(ports: VolumeHomesPorts, self: NodeId) {
+    this.#ports = ports;
+    this.#self = self;
+  }
+
+  /** Returns undefined if no node has the volume or a valid claim to it. */
+  async of(volume: SharedVolume): Promise<VolumeHome | undefined> {
+    const home = await this.#known(volume);
+    return home === undefined || (await this.#isVoid(home)) ? undefined : home;
+  }
+
+  /** Returns a refusal if one of the volumes is on another node. */
+  async elsewhere(volumes: readonly SharedVolume[]): Promise<Refusal | undefined> {
+    return this.#firstElsewhere(volumes, (volume) => this.of(volume));
+  }
+
+  /** Like `elsewhere`, but first claims the unassigned volumes for this node. */
+  async claim(volumes: readonly SharedVolume[]): Promise<Refusal | undefined> {
+    return this.#firstElsewhere(volumes, (volume) => this.#claim(volume));
+  }
+
+  /**
+   * Call this before creating the volume's directory. Rejects with VolumeError if another node has the volume
+   * by now, or if that cannot be determined yet.
+   */
+  async beforeCreate(volume: SharedVolume): Promise<void> {
+    const { clock, membership } = this.#ports;
+    if (!this.#claimed.has(volume)) {
+      while (!membership.isSettled) await pause(clock, searchPauseMs);
+      if (!this.#seesMajority())
+        throw failure(volume, "another machine may have it, and too few machines are up to find out");
+    }
+    const claimed = await this.#claim(volume);
+    const isToMake = claimed.node === this.#self && !claimed.isMade;
+    const home = isToMake ? await this.#publish({ ...claimed, isMade: true }) : claimed;
+    if (home.node === this.#self) return;
+    throw new VolumeError(`${volume} is on ${this.#nameOf(home.node)}`, { code: "elsewhere", volume });
+  }
+
+  /**
+   * Registers this node for a volume directory that already exists on disk, unless the volume has a record.
+   */
+  async registerExisting(volume: SharedVolume): Promise<void> {
+    if ((await this.#known(volume)) === undefined)
+      await this.#publish({ ...this.#here(volume, 1), isMade: true });
+  }
+
+  /** Records that the volume has moved to this node. Rejects if the directory nodes cannot be updated. */
+  async arrived(volume: SharedVolume, epoch: number): Promise<void> {
+    this.#noted(await this.#publish({ ...this.#here(volume, epoch), isMade: true }));
+  }
+
+  /**
+   * Marks the data as deleted or abandoned, so that the volume can be created elsewhere. Does nothing unless
+   * `node` has the volume.
+   */
+  async abandon(volume: SharedVolume, node: NodeId): Promise<void> {
+    this.#claimed.delete(volume);
+    const home = await this.#known(volume);
+    if (home?.node === node && !home.isGivenUp) await this.#publish({ ...home, isGivenUp: true });
+  }
+
+  async #firstElsewhere(
+    volumes: readonly SharedVolume[],
+    resolveHome: (volume: SharedVolume) => Promise<VolumeHome | undefined>,
+  ): Promise<Refusal | undefined> {
+    for (const volume of volumes) {
+      const refuse = (reason: Refusal["reason"], detail: string): Refusal => ({
+        node: this.#self,
+        reason,
+        detail,
+      });
+      try {
+        const home = await resolveHome(volume);
+        if (home === undefined || home.node === this.#self) continue;
+        const refusal = refuse("policy", `${volume} is on ${this.#nameOf(home.node)}`);
+        return home.isMade ? { ...refusal, home: home.node } : refusal;
+      } catch (error) {
+        if (!(error instanceof ProblemError)) throw error;
+        return refuse("busy", `cannot find out which node has ${volume}: ${error.message}`);
+      }
+    }
+    return undefined;
+  }
+
+  /** Returns the volume's record, after claiming the volume for this node if it was unassigned. */
+  async #claim(volume: SharedVolume): Promise<VolumeHome> {
+    const known = await this.#known(volume);
+    if (known !== undefined && !(await this.#isVoid(known))) return this.#noted(known);
+    const claim = await this.#ports.directory.claimEntry(
+      refOf(volume),
+      this.#here(volume, (known?.epoch ?? 0) + 1),
+    );
+    if (claim === undefined)
+      throw new ProblemError({ code: "unreachable", message: "the directory lookup timed out" });
+    return this.#noted(claim.entry.node === this.#self ? await this.#publish(claim.entry) : claim.entry);
+  }
+
+  async #known(volume: SharedVolume): Promise<VolumeHome | undefined> {
+    return (await this.#ports.directory.get(refOf(volume))).entries[0];
+  }
+
+  /** Publishes the record, and resolves with the one that the directory nodes hold afterwards. */
+  async #publish(home: VolumeHome): Promise<VolumeHome> {
+    return (await this.#ports.directory.put(refOf(home.volume), home))[0] ?? home;
+  }
+
+  #noted(home: VolumeHome): VolumeHome {
+    if (home.node === this.#self) this.#claimed.add(home.volume);
+    return home;
+  }
+
+  async #isVoid({ volume, node, isMade, isGivenUp }: VolumeHome): Promise<boolean> {
+    if (isGivenUp || this.#ports.keyring.isForgotten(node)) return true;
+    if (isMade || node === this.#self) return false;
+    const member = this.#ports.membership.allKnownMembers().find(({ id }) => id === node);
+    if (member === undefined || member.status === "dead" || member.status === "left") return true;
+    try {
+      return !(await this.#ports.peers.call(node, methods.keepsVolume, { volume }, requestTimeoutMs)).isKept;
+    } catch {
+      return false;
+    }
+  }
+
+  /** Builds a record that assigns the volume to this node. */
+  #here(volume: SharedVolume, epoch: number): VolumeHome {
+    const alive = this.#ports.membership.allKnownMembers().filter(({ status }) => status === "alive").length;
+    return {
+      volume,
+      node: this.#self,
+      epoch,
+      reach: Math.min(alive, reachMax),
+      isMade: false,
+      isGivenUp: false,
+    };
+  }
+
+  #seesMajority(): boolean {
+    const fleet = this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
+    return fleet.filter(({ status }) => status === "alive").length * 2 > fleet.length;
+  }
+
+  #nameOf(node: NodeId): string {
+    return this.#ports.membership.allKnownMembers().find(({ id }) => id === node)?.name ?? node.slice(0, 8);
+  }
+}
+
+function refOf(volume: SharedVolume): RecordRef<"volume-home"> {
+  return { kind: "volume-home", key: volumeIdOf(volume) };
+}
+
+function failure(volume: SharedVolume, detail: string): VolumeError {
+  return new VolumeError(`${volume} cannot be created: ${detail}`, { code: "failed", volume, detail });
+}

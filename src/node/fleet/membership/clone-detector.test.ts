@@ -1,0 +1,54 @@
+import { expect, test } from "bun:test";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { TransportError } from "../../../ports/transport.ts";
+import { CloneDetector } from "./clone-detector.ts";
+
+const id = "a".repeat(32);
+
+/** Creates one of two machines with the same identity, with an uptime of `upForMs`. */
+function machine(address: string, upForMs: number, call: (payload: Uint8Array) => Uint8Array) {
+  const said: string[] = [];
+  let now = 0;
+  const clock: Clock = { now: () => now, wallMs: () => now, at: () => () => {} };
+  const say = (message: string): void => void said.push(message);
+  const logger: Logger = { error: say, warn: say, info: say, debug: () => {}, child: () => logger };
+  const twins = new CloneDetector(
+    {
+      clock,
+      logger,
+      transport: { call: async (_to, _method, payload) => call(payload) },
+      isCopy: (of) => said.push(`copy of ${of}`),
+      isOriginal: () => said.push("original"),
+    },
+    { id, addresses: [address] },
+  );
+  now = upForMs;
+  return { twins, said };
+}
+
+test.each([
+  ["the one that started later", 60_000, 5_000, "second"],
+  ["the one that started later, whoever asks", 5_000, 60_000, "first"],
+  ["of two that started together, that with the greater address", 5_000, 5_900, "second"],
+] as const)("the copy is %s", async (_what, firstMs, secondMs, copy) => {
+  const second = machine("b:1", secondMs, () => new Uint8Array());
+  const first = machine("a:1", firstMs, (payload) => second.twins.respond(id, payload));
+  await first.twins.check(["b:1"]);
+  const [ended, stays] = copy === "first" ? [first, second] : [second, first];
+  expect(ended.said).toEqual([`copy of ${copy === "first" ? "b:1" : "a:1"}`]);
+  expect(stays.said).toEqual([expect.stringContaining("it is a copy of this one"), "original"]);
+});
+
+test("nothing is reported when no other machine responds", async () => {
+  const gone = machine("a:1", 1, () => {
+    throw new TransportError("failed", { code: "unreachable", peer: id });
+  });
+  await gone.twins.check(["b:1"]);
+  expect(gone.said).toEqual([]);
+});
+
+test("a request from a machine with a different identity is refused", () => {
+  const { twins } = machine("a:1", 1, () => new Uint8Array());
+  expect(() => twins.respond("b".repeat(32), new Uint8Array())).toThrow("the same identity");
+});

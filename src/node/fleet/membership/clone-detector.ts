@@ -1,0 +1,111 @@
+/**
+ * Detection of cloned machines. If a machine is cloned with its agent's data, two machines have one identity,
+ * and each sees its own ID gossiped with a foreign address. They compare uptimes, and the one that started
+ * later is the copy and exits. Otherwise votes, promises and reports from two machines under one ID would
+ * make every cohort with that member unsafe.
+ */
+import * as v from "valibot";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { type Address, type Transport } from "../../../ports/transport.ts";
+import { decodeAs, encode } from "../../../wire/codec.ts";
+
+/** This RPC is sent only to a machine with this node's own identity. */
+export const cloneCheckMethod = "fleet.twin";
+
+const timeoutMs = 1_000;
+/** Uptimes that differ by less than this count as equal, and the address breaks the tie. */
+const uptimeToleranceMs = 2_000;
+
+const startSchema = v.object({ address: v.string(), upForMs: v.number() });
+const verdictSchema = v.object({ isCopy: v.boolean() });
+type Start = v.InferOutput<typeof startSchema>;
+
+export interface CloneDetectorPorts {
+  readonly transport: Pick<Transport, "call">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Called if this machine is a copy of the machine at the given address. */
+  readonly isCopy: (of: Address) => void;
+  /** Called if this machine is the original, which must then override what the copy has gossiped. */
+  readonly isOriginal: () => void;
+}
+
+export class CloneDetector {
+  readonly #ports: CloneDetectorPorts;
+  readonly #self: { readonly id: NodeId; readonly address: Address };
+  readonly #startedAt: number;
+  #isChecking = false;
+  #isCopy = false;
+
+  constructor(
+    ports: CloneDetectorPorts,
+    options: { readonly id: NodeId; readonly addresses: readonly Address[] },
+  ) {
+    this.#ports = ports;
+    this.#self = { id: options.id, address: options.addresses[0] ?? "" };
+    this.#startedAt = ports.clock.now();
+  }
+
+  /** True if this machine is the copy, or a check is still in progress. */
+  get mayBeCopy(): boolean {
+    return this.#isCopy || this.#isChecking;
+  }
+
+  /**
+   * Checks addresses at which gossip reports this node. Usually they are just its old addresses, where no
+   * machine or a different one responds. Never rejects.
+   */
+  async check(addresses: readonly Address[]): Promise<void> {
+    if (this.#isChecking) return;
+    this.#isChecking = true;
+    const { transport, logger } = this.#ports;
+    try {
+      const own = encode(this.#start());
+      const respond = await transport.call({ id: this.#self.id, addresses }, cloneCheckMethod, own, {
+        timeoutMs,
+      });
+      this.#settle(decodeAs(verdictSchema, respond).isCopy, addresses[0] ?? "");
+    } catch (error) {
+      logger.debug("no other machine with this identity", { at: addresses.join(", "), error: String(error) });
+    } finally {
+      this.#isChecking = false;
+    }
+  }
+
+  /** Handles the other machine's check. The response says whether the caller is the copy. */
+  respond(from: NodeId, payload: Uint8Array): Uint8Array {
+    if (from !== this.#self.id)
+      throw new Error("only a machine with the same identity may send this request");
+    const other = decodeAs(startSchema, payload);
+    const isCopy = isFirst(this.#start(), other);
+    this.#settle(!isCopy, other.address);
+    return encode({ isCopy });
+  }
+
+  #start(): Start {
+    return { address: this.#self.address, upForMs: this.#ports.clock.now() - this.#startedAt };
+  }
+
+  #settle(isCopy: boolean, other: Address): void {
+    const { logger } = this.#ports;
+    if (isCopy) {
+      if (!this.#isCopy) this.#ports.isCopy(other);
+      this.#isCopy = true;
+      return;
+    }
+    logger.warn(
+      "another machine runs with this node's identity: it is a copy of this one, and is told to shut down",
+      {
+        at: other,
+      },
+    );
+    this.#ports.isOriginal();
+  }
+}
+
+function isFirst(own: Start, other: Start): boolean {
+  const earlierMs = own.upForMs - other.upForMs;
+  return Math.abs(earlierMs) > uptimeToleranceMs ? earlierMs > 0 : own.address < other.address;
+}

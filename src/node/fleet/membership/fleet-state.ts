@@ -1,0 +1,131 @@
+/**
+ * Pure conversions: membership records to the fleet state that cohorts receive, and this node's state to
+ * gossip metadata.
+ */
+import type { Candidate, Members, NamedNode } from "../../../core/cohort/messages.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { MemberCondition, MemberMeta, MemberRecord } from "../../../model/fleet/member.ts";
+import { marksBytesMax, type NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import { isBehind, isOutdated } from "../../../model/fleet/protocol.ts";
+import type { Resources } from "../../../model/deployment/spec.ts";
+import type { AgentOptions } from "../../options.ts";
+import { bytesOf } from "../node-settings/own-labels.ts";
+
+/** Free memory is gossiped in steps of this size, so that small changes cause no gossip. */
+const memoryStepBytes = 16 * 1024 * 1024;
+
+/**
+ * Returns the member with its effective status. A stalled member counts as suspect, and as dead once it
+ * reports `lost`. Probes alone would report it as alive forever.
+ */
+export function withEffectiveStatus<Found extends MemberRecord | undefined>(
+  member: Found,
+  self: NodeId,
+): Found {
+  if (member === undefined || member.id === self || member.status !== "alive") return member;
+  const { condition } = member.meta;
+  if (condition === "lost") return { ...member, status: "dead" };
+  return condition === "stalled" ? { ...member, status: "suspect" } : member;
+}
+
+export interface OwnState {
+  readonly self: NodeId;
+  readonly condition: MemberCondition | undefined;
+  readonly marks: NodeMarks;
+  /** Forgotten nodes. Membership may have no record of them, while a cohort still counts them as voters. */
+  readonly forgotten: readonly Pick<NamedNode, "id" | "name">[];
+  readonly lastHeardMs?: (id: NodeId) => number | undefined;
+}
+
+/**
+ * Builds the fleet state for cohorts. Members that left count as dead, so that their replicas are
+ * rescheduled. This node's condition comes from `own`, because it may be unable to gossip it.
+ */
+export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): Members {
+  const alive: Candidate[] = [];
+  const suspect: NamedNode[] = [];
+  const dead: NamedNode[] = [];
+  for (const { id, name, status, meta } of members.map((member) => withEffectiveStatus(member, own.self))) {
+    const zone = meta.zone === undefined ? {} : { zone: meta.zone };
+    const [, protocol] = meta.protocolVersions;
+    // Omit the protocol of an outdated node, so that it does not hold back any feature.
+    const node = { id, name, ...(isOutdated(protocol) ? {} : { protocol }), ...zone };
+    const free = { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes };
+    const condition = id === own.self ? own.condition : meta.condition;
+    const marks = id === own.self ? own.marks : meta;
+    if (status === "alive")
+      alive.push({
+        ...node,
+        free,
+        ...capacityOf(meta),
+        ...(meta.promises === undefined ? {} : { promises: meta.promises }),
+        ...(meta.architecture === undefined ? {} : { architecture: meta.architecture }),
+        ...(marks.labels === undefined
+          ? {}
+          : { marks: { labels: marks.labels, taints: marks.taints ?? [] } }),
+        ...(condition === "leaving" || condition === "draining" ? { isLeaving: true } : {}),
+        ...(condition === "cordoned" || condition === "draining" ? { isClosed: true } : {}),
+        ...(meta.life === undefined ? {} : { life: meta.life }),
+      });
+    else if (status === "suspect")
+      suspect.push({ ...node, ...(meta.condition === "stalled" ? { isStalled: true } : {}) });
+    else
+      dead.push({ ...node, ...(status === "left" ? { hasLeft: true } : heardField(own.lastHeardMs?.(id))) });
+  }
+  const known = new Set(members.map(({ id }) => id));
+  for (const { id, name } of own.forgotten) if (!known.has(id)) dead.push({ id, name, hasLeft: true });
+  const forgotten = new Set(own.forgotten.map(({ id }) => id));
+  return {
+    alive,
+    suspect,
+    dead: dead.map((node) => (forgotten.has(node.id) ? { ...node, isForgotten: true } : node)),
+  };
+}
+
+function heardField(heardMs: number | undefined): { readonly heardMs?: number } {
+  return heardMs === undefined ? {} : { heardMs };
+}
+
+function capacityOf({ capacityCpuMillis, capacityMemoryBytes }: MemberMeta): Pick<Candidate, "capacity"> {
+  if (capacityCpuMillis === undefined || capacityMemoryBytes === undefined) return {};
+  return { capacity: { cpuMillis: capacityCpuMillis, memoryBytes: capacityMemoryBytes } };
+}
+
+/**
+ * Returns the names of the members that do not support a protocol version. Members that left are ignored,
+ * because they would return as new members, and so are outdated ones, which do not participate.
+ */
+export function membersBehind(members: readonly MemberRecord[], version: number): readonly string[] {
+  return members
+    .filter(({ status, meta }) => status !== "left" && isBehind(meta.protocolVersions[1], version))
+    .map(({ name }) => name)
+    .toSorted();
+}
+
+/** Returns the labels and taints to gossip, or nothing if they do not fit in a datagram. */
+export function gossipedMarks(marks: NodeMarks): Pick<MemberMeta, "labels" | "taints"> {
+  if (bytesOf(marks) > marksBytesMax) return {};
+  const { labels, taints } = marks;
+  return { labels, ...(taints.length === 0 ? {} : { taints }) };
+}
+
+export function gossipedMeta(
+  { version, architecture, zone, capacity, protocolVersions }: AgentOptions,
+  free: Resources,
+  more: Pick<
+    MemberMeta,
+    "labels" | "taints" | "promises" | "condition" | "block" | "wireguard" | "keys" | "life"
+  > = {},
+): MemberMeta {
+  return {
+    version,
+    architecture,
+    ...(zone === undefined ? {} : { zone }),
+    capacityCpuMillis: capacity.cpuMillis,
+    capacityMemoryBytes: capacity.memoryBytes,
+    freeCpuMillis: free.cpuMillis,
+    freeMemoryBytes: Math.floor(free.memoryBytes / memoryStepBytes) * memoryStepBytes,
+    ...more,
+    protocolVersions,
+  };
+}

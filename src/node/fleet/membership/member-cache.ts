@@ -1,0 +1,92 @@
+/**
+ * The on-disk cache of members. With it a restarted node finds its fleet again and knows which members are
+ * missing.
+ */
+import type { NodeId } from "../../../model/ids.ts";
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { Store } from "../../../ports/store.ts";
+import { encode } from "../../../wire/codec.ts";
+
+export interface MemberCachePorts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly store: Pick<Store, "commit">;
+}
+
+const retryMs = 1_000;
+
+export class MemberCache {
+  readonly #ports: MemberCachePorts;
+  /** The stored form of each member, to skip writes that change nothing. */
+  readonly #written = new Map<NodeId, string>();
+  /**
+   * Failed writes to retry, such as on a full disk. Undefined means a deletion. A retry is needed because a
+   * lost member may never be gossiped again.
+   */
+  readonly #unwritten = new Map<NodeId, MemberRecord | undefined>();
+  #cancel = (): void => {};
+
+  constructor(ports: MemberCachePorts) {
+    this.#ports = ports;
+  }
+
+  close(): void {
+    this.#cancel();
+  }
+
+  write(member: MemberRecord): void {
+    const { id, name, addresses, meta } = member;
+    // Only durable fields trigger a write. Free resources change constantly and are stale after a restart.
+    // The protocol version matters because an older member holds back features even while it is off. Labels
+    // decide which replicas may wait for the member, and the metrics address keeps it a Prometheus target.
+    const { protocolVersions, isNew, labels, taints, zone, metricsListen } = meta;
+    const durableFields = JSON.stringify([
+      name,
+      addresses,
+      protocolVersions,
+      isNew,
+      labels,
+      taints,
+      zone,
+      metricsListen,
+    ]);
+    if (this.#written.get(id) === durableFields) return;
+    this.#written.set(id, durableFields);
+    this.#unwritten.delete(id);
+    this.#commit(id, member);
+  }
+
+  remove(id: NodeId): void {
+    this.#written.delete(id);
+    this.#unwritten.delete(id);
+    this.#commit(id, undefined);
+  }
+
+  #commit(id: NodeId, member: MemberRecord | undefined): void {
+    const { store, logger } = this.#ports;
+    const at = { table: "members", key: id } as const;
+    this.#unwritten.delete(id);
+    const durableFields = this.#written.get(id);
+    store
+      .commit([
+        member === undefined ? { kind: "delete", ...at } : { kind: "put", ...at, value: encode(member) },
+      ])
+      .catch((error: unknown) => {
+        if (this.#unwritten.size === 0)
+          logger.warn("failed to write the member cache", { error: String(error) });
+        if (this.#written.get(id) !== durableFields) return;
+        this.#unwritten.set(id, member);
+        this.#writeLater();
+      });
+  }
+
+  #writeLater(): void {
+    const { clock } = this.#ports;
+    this.#cancel();
+    this.#cancel = clock.at(clock.now() + retryMs, () => {
+      for (const [id, member] of [...this.#unwritten]) this.#commit(id, member);
+    });
+  }
+}

@@ -1,0 +1,45 @@
+/** Logging of membership events. */
+import type { MembershipEvent } from "../../../core/membership/protocol.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Logger } from "../../../ports/logger.ts";
+
+export function logMembership(logger: Logger, event: MembershipEvent, nameOf: (id: NodeId) => string): void {
+  switch (event.kind) {
+    case "member-dead":
+      logger.warn("member is dead", {
+        member: event.member.id,
+        name: event.member.name,
+        reason: event.detection.reason,
+        suspectedForMs: Math.round(event.detection.suspectedForMs),
+      });
+      return;
+    case "member-joined":
+    case "member-left":
+      logger.info(event.kind === "member-joined" ? "member joined" : "member left", {
+        member: event.member.id,
+        name: event.member.name,
+      });
+      return;
+    case "member-cut-off":
+      logger.warn("no direct connection to a member: relaying through another one", {
+        member: event.member.id,
+        name: event.member.name,
+        through: nameOf(event.through),
+      });
+      return;
+    case "member-reached":
+      logger.info("direct connection to a member restored", {
+        member: event.member.id,
+        name: event.member.name,
+      });
+      return;
+    case "self-paused":
+      logger.warn("this node was paused", { lateMs: Math.round(event.lateMs) });
+      return;
+    case "message-rejected":
+      logger.debug("message rejected", { from: event.from, reason: event.reason });
+      return;
+    default:
+      logger.debug(event.kind, "member" in event ? { member: event.member.id } : {});
+  }
+}

@@ -1,0 +1,478 @@
+/**
+ * The driver of the membership state machine. It sends datagrams, full-state exchanges and stream probes over
+ * the transport, and keeps a small cache on disk so that a restarted node finds its fleet again.
+ *
+ * Membership has its own turn, so that a slow disk cannot make this node look dead.
+ */
+import type { Instant } from "../../../core/machine.ts";
+import { createRng } from "../../../core/rng.ts";
+import { MembershipMachine } from "../../../core/membership/machine.ts";
+import type {
+  FullState,
+  MembershipEffect,
+  MembershipEvent,
+  MembershipInput,
+  Message,
+} from "../../../core/membership/protocol.ts";
+import type { MembershipOptions } from "../../../core/membership/options.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { MemberMeta, MemberRecord } from "../../../model/fleet/member.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { Store } from "../../../ports/store.ts";
+import { TransportError, type Address, type PeerAddress, type Transport } from "../../../ports/transport.ts";
+import { decodeAs, encode } from "../../../wire/codec.ts";
+import { decodeMembership, encodeMembership } from "../../../wire/membership-datagram.ts";
+import { fullStateSchema } from "../../../wire/membership.ts";
+import { Deaths } from "./deaths.ts";
+import { FormerAddresses } from "./former-addresses.ts";
+import { withUniqueNames } from "./unique-names.ts";
+import { MemberCache } from "./member-cache.ts";
+import { logMembership } from "./membership-log.ts";
+import { Newcomer } from "./newcomer.ts";
+import { Outdated } from "./outdated.ts";
+import { MachineLane } from "../../turn/machine-lane.ts";
+import { Turn, type Work } from "../../turn/turn.ts";
+
+export const pushPullMethod = "membership.push-pull";
+const pushPullTimeoutMs = 1_000;
+/**
+ * Interval at which a node checks its own addresses, which change when a DHCP lease expires or a cable is
+ * moved.
+ */
+const addressesPauseMs = 5_000;
+/** Equals the maximum number of members in a full state, and in a key rotation. */
+const knownNodesMax = 8_192;
+/** A node that meets no member within this time assumes that it is the only one left. */
+const searchMs = 10_000;
+
+export interface MembershipPorts {
+  readonly transport: Transport;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly store: Store;
+}
+
+export interface MemberOptions {
+  readonly id: NodeId;
+  readonly name: string;
+  readonly addresses: readonly Address[];
+  readonly meta: MemberMeta;
+  readonly seed: number;
+  readonly membership: MembershipOptions;
+  /** Machines that need a factor above 1 also respond slowly to RPCs. */
+  readonly failureTimeoutFactor?: number | undefined;
+}
+
+/**
+ * Extra RPC timeout per unit of the factor above 1. It equals the shortest timeouts, so those scale with the
+ * factor.
+ */
+const leewayPerFactorMs = 400;
+
+export type MembershipListener = (event: MembershipEvent) => void;
+
+export class Membership {
+  readonly deaths: Deaths;
+  readonly former: FormerAddresses;
+  readonly outdated: Outdated;
+  readonly #ports: MembershipPorts;
+  readonly #options: MemberOptions;
+  readonly #machine: MembershipMachine;
+  readonly #turn: Turn;
+  readonly #lane: MachineLane<MembershipInput, MembershipEffect>;
+  readonly #listeners: MembershipListener[] = [];
+  /** The node ID at each join address, learned from an invite or from the cache. */
+  readonly #seeds = new Map<Address, NodeId>();
+  readonly #replies = new Map<number, (state: FullState) => void>();
+  #nextRequest = 1;
+  /** Members known from an earlier agent run. */
+  readonly #remembered = new Map<NodeId, MemberRecord>();
+  /**
+   * Names, by ID, of the members that may come back: those on disk, and those that have left since this node
+   * started.
+   */
+  readonly #met = new Map<NodeId, string>();
+  readonly #lastDatagramAt = new Map<NodeId, Instant>();
+  readonly #newcomer: Newcomer;
+  readonly #cache: MemberCache;
+  readonly #ban = new Set<NodeId>();
+  #refusal: string | undefined;
+  /** The last refusal that was logged, so that each is logged only once. */
+  #loggedRefusal: string | undefined;
+  #startedAt = 0;
+  #isJoining = false;
+  #isResumed = false;
+  #hasMet = false;
+  #leftWaiters: (() => void)[] = [];
+  #cancelWarning = (): void => {};
+  #cancelWatch = (): void => {};
+
+  constructor(ports: MembershipPorts, options: MemberOptions) {
+    this.#ports = ports;
+    this.#options = options;
+    this.#machine = new MembershipMachine(
+      {
+        id: options.id,
+        name: options.name,
+        addresses: options.addresses,
+        meta: options.meta,
+        rng: createRng(options.seed),
+      },
+      options.membership,
+    );
+    this.deaths = new Deaths(ports.clock);
+    this.#cache = new MemberCache(ports);
+    this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
+    this.#newcomer = new Newcomer({
+      ...ports,
+      others: () => this.allKnownMembers().filter(({ id }) => id !== options.id),
+    });
+    this.former = new FormerAddresses({
+      ...ports,
+      members: () => this.members(),
+      join: (peer) => this.join([peer], []),
+    });
+    this.#turn = new Turn(ports);
+    this.#lane = new MachineLane(
+      { turn: this.#turn, clock: ports.clock },
+      {
+        machine: this.#machine,
+        timeout: { kind: "timeout" },
+        work: (effect) => this.#work(effect),
+      },
+    );
+  }
+
+  start(): void {
+    this.#startedAt = this.#ports.clock.now();
+    this.#lane.feed({ kind: "start" });
+    this.#watchAddresses(this.#ports.transport.addresses());
+  }
+
+  /** Polls the local addresses and gossips changes. Until then, other nodes keep using the old ones. */
+  #watchAddresses(known: readonly Address[]): void {
+    const { clock, transport, logger } = this.#ports;
+    this.#cancelWatch = clock.at(clock.now() + addressesPauseMs, () => {
+      const now = transport.addresses();
+      const isCutOff = now.every((address) => /^(127\.|\[::1\])/.test(address));
+      const hasMoved = !isCutOff && now.join() !== known.join();
+      if (hasMoved) {
+        logger.info("this node's addresses have changed", { from: known.join(", "), to: now.join(", ") });
+        this.#lane.feed({ kind: "update-addresses", addresses: now });
+      }
+      this.#watchAddresses(hasMoved ? now : known);
+    });
+  }
+
+  /**
+   * Joins through any of `seeds`, or through any fleet member at one of `places`. Retries until one responds.
+   */
+  join(seeds: readonly PeerAddress[], places: readonly Address[]): void {
+    const others = seeds.filter(({ id }) => id !== this.#options.id);
+    for (const { id, addresses } of others) for (const address of addresses) this.#seeds.set(address, id);
+    const elsewhere = places.filter((address) => !this.#options.addresses.includes(address));
+    const addresses = [...new Set([...this.#seeds.keys(), ...elsewhere])];
+    if (addresses.length === 0) return;
+    this.#isJoining = true;
+    this.#lane.feed({ kind: "join", addresses });
+    const members = others.map(({ id, addresses: [address = ""] }) => ({ id, address }));
+    this.#lane.feed({ kind: "remember", members });
+  }
+
+  /** Loads the members that an earlier agent run stored, and joins through them. */
+  async resume(
+    written: readonly MemberRecord[],
+    seeds: readonly PeerAddress[],
+    places: readonly Address[],
+  ): Promise<void> {
+    await this.#newcomer.start(written.length === 0 && seeds.length + places.length > 0);
+    const members = written.filter(({ id }) => !this.#ban.has(id));
+    for (const member of members) {
+      this.#remembered.set(member.id, member);
+      this.#met.set(member.id, member.name);
+    }
+    this.join([...seeds, ...members], places);
+    this.#isResumed = true;
+    if (places.length > 0) this.#warnIfJoinFails(places);
+    await this.former.start();
+  }
+
+  /**
+   * Logs a warning if the join fails, because the user otherwise sees the node run alone without explanation.
+   */
+  #warnIfJoinFails(places: readonly Address[]): void {
+    const { clock, logger } = this.#ports;
+    this.#cancelWarning = clock.at(clock.now() + searchMs, () => {
+      if (!this.#hasMet)
+        logger.warn("no member of this node's fleet responds at the join addresses", {
+          addresses: places.join(", "),
+        });
+    });
+  }
+
+  /** Announces that this node leaves. Resolves once that has been gossiped often enough. */
+  async leave(): Promise<void> {
+    await new Promise<void>((resolve) => {
+      this.#leftWaiters.push(resolve);
+      this.#lane.feed({ kind: "leave" });
+    });
+  }
+
+  /** True if this node belongs to a fleet, has met no member since it started, and has not timed out yet. */
+  get isSearching(): boolean {
+    return this.#isJoining && !this.#hasMet && this.#ports.clock.now() - this.#startedAt < searchMs;
+  }
+
+  /** True if this node joined recently and may not have received the fleet's records yet. */
+  get isNew(): boolean {
+    return this.#newcomer.isNew;
+  }
+
+  /** The reason why a member refuses this node. Undefined once a member accepts it. */
+  get refusal(): string | undefined {
+    return this.#refusal;
+  }
+
+  /** True once the search for members after a start is over. */
+  get isSettled(): boolean {
+    return this.#isResumed && !this.isSearching;
+  }
+
+  /**
+   * Returns all members, plus those from an earlier agent run that gossip has not mentioned since. After a
+   * fleet-wide power failure, only the cache shows which machines did not come back.
+   */
+  allKnownMembers(): readonly MemberRecord[] {
+    const waitedMs = this.#ports.clock.now() - this.#startedAt;
+    const isForgotten = waitedMs > this.#options.membership.forgetAfterMs;
+    const cachedOnly = [...this.#remembered.values()]
+      .filter(({ id }) => !isForgotten && this.#machine.member(id) === undefined)
+      .map((earlier) => ({
+        ...earlier,
+        status: waitedMs < searchMs ? ("suspect" as const) : ("dead" as const),
+      }));
+    return withUniqueNames([...this.outdated.allCounted(this.#machine.members()), ...cachedOnly]);
+  }
+
+  /**
+   * The time at which cached members that gossip has not mentioned start to count as dead. No event signals
+   * this.
+   */
+  get cachedMembersDeadAt(): Instant {
+    const at = this.#startedAt + searchMs;
+    return this.#ports.clock.now() < at && this.#remembered.size > 0 ? at : Infinity;
+  }
+
+  /** Returns one member from `allKnownMembers`. */
+  remembered(id: NodeId): MemberRecord | undefined {
+    return this.allKnownMembers().find((member) => member.id === id);
+  }
+
+  /** Bans these nodes, regardless of gossip and of the member cache. */
+  ban(ids: readonly NodeId[]): void {
+    for (const id of ids) {
+      this.#ban.add(id);
+      this.#remembered.delete(id);
+      this.#met.delete(id);
+      for (const [address, seed] of this.#seeds) if (seed === id) this.#seeds.delete(address);
+      this.#forget(id);
+    }
+    this.#lane.feed({ kind: "shut-out", ids });
+  }
+
+  /** Returns all nodes that may come back, including those that gossip has dropped. */
+  knownNodes(): readonly { readonly id: NodeId; readonly name: string }[] {
+    const all = [...this.#met, ...this.allKnownMembers().map(({ id, name }) => [id, name] as const)];
+    return [...new Map(all)].map(([id, name]) => ({ id, name }));
+  }
+
+  close(): void {
+    this.#cancelWarning();
+    this.#cancelWatch();
+    this.#cache.close();
+    this.#newcomer.close();
+    this.former.close();
+    this.#lane.close();
+  }
+
+  listen(listener: MembershipListener): void {
+    this.#listeners.push(listener);
+  }
+
+  /** Returns all known members, including this node. */
+  members(): readonly MemberRecord[] {
+    return withUniqueNames(this.outdated.allCounted(this.#machine.members()));
+  }
+
+  member(id: NodeId): MemberRecord | undefined {
+    return this.members().find((member) => member.id === id);
+  }
+
+  /** Returns one member cheaply. Unlike `member`, it does not disambiguate duplicate names. */
+  record(id: NodeId): MemberRecord | undefined {
+    return this.outdated.counted(this.#machine.member(id));
+  }
+
+  /** Returns the time of the last datagram received directly from the node. */
+  lastDatagramAt(id: NodeId): Instant | undefined {
+    return this.#lastDatagramAt.get(id);
+  }
+
+  /** Returns a node's addresses, unless it is unknown or outdated. */
+  peer(id: NodeId): PeerAddress | undefined {
+    const member = this.#machine.member(id);
+    return member === undefined || this.outdated.has(id) ? undefined : { id, addresses: member.addresses };
+  }
+
+  /** Returns a relay node, if this node cannot reach `id` directly. */
+  through(id: NodeId): PeerAddress | undefined {
+    return this.#machine.relayFor(id);
+  }
+
+  /**
+   * Returns the extra timeout for a member compared with a local network. Without `id`, returns it for the
+   * most distant member.
+   */
+  leewayMs(id?: NodeId): number {
+    const { failureTimeoutFactor = 1 } = this.#options;
+    return this.#machine.leewayMs(id) + (failureTimeoutFactor - 1) * leewayPerFactorMs;
+  }
+
+  /** Returns true if other nodes reach the member but this node does not. */
+  isCutOff(id: NodeId): boolean {
+    return this.#machine.isCutOff(id);
+  }
+
+  /** Calls `done` once this node's own record has the new metadata. */
+  updateMeta(meta: MemberMeta, done: () => void): void {
+    this.#lane.feed({ kind: "update-meta", meta });
+    this.#turn.enqueue(done);
+  }
+
+  receiveDatagram(from: Address, payload: Uint8Array): void {
+    // When the queue is full, drop the new datagram, as a full socket buffer would.
+    if (this.#turn.isFull) return;
+    let message: Message;
+    try {
+      message = decodeMembership(payload);
+    } catch (error) {
+      this.#ports.logger.debug("datagram rejected", { from, reason: String(error) });
+      return;
+    }
+    this.#lastDatagramAt.set(message.from.id, this.#ports.clock.now());
+    this.#lane.feed({ kind: "datagram", from, message: this.outdated.message(message) });
+  }
+
+  /** Handles another member's full state, and responds with this node's. */
+  async receivePushPull(payload: Uint8Array): Promise<Uint8Array> {
+    const theirs = this.outdated.state(decodeAs(fullStateSchema, payload));
+    this.#hasMet = true;
+    this.#refusal = undefined;
+    const requestId = this.#nextRequest++;
+    const ours = await new Promise<FullState>((resolve) => {
+      this.#replies.set(requestId, resolve);
+      this.#lane.feed({ kind: "push-pull-request", requestId, state: theirs });
+    });
+    return encode(ours);
+  }
+
+  #work(effect: MembershipEffect): Work {
+    return { kind: "do", run: () => this.#runEffect(effect) };
+  }
+
+  #runEffect(effect: MembershipEffect): void {
+    switch (effect.kind) {
+      case "send":
+        this.#ports.transport.datagram(effect.to, encodeMembership(effect.message));
+        return;
+      case "push-pull":
+        void this.#pushPull(effect.to, effect.member, effect.state);
+        return;
+      case "push-pull-reply":
+        this.#replies.get(effect.requestId)?.(effect.state);
+        this.#replies.delete(effect.requestId);
+        return;
+      case "stream-probe":
+        void this.#probe(effect.member, effect.addresses, effect.timeoutMs);
+        return;
+      case "event":
+        this.#publish(effect.event);
+        return;
+    }
+  }
+
+  async #pushPull(to: Address, member: NodeId | undefined, state: FullState): Promise<void> {
+    const { transport } = this.#ports;
+    const id =
+      member ?? this.#seeds.get(to) ?? (await transport.whoIsAt(to, { timeoutMs: pushPullTimeoutMs }));
+    if (id === undefined || id === this.#options.id) return;
+    try {
+      const answer = await transport.call({ id, addresses: [to] }, pushPullMethod, encode(state), {
+        timeoutMs: pushPullTimeoutMs,
+      });
+      this.#hasMet = true;
+      this.#refusal = undefined;
+      const theirs = this.outdated.state(decodeAs(fullStateSchema, answer));
+      this.#lane.feed({ kind: "push-pull-response", state: theirs });
+    } catch (error) {
+      // The address may have been reassigned to another machine, so the next attempt looks up the node ID
+      // again.
+      if (error instanceof TransportError && error.info.code === "identity") this.#seeds.delete(to);
+      this.#noteRefusal(error);
+      // The state machine retries automatically, so it need not be told about the failure.
+      this.#ports.logger.debug("state exchange failed", { to, error: String(error) });
+    }
+  }
+
+  /**
+   * Logs why a member refuses this node. A forgotten machine would otherwise get no responses and no
+   * explanation.
+   */
+  #noteRefusal(error: unknown): void {
+    const reason =
+      error instanceof TransportError && error.info.code === "identity" ? error.info.verdict : undefined;
+    if (reason === undefined) return;
+    if (reason !== this.#loggedRefusal)
+      this.#ports.logger.warn("a member of the fleet refuses this node", { reason });
+    this.#refusal = this.#loggedRefusal = reason;
+  }
+
+  async #probe(member: NodeId, addresses: readonly Address[], timeoutMs: number): Promise<void> {
+    const outcome = await this.#ports.transport.probe({ id: member, addresses }, { timeoutMs });
+    this.#lane.feed({ kind: "stream-probe-result", member, outcome });
+  }
+
+  #publish(event: MembershipEvent): void {
+    logMembership(this.#ports.logger, event, (id) => this.#machine.member(id)?.name ?? id);
+    if ("member" in event) this.outdated.note(event.member);
+    // The state machine now tracks this member, and decides when to drop it.
+    if ("member" in event) this.#remembered.delete(event.member.id);
+    if (event.kind === "member-joined" || event.kind === "member-updated") this.#remember(event.member);
+    if ("member" in event) this.deaths.note(event.member, this.#lastDatagramAt.get(event.member.id));
+    if (event.kind === "member-left") this.#forget(event.member.id);
+    if (event.kind === "member-given-up") {
+      this.#met.delete(event.id);
+      this.#forget(event.id);
+    }
+    if (event.kind === "self-left") {
+      for (const resolve of this.#leftWaiters) resolve();
+      this.#leftWaiters = [];
+    }
+    for (const listener of this.#listeners) listener(event);
+  }
+
+  #remember(member: MemberRecord): void {
+    if (member.id === this.#options.id) return;
+    this.#met.set(member.id, member.name);
+    const [first] = this.#met.keys();
+    if (first !== undefined && this.#met.size > knownNodesMax) this.#met.delete(first);
+    this.#cache.write(member);
+  }
+
+  #forget(id: NodeId): void {
+    this.deaths.forget(id);
+    this.#lastDatagramAt.delete(id);
+    this.#cache.remove(id);
+  }
+}

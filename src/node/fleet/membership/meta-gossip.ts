@@ -1,0 +1,130 @@
+/**
+ * Gossip of this node's metadata. Changes of free resources are debounced and deduplicated. A change of
+ * condition, such as leaving or a stall, is sent immediately.
+ */
+import type { Resources } from "../../../model/deployment/spec.ts";
+import {
+  usualBlocks,
+  type MemberCondition,
+  type MemberMeta,
+  type HostNetworkMeta,
+} from "../../../model/fleet/member.ts";
+import type { NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Entropy } from "../../../ports/entropy.ts";
+import { gossipedMeta, gossipedMarks } from "./fleet-state.ts";
+import type { Membership } from "./membership.ts";
+import type { AgentOptions } from "../../options.ts";
+
+/** Free resources are gossiped at most this often. */
+const debounceMs = 1_000;
+
+export interface MetaGossipPorts {
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly free: () => Resources;
+  readonly marks: () => NodeMarks;
+  /** How many replicas are promised here. */
+  readonly promises: () => number;
+  readonly gossip: (meta: MemberMeta) => void;
+  readonly membership: Pick<Membership, "isNew">;
+}
+
+export class MetaGossip {
+  readonly #ports: MetaGossipPorts;
+  readonly #options: AgentOptions;
+  #cancel: (() => void) | undefined;
+  #lastGossiped = "";
+  #condition: MemberCondition | undefined;
+  #block: number | undefined;
+  #wireguard: string | undefined;
+  #surroundings: HostNetworkMeta = {};
+  #keys: string | undefined;
+  /** A random boot ID that identifies this agent run. */
+  readonly #bootId: number;
+  #isClosed = false;
+
+  constructor(ports: MetaGossipPorts, options: AgentOptions) {
+    this.#ports = ports;
+    this.#options = options;
+    this.#bootId = new DataView(ports.entropy.bytes(4).slice().buffer).getUint32(0);
+  }
+
+  /** Schedules a debounced update after reservations or members have changed. */
+  changed(): void {
+    if (this.#cancel !== undefined || this.#isClosed) return;
+    const { clock } = this.#ports;
+    this.#cancel = clock.at(clock.now() + debounceMs, () => {
+      this.#cancel = undefined;
+      this.#gossip();
+    });
+  }
+
+  /**
+   * Gossips immediately after the condition, labels or taints have changed. Undefined clears the condition.
+   */
+  setCondition(condition: MemberCondition | undefined): void {
+    if (this.#isClosed) return;
+    this.#condition = condition;
+    this.#gossip();
+  }
+
+  /** Sets the block of the fleet's address range that this node claims, or undefined if it has none. */
+  setBlock(block: number | undefined): void {
+    if (block === this.#block || this.#isClosed) return;
+    this.#block = block;
+    this.#gossip();
+  }
+
+  /**
+   * Sets the WireGuard public key, or undefined if this node cannot encrypt. The key is gossiped only
+   * together with a block.
+   */
+  setWireguardKey(key: string | undefined): void {
+    if (key === this.#wireguard || this.#isClosed) return;
+    this.#wireguard = key;
+    this.#gossip();
+  }
+
+  setSurroundings(surroundings: HostNetworkMeta): void {
+    if (Bun.deepEquals(surroundings, this.#surroundings) || this.#isClosed) return;
+    this.#surroundings = surroundings;
+    this.#gossip();
+  }
+
+  /** Sets the marker of the current fleet keys. It is undefined before the first key rotation. */
+  setKeysMark(mark: string | undefined): void {
+    if (mark === this.#keys || this.#isClosed) return;
+    this.#keys = mark;
+    this.#gossip();
+  }
+
+  #gossip(): void {
+    const { free, marks, promises, membership, gossip } = this.#ports;
+    const { metricsListen } = this.#options;
+    const block = this.#block;
+    const meta = gossipedMeta(this.#options, free(), {
+      ...(this.#condition === undefined ? {} : { condition: this.#condition }),
+      ...gossipedMarks(marks()),
+      promises: promises(),
+      ...(block === undefined ? {} : block < usualBlocks ? { block } : { farBlock: block }),
+      ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),
+      ...(this.#keys === undefined ? {} : { keys: this.#keys }),
+      ...this.#surroundings,
+      ...(metricsListen === undefined ? {} : { metricsListen }),
+      life: this.#bootId,
+      ...(membership.isNew ? { isNew: true } : {}),
+    });
+    // `isNew` expires without an event, so keep polling while it is set.
+    if (membership.isNew) this.changed();
+    const text = JSON.stringify(meta);
+    if (text === this.#lastGossiped) return;
+    this.#lastGossiped = text;
+    gossip(meta);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#cancel?.();
+  }
+}

@@ -1,0 +1,19 @@
+/** Unique node names, even if several machines have the same host name. */
+import { shortId } from "../../../model/ids.ts";
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+
+/**
+ * Makes duplicate names unique. The plain name goes to the only live member that has it or, if none is live,
+ * to the only member that had it. The others get their short ID as a suffix.
+ */
+export function withUniqueNames(members: readonly MemberRecord[]): readonly MemberRecord[] {
+  const sharers = Map.groupBy(members, ({ name }) => name);
+  if (sharers.size === members.length) return members;
+  return members.map((member) => {
+    const all = sharers.get(member.name) ?? [];
+    const living = all.filter(({ status }) => status === "alive" || status === "suspect");
+    const owners = living.length === 0 ? all : living;
+    if (owners.length === 1 && owners[0] === member) return member;
+    return { ...member, name: `${member.name}-${shortId(member.id)}` };
+  });
+}

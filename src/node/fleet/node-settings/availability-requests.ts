@@ -1,0 +1,40 @@
+/**
+ * Forwards a change of availability (open, cordoned or draining) to the node concerned. Each node gossips its
+ * own.
+ */
+import type { NodeAvailability } from "../../../api/fleet.ts";
+import type { Availability } from "../../../model/fleet/member.ts";
+import { ok, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { methods } from "../../../wire/calls.ts";
+import type { OwnAvailability } from "./own-availability.ts";
+import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./run-on-node.ts";
+
+export interface NodeAvailabilitiesPorts extends RunOnNodePorts {
+  readonly availability: OwnAvailability;
+}
+
+export class NodeAvailabilities {
+  readonly #ports: NodeAvailabilitiesPorts;
+
+  constructor(ports: NodeAvailabilitiesPorts) {
+    this.#ports = ports;
+    ports.peers.handle(methods.availability, async (_from, { availability }) => {
+      await ports.availability.set(availability);
+      return {};
+    });
+  }
+
+  /** `wanted` is the node's name or a prefix of its ID. */
+  async set(wanted: string, availability: Availability): Promise<Outcome<NodeAvailability, Problem>> {
+    const { peers, availability: own } = this.#ports;
+    const result = await runOnNode(this.#ports, wanted, {
+      here: async () => own.set(availability),
+      there: async (node) =>
+        void (await peers.call(node, methods.availability, { availability }, nodeRequestTimeoutMs)),
+    });
+    if (!result.ok) return result;
+    const { id, name } = result.value.member;
+    return ok({ node: id, name, availability });
+  }
+}

@@ -1,0 +1,33 @@
+/** Forwards a change of labels and taints to the node concerned. Each node stores its own. */
+import type { MarkedNode } from "../../../api/fleet.ts";
+import type { MarksChange } from "../../../model/fleet/labels-and-taints.ts";
+import { ok, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { methods } from "../../../wire/calls.ts";
+import type { OwnLabels } from "./own-labels.ts";
+import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./run-on-node.ts";
+
+export interface NodeLabelRequestsPorts extends RunOnNodePorts {
+  readonly marks: OwnLabels;
+}
+
+export class NodeLabelRequests {
+  readonly #ports: NodeLabelRequestsPorts;
+
+  constructor(ports: NodeLabelRequestsPorts) {
+    this.#ports = ports;
+    ports.peers.handle(methods.marks, async (_from, change) => ports.marks.change(change));
+  }
+
+  /** `wanted` is the node's name or a prefix of its ID. */
+  async change(wanted: string, change: MarksChange): Promise<Outcome<MarkedNode, Problem>> {
+    const { peers, marks } = this.#ports;
+    const result = await runOnNode(this.#ports, wanted, {
+      here: async () => marks.change(change),
+      there: async (node) => peers.call(node, methods.marks, change, nodeRequestTimeoutMs),
+    });
+    if (!result.ok) return result;
+    const { member, answer } = result.value;
+    return answer.ok ? ok({ node: member.id, name: member.name, ...answer.value }) : answer;
+  }
+}

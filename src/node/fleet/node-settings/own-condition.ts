@@ -1,0 +1,55 @@
+/**
+ * This node's condition, derived from user settings (availability, labels, taints) and from the health of its
+ * store.
+ */
+import type { MemberCondition } from "../../../model/fleet/member.ts";
+import type { NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import { OwnAvailability, type OwnAvailabilityPorts } from "./own-availability.ts";
+import { OwnLabels } from "./own-labels.ts";
+import { StoreStall } from "./store-stall.ts";
+
+export class OwnCondition {
+  readonly availability: OwnAvailability;
+  readonly marks: OwnLabels;
+  readonly #ports: OwnAvailabilityPorts;
+  readonly #standstill: StoreStall;
+  #isLeaving = false;
+
+  constructor(ports: OwnAvailabilityPorts, settings: { readonly labels: NodeMarks["labels"] }) {
+    this.#ports = ports;
+    this.availability = new OwnAvailability(ports);
+    this.marks = new OwnLabels(ports, settings);
+    this.#standstill = new StoreStall(ports);
+  }
+
+  /** Reads what is on disk. */
+  async start(): Promise<void> {
+    await Promise.all([this.availability.start(), this.marks.start()]);
+  }
+
+  /** The condition that users have requested: cordoned, draining or leaving. */
+  get requested(): MemberCondition | undefined {
+    const { current } = this.availability;
+    if (this.#isLeaving) return "leaving";
+    return current === "open" ? undefined : current;
+  }
+
+  /** The condition to gossip. A failing store takes precedence over cordon, drain and leave. */
+  get gossiped(): MemberCondition | undefined {
+    return this.#standstill.condition ?? this.requested;
+  }
+
+  leaving(isLeaving: boolean): void {
+    this.#isLeaving = isLeaving;
+    this.#ports.changed();
+  }
+
+  /** Called when the store starts or stops refusing commits. */
+  storeChanged(isFailing: boolean): void {
+    this.#standstill.storeChanged(isFailing);
+  }
+
+  close(): void {
+    this.#standstill.close();
+  }
+}

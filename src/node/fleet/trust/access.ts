@@ -1,0 +1,279 @@
+/**
+ * Access control. The grants are one record that is replicated to every node, so each node authorizes
+ * requests locally.
+ */
+import type { AccessApi } from "../../../api/access.ts";
+import {
+  changedAccess,
+  grantOf,
+  type AccessEntry,
+  type Given,
+} from "../../../core/directory/kinds/access.ts";
+import {
+  accessNamesMax,
+  accountNameError,
+  grantNamespacesMax,
+  isSamePermission,
+  usersMax,
+  formatPermission,
+  type AccessChange,
+  type AccessView,
+  type Grant,
+  type GrantRequest,
+} from "../../../model/permissions/access.ts";
+import type { Caller } from "../../../model/permissions/caller.ts";
+import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../../model/permissions/token.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import type { Entropy } from "../../../ports/entropy.ts";
+import { sha256Hex } from "../../../wire/digest.ts";
+import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "../directory/fleet-record.ts";
+
+export interface AccessPorts extends FleetRecordPorts {
+  readonly entropy: Entropy;
+}
+
+/** Maximum delay before an expiry is rechecked, because the wall clock may be adjusted in the meantime. */
+const expiryRecheckMs = 60_000;
+
+export class Access implements AccessApi {
+  readonly #ports: AccessPorts;
+  readonly #record: FleetRecord<"access">;
+  #grants: readonly Grant[] = [];
+  #writer: string | undefined;
+  readonly #listeners: (() => void)[] = [];
+  #cancelExpiry = (): void => {};
+
+  constructor(ports: AccessPorts) {
+    this.#ports = ports;
+    this.#record = new FleetRecord(ports, {
+      kind: "access",
+      subject: "access grants",
+    });
+    this.#record.listen(() => {
+      this.#grants = this.#record.entries.flatMap((entry) => grantOf(entry) ?? []);
+      this.#notify();
+    });
+  }
+
+  async start(): Promise<void> {
+    await this.#record.start();
+  }
+
+  close(): void {
+    this.#cancelExpiry();
+    this.#record.close();
+  }
+
+  current(): readonly Grant[] {
+    const nowMs = this.#ports.clock.wallMs();
+    return this.#record.hasCaughtUp ? this.#grants.filter(({ token }) => !isExpired(token, nowMs)) : [];
+  }
+
+  hasCaughtUp(): boolean {
+    return this.#record.hasCaughtUp;
+  }
+
+  /**
+   * Returns true if some user is an editor of `namespace`, or of any namespace if it is omitted. This also
+   * uses a record from disk that has not been synchronized yet, because replicas start before that.
+   */
+  hasEditor(namespace?: string): boolean {
+    return this.#grants.some(
+      ({ role, namespaces }) =>
+        role === "editor" && (namespace === undefined || (namespaces?.includes(namespace) ?? true)),
+    );
+  }
+
+  listen(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  async list(): Promise<readonly Grant[]> {
+    await this.#record.read();
+    return this.#grants;
+  }
+
+  revokedNames(): readonly string[] {
+    return this.#record.entries.filter((entry) => grantOf(entry) === undefined).map(({ name }) => name);
+  }
+
+  /**
+   * Restores grants from a backup, only for names that are unknown here. If a machine of the old fleet later
+   * appears with a different grant for a user, the lesser permission wins. Resolves once the record is on
+   * this node's disk.
+   */
+  async restore({ access, takenBack }: AccessView): Promise<void> {
+    const saved = [
+      ...access.map(({ name, ...given }) => this.#entryWith(name, given)),
+      ...takenBack.map((name) => this.#entryWith(name, "taken-back")),
+    ];
+    await this.#record.broadcast(saved.filter(({ name }) => this.#record.get(name) === undefined));
+    await this.#record.save();
+  }
+
+  async add(given: GrantRequest, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>> {
+    const { name, role } = given;
+    const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
+    const right = { role, ...(namespaces === undefined ? {} : { namespaces }) };
+    const wanted = { name, ...right };
+    const fault = nameProblem(name) ?? permissionProblem(wanted) ?? this.#record.unsettled();
+    if (fault !== undefined) return refused(fault);
+    await this.#record.read();
+    const before = this.#grantOf(name);
+    const nowMs = Math.floor(this.#ports.clock.wallMs());
+    const problem = this.#limitProblem(name) ?? tokenProblem(given, before, nowMs);
+    if (problem !== undefined) return refused(problem);
+    const made =
+      given.token === true ? tokenPrefix + this.#ports.entropy.bytes(tokenBytes).toHex() : undefined;
+    const kept = made === undefined ? before?.token : { sha256: sha256Hex(made) };
+    const token = kept && given.ttlMs !== undefined ? { ...kept, expiresMs: nowMs + given.ttlMs } : kept;
+    const isSame = before !== undefined && isSamePermission(before, wanted) && token === before.token;
+    const { sinceMs, by } = isSame ? before : { sinceMs: nowMs, by: options.by };
+    const change = await this.#change(name, { ...right, sinceMs, by, ...(token && { token }) });
+    const { grant } = change;
+    if (grant !== undefined && isSamePermission(grant, wanted) && grant.token?.sha256 === token?.sha256)
+      return ok({ ...change, changed: !isSame, ...(made === undefined ? {} : { token: made }) });
+    return refused({
+      code: "conflict",
+      message: `the access of ${name} was also changed on another machine, and the lesser permission wins: ${name} ${change.grant === undefined ? "has no access" : `is ${formatPermission(change.grant)}`}`,
+      next: "run the command again to override that change",
+    });
+  }
+
+  /**
+   * Revokes access. This works even while a machine runs an older release, because nothing may block a
+   * revocation.
+   */
+  async remove(name: string): Promise<Outcome<AccessChange, Problem>> {
+    const fault = nameProblem(name) ?? this.#record.unsettled();
+    if (fault !== undefined) return refused(fault);
+    await this.#record.read();
+    if (this.#record.get(name) === undefined) {
+      // An unresponsive machine may have a grant that is unknown here.
+      const silent = await this.#record.broadcast([]);
+      const mayHave = silent.length > 0;
+      if (this.#record.get(name) === undefined && !(mayHave && this.#record.entries.length < accessNamesMax))
+        return refused(this.#unknown(name));
+    }
+    const change = await this.#change(name, "taken-back");
+    return ok({ ...change, changed: change.before !== undefined });
+  }
+
+  /** Notifies the listeners now, and again when the next token expires. */
+  #notify(): void {
+    const { clock } = this.#ports;
+    const nowMs = clock.wallMs();
+    const leftMs = this.#grants.map(({ token }) => (token?.expiresMs ?? 0) - nowMs).filter((ms) => ms > 0);
+    this.#cancelExpiry();
+    if (leftMs.length > 0)
+      this.#cancelExpiry = clock.at(clock.now() + Math.min(expiryRecheckMs, ...leftMs), () => this.#notify());
+    for (const listener of this.#listeners) listener();
+  }
+
+  async #change(name: string, value: Given | "taken-back"): Promise<Omit<AccessChange, "changed">> {
+    const before = this.#grantOf(name);
+    const unreachable = await this.#record.broadcast([this.#entryWith(name, value)]);
+    const grant = this.#grantOf(name);
+    return {
+      name,
+      ...(grant && { grant }),
+      ...(before && { before }),
+      unreachable,
+      withinMs: caughtUpWithinMs,
+    };
+  }
+
+  #entryWith(name: string, value: Given | "taken-back"): AccessEntry {
+    this.#writer ??= this.#ports.entropy.bytes(6).toHex();
+    return changedAccess(this.#record.get(name) ?? { name, changes: [] }, this.#writer, value);
+  }
+
+  #grantOf(name: string): Grant | undefined {
+    return this.#grants.find((grant) => grant.name === name);
+  }
+
+  #limitProblem(name: string): Problem | undefined {
+    if (this.#grantOf(name) === undefined && this.#grants.length >= usersMax)
+      return {
+        code: "conflict",
+        message: `${usersMax} users have access, which is the limit for a fleet`,
+        next: "revoke another user's access first",
+      };
+    if (this.#record.get(name) === undefined && this.#record.entries.length >= accessNamesMax)
+      return {
+        code: "conflict",
+        message: `${accessNamesMax} different names have had access, which is the limit for a fleet`,
+        next: "use the name of an account that had access before",
+      };
+    return undefined;
+  }
+
+  #unknown(name: string): Problem {
+    const names = this.#grants.map((grant) => grant.name);
+    const some = `${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`;
+    return {
+      code: "not-found",
+      message: `${name} has never had access`,
+      next: names.length === 0 ? "only root has access" : `users with access: ${some}`,
+    };
+  }
+}
+
+function nameProblem(name: string): Problem | undefined {
+  const fault = accountNameError(name);
+  if (fault === undefined) return undefined;
+  return {
+    code: "invalid-request",
+    message: `${JSON.stringify(withoutTokens(name).slice(0, 64))} is not a valid name: ${fault}`,
+  };
+}
+
+/**
+ * Validates the token options. A name stays an account or a token until its access is revoked, so a forgotten
+ * flag cannot let a user in or lock one out.
+ */
+function tokenProblem(
+  { name, token, ttlMs }: GrantRequest,
+  before: Grant | undefined,
+  nowMs: number,
+): Problem | undefined {
+  if (token === true)
+    return before === undefined || before.token !== undefined
+      ? undefined
+      : {
+          code: "conflict",
+          message: `${name} already has access as an account, and an account and a token cannot share a name`,
+          next: "give the token a different name, or revoke the account's access first",
+        };
+  if (isExpired(before?.token, nowMs))
+    return {
+      code: "conflict",
+      message: `the token of ${name} has expired`,
+      next: "request a new token, or revoke the access",
+    };
+  return ttlMs === undefined || before?.token !== undefined
+    ? undefined
+    : {
+        code: "invalid-request",
+        message: `only tokens can expire, and ${name} has no token`,
+        next: "request a token, or omit the expiry",
+      };
+}
+
+function permissionProblem({ role, namespaces }: Caller): Problem | undefined {
+  if (namespaces === undefined) return undefined;
+  const code = "invalid-request";
+  if (role === "operator")
+    return {
+      code,
+      message: "the operator role cannot be limited to namespaces",
+      next: "omit the namespaces, or use the editor role",
+    };
+  if (namespaces.length > 0 && namespaces.length <= grantNamespacesMax) return undefined;
+  return {
+    code,
+    message: `a grant must list 1 to ${grantNamespacesMax} namespaces, not ${namespaces.length}`,
+    next: "omit the list to grant access to all namespaces",
+  };
+}

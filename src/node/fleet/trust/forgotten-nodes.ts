@@ -1,0 +1,283 @@
+/**
+ * Permanent removal of machines by key rotation. To forget a machine, a node generates new fleet keys,
+ * distributes them to all other members, and activates them itself last. A member that was away sees unknown
+ * keys in gossip and fetches them. docs/internals/protocols/trust.md has the invariants.
+ */
+import type { ForgetOptions, ForgottenView } from "../../../api/fleet.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { isKnownTo, type ForgottenNode, type KeyChain } from "../../../model/fleet/key-chain.ts";
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { methods } from "../../../wire/calls.ts";
+import { changesIn } from "../../../wire/key-chain.ts";
+import type { Keyring } from "../../identity/keyring.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { nodeToForget } from "./node-to-forget.ts";
+import type { Membership } from "../membership/membership.ts";
+
+export interface ForgottenNodesPorts {
+  readonly membership: Pick<Membership, "allKnownMembers" | "knownNodes" | "listen">;
+  readonly peers: Peers;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly keyring: Keyring;
+  /**
+   * Abandons the node's data, so that no deployment waits for it. Resolves with the names of the deployments
+   * that could not be notified.
+   */
+  readonly giveUp: (node: NodeId, options: ForgetOptions) => Promise<readonly string[]>;
+}
+
+/** A member writes the keys to its disk before it responds. */
+const distributeTimeoutMs = 5_000;
+const requestTimeoutMs = 1_000;
+/**
+ * How long a member that has agreed to a rotation refuses any other: enough to generate and distribute the
+ * keys.
+ */
+const agreementTtlMs = 10_000;
+const agreementTimeoutMs = 8_000;
+const retryMs = 1_000;
+
+export class ForgottenNodes {
+  readonly #ports: ForgottenNodesPorts;
+  #agreed: { readonly by: NodeId; readonly untilMs: number } | undefined;
+  #isCatchingUp = false;
+  #isClosed = false;
+
+  constructor(ports: ForgottenNodesPorts) {
+    this.#ports = ports;
+    const { peers, keyring, membership } = ports;
+    peers.handle(methods.agreeOnKeys, (from, { mark, isOver }) => ({
+      isAgreed: isOver === true ? this.#release(from) : this.#agree(from, mark),
+    }));
+    peers.handle(methods.keys, async (from, { chain }) => {
+      if (chain !== undefined) await this.#adoptKeys(chain, from);
+      // T13: the caller may have been forgotten after it sent the request.
+      if (!isKnownTo(keyring.chain, from)) throw new Error("the calling machine must join the fleet again");
+      return { chain: keyring.chain };
+    });
+    membership.listen((event) => {
+      if (event.kind === "member-joined" || event.kind === "member-updated") this.#compare(event.member);
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  /**
+   * Forgets a machine. `wanted` is its name or a prefix of its ID. If it is already forgotten, its data is
+   * abandoned again.
+   */
+  async forget(wanted: string, options: ForgetOptions): Promise<Outcome<ForgottenView, Problem>> {
+    const { membership, keyring, peers, clock, giveUp } = this.#ports;
+    const known = { members: membership.allKnownMembers(), acquaintances: membership.knownNodes() };
+    const found = nodeToForget(wanted, { ...known, forgotten: keyring.forgotten, self: peers.self });
+    if (!found.ok) return found;
+    const { id, name } = found.value;
+    const forgotten = { id, name, atMs: clock.wallMs() };
+    const changed = keyring.isForgotten(id) ? ok([]) : await this.#rotateKeys(forgotten, options.force);
+    if (!changed.ok) return changed;
+    const waiting = await giveUp(id, options);
+    return ok({ node: id, name, untold: changed.value, waiting });
+  }
+
+  /** Rotates the keys. Resolves with the names of the members that have not received the new keys yet. */
+  async #rotateKeys(forgotten: ForgottenNode, force: boolean): Promise<Outcome<readonly string[], Problem>> {
+    const { membership, keyring, peers } = this.#ports;
+    const staying = membership
+      .allKnownMembers()
+      .filter(({ id, status }) => status !== "left" && id !== forgotten.id && !keyring.isForgotten(id));
+    const alive = staying.filter(({ status }) => status === "alive");
+    if (!force && alive.length * 2 <= staying.length) return refused(minorityProblem(alive, staying));
+    const wanted = Math.floor((force ? alive.length : staying.length) / 2) + 1;
+    const asked = alive.map(({ id }) => id);
+    if (!(await this.#untilAgreed(asked, wanted))) return refused(concurrentRotationProblem);
+    if (keyring.isForgotten(forgotten.id)) {
+      // Another node has forgotten the machine in the meantime.
+      await this.#requestAgreement(asked, true);
+      return ok([]);
+    }
+    const members = membership.knownNodes().filter(({ id }) => id !== forgotten.id);
+    const ids = new Set([peers.self, ...members.map(({ id }) => id)]);
+    const chain = await keyring.without(forgotten, [...ids].toSorted());
+    const untold = await this.#distributeKeys(chain, alive);
+    if (untold === undefined) return refused(keysNotAcceptedProblem);
+    const dead = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
+    return ok([...untold, ...dead].toSorted());
+  }
+
+  /**
+   * Retries until `wanted` members agree. This serializes concurrent rotations, because a fleet must have a
+   * single newest key.
+   */
+  async #untilAgreed(asked: readonly NodeId[], wanted: number): Promise<boolean> {
+    const { clock, peers } = this.#ports;
+    const end = clock.now() + agreementTimeoutMs;
+    // The pause depends on the node ID, so that two nodes do not collide repeatedly.
+    const pauseMs = 100 + Number.parseInt(peers.self.slice(0, 2), 16) * 2;
+    for (;;) {
+      if ((await this.#requestAgreement(asked, false)) >= wanted) return true;
+      await this.#requestAgreement(asked, true);
+      if (clock.now() >= end || this.#isClosed) return false;
+      await pause(clock, pauseMs);
+    }
+  }
+
+  /**
+   * Returns how many members agree that this node rotates the keys. With `isOver`, releases their agreement
+   * instead.
+   */
+  async #requestAgreement(asked: readonly NodeId[], isOver: boolean): Promise<number> {
+    const { keyring, peers } = this.#ports;
+    const { mark } = keyring;
+    const question = { ...(mark === undefined ? {} : { mark }), ...(isOver ? { isOver } : {}) };
+    const answers = await Promise.allSettled(
+      peers.callEach(asked, methods.agreeOnKeys, question, requestTimeoutMs),
+    );
+    return answers.filter((answer) => answer.status === "fulfilled" && answer.value.isAgreed).length;
+  }
+
+  /**
+   * Distributes the new keys. Another member must have them before this node activates them, so that the
+   * fleet can continue if this node dies. Returns undefined if there are other members and none accepted the
+   * keys.
+   */
+  async #distributeKeys(
+    chain: KeyChain,
+    alive: readonly MemberRecord[],
+  ): Promise<readonly string[] | undefined> {
+    const { peers, keyring, logger } = this.#ports;
+    const untold: string[] = [];
+    const others = alive.filter(({ id }) => id !== peers.self);
+    const taking = others.map(async ({ id, name }) => {
+      try {
+        const answer = await peers.call(id, methods.keys, { chain }, distributeTimeoutMs);
+        if (answer.chain.changes.length >= chain.changes.length) return;
+        throw new Error("the member did not accept the keys");
+      } catch (error) {
+        logger.warn("a member has not received the fleet's new keys yet", {
+          member: name,
+          error: String(error),
+        });
+        untold.push(name);
+        throw error;
+      }
+    });
+    const first = Promise.any(taking).then(
+      () => true,
+      () => taking.length === 0,
+    );
+    const all = Promise.allSettled(taking);
+    const isTaken = (await first) && (await keyring.adopt(chain));
+    this.#agreed = undefined;
+    if (!isTaken) return undefined;
+    await all;
+    return untold;
+  }
+
+  #agree(from: NodeId, mark: string | undefined): boolean {
+    const { clock, keyring } = this.#ports;
+    const isOther = this.#agreed !== undefined && this.#agreed.by !== from;
+    if (mark !== keyring.mark || (isOther && clock.now() < (this.#agreed?.untilMs ?? 0))) return false;
+    this.#agreed = { by: from, untilMs: clock.now() + agreementTtlMs };
+    return true;
+  }
+
+  #release(from: NodeId): boolean {
+    if (this.#agreed?.by === from) this.#agreed = undefined;
+    return false;
+  }
+
+  async #adoptKeys(chain: KeyChain, from: NodeId): Promise<void> {
+    const { keyring, logger } = this.#ports;
+    const before = keyring.chain.changes.length;
+    if (!(await keyring.adopt(chain))) return;
+    this.#agreed = undefined;
+    for (const { forgotten } of chain.changes.slice(before))
+      logger.warn("a machine was forgotten, and the fleet's keys were rotated", {
+        forgotten: forgotten.name,
+        from,
+      });
+  }
+
+  #compare({ id, name, meta }: MemberRecord): void {
+    const { keyring, peers, logger } = this.#ports;
+    if (id === peers.self || meta.keys === undefined || meta.keys === keyring.mark) return;
+    if (changesIn(meta.keys) > changesIn(keyring.mark)) void this.#catchUp();
+    else if (changesIn(meta.keys) === changesIn(keyring.mark))
+      logger.error(
+        "a member has keys from a different rotation than this node: one of the two must join the fleet again",
+        {
+          member: name,
+        },
+      );
+  }
+
+  /** Fetches keys from members that have newer ones, until no member is ahead. */
+  async #catchUp(): Promise<void> {
+    if (this.#isCatchingUp) return;
+    this.#isCatchingUp = true;
+    const { keyring, peers, membership, clock, logger } = this.#ports;
+    const diverged = new Set<string>();
+    for (let turn = 0; ; turn += 1) {
+      const all = membership
+        .allKnownMembers()
+        .filter(
+          ({ status, meta }) =>
+            status === "alive" &&
+            changesIn(meta.keys) > changesIn(keyring.mark) &&
+            !diverged.has(meta.keys ?? ""),
+        );
+      const ahead = all[turn % all.length];
+      if (ahead === undefined || this.#isClosed) break;
+      try {
+        const { chain } = await peers.call(ahead.id, methods.keys, {}, distributeTimeoutMs);
+        const { mark } = keyring;
+        await this.#adoptKeys(chain, ahead.id);
+        if (mark !== keyring.mark) continue;
+        // Either the request came too early, or the member's chain has diverged from the local one.
+        if (changesIn(ahead.meta.keys) > changesIn(mark) && chain.changes.length > changesIn(mark)) {
+          diverged.add(ahead.meta.keys ?? "");
+          logger.error(
+            "the fleet's keys have diverged from this node's keys: this node must join the fleet again",
+            {
+              member: ahead.name,
+            },
+          );
+        }
+      } catch (error) {
+        logger.debug("failed to fetch the fleet's new keys", { from: ahead.name, error: String(error) });
+      }
+      await pause(clock, retryMs);
+    }
+    this.#isCatchingUp = false;
+  }
+}
+
+function minorityProblem(alive: readonly MemberRecord[], staying: readonly MemberRecord[]): Problem {
+  const away = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
+  return {
+    code: "no-quorum",
+    message: `only ${alive.length} of the ${staying.length} remaining machines are up, and the others may be running in another network partition: ${away.join(", ")} would have to join again if they also rotated their keys`,
+    next: "start more of them, or add --force if they are all gone",
+  };
+}
+
+const concurrentRotationProblem: Problem = {
+  code: "conflict",
+  message:
+    "nothing was changed: too few of the other machines agreed; another key rotation may be in progress",
+  next: "run the command again in a few seconds",
+};
+
+const keysNotAcceptedProblem: Problem = {
+  code: "unreachable",
+  message: "nothing was changed here: no other machine accepted the fleet's new keys",
+  ...advise`see ${{ kind: "list-nodes" }}, and run the command again`,
+};

@@ -1,0 +1,123 @@
+/**
+ * Fleet-wide listing and revocation of invites. Any member accepts any invite, so all of them must know about
+ * revocations. Reachable members are notified immediately. A member that missed the revocation, or joined
+ * later, queries a few others before it admits a machine.
+ */
+import { advise } from "../../../model/problems/advice-text.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import type { InvitesView } from "../../../model/views.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { methods } from "../../../wire/calls.ts";
+import { jsonAs } from "../../../wire/codec.ts";
+import { knownInvitesSchema, type KnownInvites } from "../../../wire/invites.ts";
+import type { Keyring } from "../../identity/keyring.ts";
+import type { ExpiringInvite, InviteStore } from "../../identity/invite-store.ts";
+import { inviteTtlMsMax } from "../../identity/invite.ts";
+import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { Membership } from "../membership/membership.ts";
+
+export interface FleetInvitesPorts {
+  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly peers: Peers;
+  readonly clock: Clock;
+  readonly book: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
+  readonly keyring: Pick<Keyring, "listen">;
+  readonly logger: Logger;
+}
+
+/** Number of members to query: enough that one of them has probably seen the revocation. */
+const queriedMax = 5;
+
+export class FleetInvites {
+  readonly #ports: FleetInvitesPorts;
+  /** Resolves once all invites from before the last key rotation have been revoked. */
+  #revocation: Promise<void> = Promise.resolve();
+
+  constructor(ports: FleetInvitesPorts) {
+    this.#ports = ports;
+    const { peers, book: promiseTable, clock, keyring, logger } = ports;
+    keyring.listen(() => {
+      this.#revocation = this.#revocation
+        .then(() => this.#revokeOwn())
+        .catch((error: unknown) =>
+          logger.warn("failed to revoke the invites from before the key rotation", { error: String(error) }),
+        );
+    });
+    peers.handle(methods.invites, async () => ({ json: JSON.stringify(await this.#known()) }));
+    peers.handle(methods.takeBackInvite, async (_from, invite) => {
+      await promiseTable.revoke(invite, clock.wallMs());
+      return {};
+    });
+  }
+
+  /** Revokes this node's invites, because they were signed with a key that the fleet has replaced. */
+  async #revokeOwn(): Promise<void> {
+    const { book: promiseTable, clock } = this.#ports;
+    const nowMs = clock.wallMs();
+    for (const invite of await promiseTable.listValid(nowMs)) await promiseTable.revoke(invite, nowMs);
+  }
+
+  async list(): Promise<InvitesView> {
+    const { membership } = this.#ports;
+    const { answers, unreachable } = await queryMembers(membership.allKnownMembers(), async ({ id, name }) =>
+      (await this.#knownTo(id)).good.map((one) => ({ ...one, node: id, nodeName: name })),
+    );
+    return { invites: answers.flat().toSorted((a, b) => a.madeAtMs - b.madeAtMs), unreachable };
+  }
+
+  /** Revokes an invite. `wanted` is its ID, or an ID prefix of a listed invite. Rejects with ProblemError. */
+  async revoke(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }> {
+    const { membership, peers, clock, book: promiseTable } = this.#ports;
+    const invite = await this.#find(wanted);
+    await promiseTable.revoke(invite, clock.wallMs());
+    const others = membership.allKnownMembers().filter(({ id }) => id !== peers.self);
+    const { unreachable } = await queryMembers(others, ({ id }) =>
+      peers.call(id, methods.takeBackInvite, invite, queryTimeoutMs),
+    );
+    return { id: invite.id, unreachable };
+  }
+
+  async isRevoked(id: string): Promise<boolean> {
+    const { membership, peers, clock, book: promiseTable } = this.#ports;
+    const isIn = (list: readonly ExpiringInvite[]): boolean => list.some((one) => one.id === id);
+    if (isIn(await promiseTable.revoked())) return true;
+    const others = membership
+      .allKnownMembers()
+      .filter((one) => one.id !== peers.self && one.status === "alive")
+      // The invite ID selects the members to query, so every member queries the same ones for a given invite.
+      .toSorted((a, b) => Number(b.id > id) - Number(a.id > id) || (a.id < b.id ? -1 : 1));
+    const { answers } = await queryMembers(others.slice(0, queriedMax), (one) => this.#knownTo(one.id));
+    const found = answers.flatMap(({ takenBack }) => takenBack).find((one) => one.id === id);
+    if (found !== undefined) await promiseTable.revoke(found, clock.wallMs());
+    return found !== undefined;
+  }
+
+  async #find(wanted: string): Promise<ExpiringInvite> {
+    const { invites } = await this.list();
+    const found = invites.filter(({ id }) => id.startsWith(wanted));
+    const [only] = found;
+    if (only !== undefined && found.length === 1) return { id: only.id, expiresAtMs: only.expiresAtMs };
+    // Accept a full ID that is not listed, because the member that created the invite may be gone.
+    if (/^[0-9a-f]{32}$/.test(wanted))
+      return { id: wanted, expiresAtMs: this.#ports.clock.wallMs() + inviteTtlMsMax };
+    throw new ProblemError({
+      code: found.length === 0 ? "not-found" : "invalid-request",
+      message: `${found.length === 0 ? "no" : "more than one"} invite begins with ${wanted}`,
+      ...advise`list them with ${{ kind: "list-invites" }}; you can also pass the token itself`,
+    });
+  }
+
+  async #knownTo(id: string): Promise<KnownInvites> {
+    const { peers } = this.#ports;
+    if (id === peers.self) return this.#known();
+    return jsonAs(knownInvitesSchema, (await peers.call(id, methods.invites, {}, queryTimeoutMs)).json);
+  }
+
+  async #known(): Promise<KnownInvites> {
+    const { book: promiseTable, clock } = this.#ports;
+    await this.#revocation;
+    return { good: await promiseTable.listValid(clock.wallMs()), takenBack: await promiseTable.revoked() };
+  }
+}

@@ -1,0 +1,121 @@
+/** Turns DNS query packets from replicas into response packets. */
+import { shuffled, type Rng } from "../../core/rng.ts";
+import type { Logger } from "../../ports/logger.ts";
+import type { NameQuestion, NameReply } from "../../ports/name-server.ts";
+import {
+  readQuestion,
+  writeAnswer,
+  type DnsAnswer,
+  type DnsQuestion,
+  type DnsRecord,
+} from "../../wire/dns-message.ts";
+import { FleetNames, ttlSeconds, type Resolution } from "./fleet-names.ts";
+import type { NameDirectory } from "./name-directory.ts";
+import { fleetZone, kubernetesZone } from "./name-candidates.ts";
+
+export interface DnsResponderPorts {
+  readonly directory: NameDirectory;
+  readonly rng: Rng;
+  readonly logger: Pick<Logger, "info">;
+}
+
+/**
+ * Maximum number of shadowed names to log per agent run. A limit is needed because replicas choose the names.
+ */
+const loggedMax = 100;
+
+export class DnsResponder {
+  readonly #ports: DnsResponderPorts;
+  readonly #names: FleetNames;
+  readonly #logged = new Set<string>();
+
+  constructor(ports: DnsResponderPorts) {
+    this.#ports = ports;
+    this.#names = new FleetNames(ports);
+  }
+
+  /** Never rejects. */
+  async reply({ packet, from, isStream }: NameQuestion): Promise<NameReply> {
+    const read = readQuestion(packet);
+    if (read === undefined) return { kind: "silence" };
+    if (read.kind === "refusal") return { kind: "answer", packet: read.answer };
+    const { question } = read;
+    const respond = (answer: DnsAnswer): NameReply => ({
+      kind: "answer",
+      packet: writeAnswer(question, answer, isStream),
+    });
+    if (!question.isInternet) return respond({ code: "refused" });
+    const { name, type } = question;
+    const found = await this.#names.find({ name, type, home: this.#ports.directory.namespaceAt(from) });
+    if (found.kind !== "outside") return respond(this.#answerOf(question, found));
+    // External queries are forwarded to the host's resolvers, so forwarding the host's own queries would
+    // loop.
+    if (isFromHost(from)) return respond({ code: "refused" });
+    const resolvers = this.#ports.directory.resolversAt(from);
+    if (resolvers === undefined) return { kind: "outside" };
+    if (resolvers.length === 0) return respond({ code: "noSuchName" });
+    const reachable = await this.#ports.directory.reachableResolversAt(from);
+    return reachable.length === 0 ? respond({ code: "refused" }) : { kind: "outside", resolvers: reachable };
+  }
+
+  #answerOf(question: DnsQuestion, resolution: Exclude<Resolution, { kind: "outside" }>): DnsAnswer {
+    const { name } = question;
+    switch (resolution.kind) {
+      case "unavailable":
+        return { code: "failed" };
+      case "branch":
+        return { code: maySearch(question) ? "noSuchName" : "fine", authorities: authorityOf(name) };
+      case "no-such-name":
+        if (resolution.namespace !== undefined) this.#logShadowed(name.toLowerCase(), resolution.namespace);
+        return { code: "noSuchName", authorities: authorityOf(name) };
+      case "found": {
+        // Addresses are shuffled, because some clients always use the first and some use only as many as fit.
+        // PTR records keep their order, so that the Muster name comes first.
+        const isReverse = resolution.answers.some(({ type }) => type === "PTR");
+        const answers = isReverse ? resolution.answers : shuffled(resolution.answers, this.#ports.rng);
+        const authorities = answers.length === 0 ? authorityOf(name) : [];
+        return { code: "fine", answers, authorities, additionals: resolution.additionals ?? [] };
+      }
+    }
+  }
+
+  #logShadowed(name: string, namespace: string): void {
+    if (this.#logged.has(name) || this.#logged.size >= loggedMax) return;
+    this.#logged.add(name);
+    this.#ports.logger.info("name not found in a fleet namespace; not forwarding the query upstream", {
+      name,
+      namespace,
+    });
+  }
+}
+
+/**
+ * Returns whether the client may be walking its search domains. musl ends its search at a name that exists
+ * without an address, so `shop.muster.internal` would hide the host `shop` in the machine's own domain. musl
+ * queries without EDNS, whereas resolvers that apply NXDOMAIN to all names below (RFC 8020) use EDNS.
+ */
+function maySearch({ type, datagramBytes }: DnsQuestion): boolean {
+  return (type === "A" || type === "AAAA") && datagramBytes === undefined;
+}
+
+/**
+ * The host's own queries arrive over the link-local connection between the host and its fabric. Replicas have
+ * no such addresses.
+ */
+function isFromHost(address: string): boolean {
+  return address.startsWith("169.254.");
+}
+
+/** Returns the SOA record that sets the negative caching TTL (RFC 2308). */
+function authorityOf(name: string): readonly DnsRecord[] {
+  const zone = [fleetZone, kubernetesZone].find((one) => `.${name.toLowerCase()}`.endsWith(`.${one}`));
+  if (zone === undefined) return [];
+  const seconds = {
+    refresh: ttlSeconds,
+    retry: ttlSeconds,
+    expire: ttlSeconds,
+    minimum: ttlSeconds,
+  };
+  const data = { mname: `ns.${zone}`, rname: `hostmaster.${zone}`, serial: 1, ...seconds };
+  return [{ type: "SOA", name: zone, ttl: ttlSeconds, data }];
+}

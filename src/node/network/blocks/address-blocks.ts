@@ -1,0 +1,81 @@
+/**
+ * IPv4 address blocks for replicas. Each node owns one block of 512 addresses. A block is a number in gossip
+ * and on disk, and an address range for routing. Numbering starts at the default range and wraps around the
+ * whole address space.
+ */
+import type { NodeId } from "../../../model/ids.ts";
+import {
+  contains,
+  formatIpv4Range,
+  overlaps,
+  parseIpv4,
+  type Ipv4Range,
+} from "../../../model/network/ipv4-range.ts";
+import { usualBlocks } from "../../../model/fleet/member.ts";
+
+export const blockSize = 512;
+
+/** 10.208.0.0/12, the default range from which a node chooses its block. */
+export const defaultRange: Ipv4Range = { base: 10 * 2 ** 24 + 208 * 2 ** 16, size: usualBlocks * blockSize };
+
+/**
+ * 10.210.0.0/16 holds replicas that the first release started, and 10.223.0.0/16 holds each node's service
+ * addresses.
+ */
+export const reservedRanges = [210, 223].map((second): Ipv4Range => ({
+  base: 10 * 2 ** 24 + second * 2 ** 16,
+  size: 65_536,
+}));
+
+export function rangeOf(block: number): Ipv4Range {
+  return { base: (defaultRange.base + block * blockSize) >>> 0, size: blockSize };
+}
+
+/** Formats a block in CIDR notation, such as `10.208.4.0/23`. */
+export function formatBlock(block: number): string {
+  return formatIpv4Range(rangeOf(block));
+}
+
+/** Returns the block that contains the address, or undefined if it is not an IPv4 address. */
+export function blockOf(ipv4: string): number | undefined {
+  const address = parseIpv4(ipv4);
+  return address === undefined ? undefined : blockAt(address);
+}
+
+function blockAt(address: number): number {
+  return Math.floor(((address - defaultRange.base) >>> 0) / blockSize);
+}
+
+/** The constraints on a node's block. */
+export interface BlockConstraints {
+  /** The allowed range, which must hold at least one block. */
+  readonly range: Ipv4Range;
+  /** Host networks that the block should not overlap. */
+  readonly avoided: readonly Ipv4Range[];
+}
+
+export function fits(block: number, { range, avoided }: BlockConstraints): boolean {
+  const own = rangeOf(block);
+  const isTaken = (other: Ipv4Range): boolean => overlaps(other, own);
+  return contains(range, own) && !reservedRanges.some(isTaken) && !avoided.some(isTaken);
+}
+
+/**
+ * Returns the first free block that fits, or undefined if there is none. The search order is derived from the
+ * node ID, so nodes that choose concurrently rarely collide.
+ */
+export function chooseBlock(
+  node: NodeId,
+  isClaimed: (block: number) => boolean,
+  constraints: BlockConstraints,
+): number | undefined {
+  const [first, count] = [blockAt(constraints.range.base), constraints.range.size / blockSize];
+  const start = Number.parseInt(node.slice(-8), 16);
+  // An odd stride visits every block.
+  const stride = (Number.parseInt(node.slice(-16, -8), 16) % count) | 1;
+  for (let step = 0; step < count; step += 1) {
+    const block = (first + ((start + step * stride) % count)) % (2 ** 32 / blockSize);
+    if (!isClaimed(block) && fits(block, constraints)) return block;
+  }
+  return undefined;
+}

@@ -1,0 +1,83 @@
+/**
+ * This node's claim to an address block. There is no central allocator: each node gossips its own block. Two
+ * nodes can therefore pick the same block, concurrently or during a network partition. The node with the
+ * lower ID keeps it, and the other picks a new one.
+ *
+ * A claim is young for a while after it is made or after the agent restarts. A young claim yields to every
+ * other claim, so a forgotten node that returns cannot take its block back from the current owner.
+ *
+ * A block that no longer fits is replaced by one that does. If none fits, a block that overlaps a host
+ * network is better than no block.
+ */
+import type { Instant } from "../../../core/machine.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { chooseBlock, fits, type BlockConstraints } from "./address-blocks.ts";
+
+/** Longer than gossip takes to reach every node. */
+export const youngMs = 5_000;
+/** How long an old claim waits for a young claim to yield. */
+export const yieldMs = 3_000;
+
+/** The claim of another member. */
+export interface OtherClaim {
+  readonly id: NodeId;
+  readonly block: number;
+  /** False for a dead member. Its block stays reserved, but causes no conflict until the member returns. */
+  readonly isPresent: boolean;
+}
+
+export interface ClaimContext {
+  readonly others: readonly OtherClaim[];
+  readonly room: BlockConstraints;
+}
+
+export class BlockClaim {
+  readonly #self: NodeId;
+  #block: number | undefined;
+  #since: Instant;
+  #disputedSince: Instant | undefined;
+
+  /** `block` is this node's block from the previous agent run. */
+  constructor(self: NodeId, block: number | undefined, now: Instant) {
+    this.#self = self;
+    this.#block = block;
+    this.#since = now;
+  }
+
+  /** Undefined before the first evaluation, and if no block is free. */
+  get block(): number | undefined {
+    return this.#block;
+  }
+
+  /** The time at which to re-evaluate the claim even if nothing changes. */
+  get deadline(): Instant | undefined {
+    return this.#disputedSince === undefined ? undefined : this.#disputedSince + yieldMs;
+  }
+
+  evaluate({ others, room }: ClaimContext, now: Instant): void {
+    const held = this.#block === undefined || this.#isLost(others, now) ? undefined : this.#block;
+    if (held !== undefined && fits(held, room)) return;
+    const claimed = new Set(others.map(({ block }) => block));
+    const bestIn = (where: BlockConstraints): number | undefined =>
+      held !== undefined && fits(held, where)
+        ? held
+        : chooseBlock(this.#self, (block) => claimed.has(block), where);
+    const block = bestIn(room) ?? bestIn({ ...room, avoided: [] }) ?? held;
+    if (block !== undefined && block === held) return;
+    this.#block = block;
+    this.#since = now;
+    this.#disputedSince = undefined;
+  }
+
+  #isLost(others: readonly OtherClaim[], now: Instant): boolean {
+    const rivals = others.filter(({ block, isPresent }) => isPresent && block === this.#block);
+    const isYoung = now < this.#since + youngMs;
+    if (isYoung && rivals.length > 0) return true;
+    if (rivals.every(({ id }) => this.#self < id)) {
+      this.#disputedSince = undefined;
+      return false;
+    }
+    this.#disputedSince ??= now;
+    return now >= this.#disputedSince + yieldMs;
+  }
+}

@@ -1,0 +1,88 @@
+/**
+ * This node's address block, which it claims once it knows the fleet, persists, and gossips. The WireGuard
+ * public key is stored with it, so that a restarted agent can gossip both before it has set anything up.
+ */
+import * as v from "valibot";
+import type { Instant } from "../../../core/machine.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { blockSchema, wireguardSchema } from "../../../wire/membership.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
+import { BlockClaim, type ClaimContext } from "./block-claim.ts";
+import { formatBlock, fits } from "./address-blocks.ts";
+
+const recordSchema = v.object({ block: blockSchema, key: v.exactOptional(wireguardSchema) });
+
+export class OwnBlock {
+  readonly #ports: PersistedRecordPorts;
+  readonly #record: PersistedRecord<v.InferOutput<typeof recordSchema>>;
+  readonly #self: NodeId;
+  #claim: BlockClaim;
+  #key: string | undefined;
+
+  constructor(ports: PersistedRecordPorts, self: NodeId) {
+    this.#ports = ports;
+    this.#record = new PersistedRecord(ports, {
+      key: "block",
+      schema: recordSchema,
+      subject: "this node's address block",
+    });
+    this.#self = self;
+    this.#claim = new BlockClaim(self, undefined, ports.clock.now());
+  }
+
+  /** Restores the block and key of the previous agent run. */
+  async start(): Promise<void> {
+    const stored = await this.#record.read();
+    if (stored === undefined) return;
+    this.#key = stored.key;
+    this.#claim = new BlockClaim(this.#self, stored.block, this.#ports.clock.now());
+  }
+
+  close(): void {
+    this.#record.close();
+  }
+
+  /** Undefined until a block has been claimed. */
+  get block(): number | undefined {
+    return this.#claim.block;
+  }
+
+  /** The last gossiped WireGuard key, or undefined if this node does not encrypt. */
+  get key(): string | undefined {
+    return this.#key;
+  }
+
+  setKey(key: string | undefined): void {
+    this.#key = key;
+    this.#write();
+  }
+
+  /** The time at which to re-evaluate the claim even if nothing changes. */
+  get deadline(): Instant | undefined {
+    return this.#claim.deadline;
+  }
+
+  evaluate(context: ClaimContext): void {
+    const { clock, logger } = this.#ports;
+    const before = this.#claim.block;
+    this.#claim.evaluate(context, clock.now());
+    const { block } = this.#claim;
+    if (block === before) return;
+    if (before !== undefined)
+      logger.warn(
+        fits(before, context.room)
+          ? "another node claims the same address block; giving it up"
+          : "this node's address block overlaps a host network or is outside the configured range; giving it up",
+        { block: formatBlock(before) },
+      );
+    if (block === undefined) logger.error("no free address block is left for this node's replicas");
+    else logger.info("claimed an address block for this node's replicas", { block: formatBlock(block) });
+    this.#write();
+  }
+
+  #write(): void {
+    const { block } = this;
+    if (block === undefined) return;
+    this.#record.saveInBackground(() => (this.#key === undefined ? { block } : { block, key: this.#key }));
+  }
+}

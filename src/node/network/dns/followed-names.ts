@@ -1,0 +1,183 @@
+/** Implements `NameDirectory` for this node's replicas, using the services that its network routes to. */
+import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import { deploymentIdOf } from "../../../wire/digest.ts";
+import type { Namespaces } from "../../fleet/namespaces.ts";
+import type { Following } from "../../endpoints/endpoints.ts";
+import type { NameDirectory, NamedDeployment } from "../../names/name-directory.ts";
+import { withTimeout } from "../../turn/with-timeout.ts";
+import type { ResolvedDeployments } from "./resolved-deployments.ts";
+import type { KnownReach } from "../services/known-reach.ts";
+import type { OwnResolvers } from "../local-replicas.ts";
+import { ResolverAccess, type ResolverAccessPorts } from "./resolver-access.ts";
+import type { ServiceTable, SyncedService } from "../services/service-table.ts";
+
+/** Resolvers typically allow five seconds for a query, and send it twice in that time. */
+const findTimeoutMs = 2_000;
+
+export interface FollowedNamesPorts {
+  readonly clock: Clock;
+  readonly following: Pick<Following, "current" | "listen">;
+  readonly resolved: Pick<ResolvedDeployments, "ask">;
+  readonly reach: Pick<KnownReach, "aliased" | "hasAliasBelow">;
+  readonly namespaces: Pick<Namespaces, "has" | "isInUse">;
+  readonly networks: NameDirectory["networks"];
+  readonly services: Pick<ServiceTable, "get" | "endpoints" | "all">;
+  /** Returns the namespace of the local replica with this address. */
+  readonly namespaceAt: (address: string) => string | undefined;
+  readonly resolversAt: (address: string) => OwnResolvers | undefined;
+  readonly openNamespaces: ResolverAccessPorts["openNamespaces"];
+  readonly deploymentsOf: ResolverAccessPorts["deploymentsOf"];
+  /**
+   * Returns a promise until the network has been configured with services, and undefined afterwards. Service
+   * addresses are unknown before then.
+   */
+  readonly beginning: () => Promise<void> | undefined;
+  /** Resolves when the network has applied all known changes. */
+  readonly told: () => Promise<void>;
+}
+
+interface Known {
+  readonly endpoints: DeploymentEndpoints;
+  readonly service: SyncedService;
+  readonly named: NamedDeployment;
+}
+
+export class FollowedNames implements NameDirectory {
+  readonly #ports: FollowedNamesPorts;
+  readonly #known = new Map<DeploymentId, Known>();
+  readonly #resolverAccess: ResolverAccess;
+
+  constructor(ports: FollowedNamesPorts) {
+    this.#ports = ports;
+    this.#resolverAccess = new ResolverAccess({
+      ...ports,
+      ownerOf: (address) => {
+        const deployment = this.#deploymentAt(address);
+        return deployment === undefined ? undefined : ports.services.endpoints(deployment);
+      },
+      follow: (deployment) => this.#follow(deployment, deployment),
+    });
+  }
+
+  namespaceAt(address: string): string | undefined {
+    return this.#ports.namespaceAt(address);
+  }
+
+  resolversAt(address: string): readonly string[] | undefined {
+    return this.#ports.resolversAt(address)?.addresses;
+  }
+
+  async reachableResolversAt(address: string): Promise<readonly string[]> {
+    const own = this.#ports.resolversAt(address);
+    return own === undefined ? [] : this.#resolverAccess.reachable(own.client, own.addresses);
+  }
+
+  async find(namespace: string, name: string): Promise<NamedDeployment | undefined> {
+    const { following, resolved, namespaces } = this.#ports;
+    const deployment = deploymentIdOf(namespace, name);
+    // The cached entry is stale if the deployment is no longer followed.
+    const known = following.current(deployment) === undefined ? undefined : this.#named(deployment);
+    if (known === undefined && !(await namespaces.has(namespace))) return undefined;
+    if (known === undefined) return this.#follow(deployment, `${namespace}/${name}`);
+    resolved.ask(deployment);
+    return known;
+  }
+
+  /**
+   * Follows a deployment, and resolves once the network routes to it or it is known not to exist. `title` is
+   * used in the error message.
+   */
+  async #follow(deployment: DeploymentId, title: string): Promise<NamedDeployment | undefined> {
+    const { following, resolved, told, clock } = this.#ports;
+    resolved.ask(deployment);
+    const timeoutError = (): Error => new Error(`timed out looking up ${title}`);
+    const beginning = this.#ports.beginning();
+    if (beginning !== undefined) await withTimeout(clock, findTimeoutMs, beginning, timeoutError);
+    const isKnown = (): boolean => {
+      const followed = following.current(deployment);
+      return followed !== undefined && (followed.isFresh || followed.endpoints !== undefined);
+    };
+    if (!isKnown())
+      await withTimeout(clock, findTimeoutMs, this.#whenKnown(deployment, isKnown), timeoutError);
+    await told();
+    return this.#named(deployment);
+  }
+
+  async findAliased(namespace: string, alias: string): Promise<readonly NamedDeployment[]> {
+    const names = this.#ports.reach.aliased(namespace, alias);
+    const found = await Promise.allSettled(names.map((name) => this.find(namespace, name)));
+    const deployments = found.flatMap((one) => (one.status === "fulfilled" ? (one.value ?? []) : []));
+    const failed = found.find((one) => one.status === "rejected");
+    if (deployments.length === 0 && failed !== undefined) throw failed.reason;
+    // Check again, because aliases loaded from disk may have been outdated.
+    const current = new Set(this.#ports.reach.aliased(namespace, alias));
+    return deployments.filter(({ name }) => current.has(name));
+  }
+
+  hasAliasBelow(namespace: string, ending: string): boolean {
+    return this.#ports.reach.hasAliasBelow(namespace, ending);
+  }
+
+  hasNamespace(namespace: string): Promise<boolean> {
+    return this.#ports.namespaces.isInUse(namespace).catch(() => false);
+  }
+
+  networks(): readonly string[] {
+    return this.#ports.networks();
+  }
+
+  ownerOf(address: string): NamedDeployment | undefined {
+    const deployment = this.#deploymentAt(address);
+    return deployment === undefined ? undefined : this.#named(deployment);
+  }
+
+  #deploymentAt(address: string): DeploymentId | undefined {
+    for (const { deployment, ipv4, ipv6, replicas } of this.#ports.services.all())
+      if ([{ ipv4, ipv6 }, ...replicas].some((one) => one.ipv4 === address || one.ipv6 === address))
+        return deployment;
+    return undefined;
+  }
+
+  /** Resolves once the deployment's endpoints, or its absence, are known. */
+  #whenKnown(deployment: DeploymentId, isKnown: () => boolean): Promise<void> {
+    const { following } = this.#ports;
+    return new Promise((resolve) => {
+      const stop = following.listen((followed) => {
+        if (followed.deployment !== deployment || !isKnown()) return;
+        stop();
+        resolve();
+      });
+    });
+  }
+
+  #named(deployment: DeploymentId): NamedDeployment | undefined {
+    const service = this.#ports.services.get(deployment);
+    const endpoints = this.#ports.services.endpoints(deployment);
+    if (service === undefined || endpoints === undefined) {
+      this.#known.delete(deployment);
+      return undefined;
+    }
+    const known = this.#known.get(deployment);
+    if (known?.service === service && known.endpoints === endpoints) return known.named;
+    const named = namedOf(endpoints, service);
+    this.#known.set(deployment, { endpoints, service, named });
+    return named;
+  }
+}
+
+function namedOf(endpoints: DeploymentEndpoints, service: SyncedService): NamedDeployment {
+  const { namespace, name, ports } = endpoints;
+  const families = new Map(endpoints.replicas.map(({ replica, network }) => [replica, network?.families]));
+  return {
+    namespace,
+    name,
+    service: { ipv4: service.ipv4, ipv6: service.ipv6 },
+    ports,
+    replicas: service.replicas.map(({ replica, ipv4, ipv6 }) => {
+      const known = families.get(replica);
+      return { replica, ipv4, ipv6, ...(known === undefined ? {} : { families: known }) };
+    }),
+  };
+}

@@ -1,0 +1,88 @@
+/**
+ * The deployments whose names this node's replicas have resolved. They stay followed as long as the node has
+ * replicas, and are persisted across agent restarts. As a result, a process that resolves a name only once,
+ * at startup, can keep using the address.
+ */
+import * as v from "valibot";
+import type { Instant } from "../../../core/machine.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
+import { idSchema } from "../../../wire/scalars.ts";
+import type { Following } from "../../endpoints/endpoints.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
+
+/** Above this limit, the least recently resolved deployment is evicted. */
+const resolvedMax = 4_096;
+/** How long a negative result is cached after the last query for it. */
+const absentMs = 30_000;
+const sweepIntervalMs = 10_000;
+
+export interface ResolvedDeploymentsPorts extends PersistedRecordPorts {
+  readonly following: Pick<Following, "follow" | "unfollow" | "current">;
+  readonly hasReplicas: () => boolean;
+  /** Called periodically, after unneeded deployments have been unfollowed. */
+  readonly swept: () => void;
+}
+
+export class ResolvedDeployments {
+  readonly #ports: ResolvedDeploymentsPorts;
+  readonly #record: PersistedRecord<readonly DeploymentId[]>;
+  /** The time of each deployment's last lookup, oldest first. */
+  readonly #resolvedAt = new Map<DeploymentId, Instant>();
+  #cancel = (): void => {};
+
+  constructor(ports: ResolvedDeploymentsPorts) {
+    this.#ports = ports;
+    this.#record = new PersistedRecord(ports, {
+      key: "asked-deployments",
+      schema: v.array(idSchema),
+      subject: "the deployments resolved by this node's replicas",
+    });
+  }
+
+  async start(): Promise<void> {
+    for (const id of (await this.#record.read()) ?? []) this.ask(id);
+    this.#scheduleSweep();
+  }
+
+  close(): void {
+    this.#cancel();
+    this.#record.close();
+  }
+
+  /** Records a lookup, and starts following the deployment if necessary. */
+  ask(deployment: DeploymentId): void {
+    const { clock, following } = this.#ports;
+    if (!this.#resolvedAt.delete(deployment)) following.follow(deployment);
+    this.#resolvedAt.set(deployment, clock.now());
+    const [oldest] = this.#resolvedAt.keys();
+    if (this.#resolvedAt.size > resolvedMax && oldest !== undefined) this.#forget(oldest);
+  }
+
+  #forget(deployment: DeploymentId): void {
+    this.#resolvedAt.delete(deployment);
+    this.#ports.following.unfollow(deployment);
+  }
+
+  #scheduleSweep(): void {
+    const { clock } = this.#ports;
+    this.#cancel = clock.at(clock.now() + sweepIntervalMs, () => {
+      // By now, the deployments that the previous sweep dropped are no longer followed.
+      this.#ports.swept();
+      this.#sweep();
+      this.#scheduleSweep();
+    });
+  }
+
+  #sweep(): void {
+    const { clock, following, hasReplicas } = this.#ports;
+    const isIdle = !hasReplicas();
+    for (const [deployment, resolvedAt] of this.#resolvedAt) {
+      const followed = following.current(deployment);
+      const isAbsent = followed?.endpoints === undefined && followed?.isFresh === true;
+      if ((isIdle || isAbsent) && clock.now() >= resolvedAt + absentMs) this.#forget(deployment);
+    }
+    this.#record.saveInBackground(() =>
+      this.#resolvedAt.size === 0 ? undefined : [...this.#resolvedAt.keys()].toSorted(),
+    );
+  }
+}

@@ -1,0 +1,97 @@
+/**
+ * This node's membership in the overlay network: joins the overlay with the claimed block, and gossips the
+ * block and the WireGuard key.
+ */
+import type { NodeId } from "../../../model/ids.ts";
+import type { Overlay } from "../../../ports/overlay.ts";
+import type { MetaGossip } from "../../fleet/membership/meta-gossip.ts";
+import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
+import type { ClaimContext } from "../blocks/block-claim.ts";
+import { formatBlock } from "../blocks/address-blocks.ts";
+import type { PersistedRecordPorts } from "../../turn/persisted-record.ts";
+import { OwnBlock } from "../blocks/own-block.ts";
+
+export interface OverlayMembershipPorts extends PersistedRecordPorts {
+  readonly overlay: Pick<Overlay, "join" | "view">;
+  /** Sends the access rules to the overlay. */
+  readonly syncRules: () => Promise<void>;
+  readonly book: Pick<PromiseTableDriver, "endpointsChanged">;
+  /** Gossips this node's block and WireGuard key. */
+  readonly gossip: Pick<MetaGossip, "setBlock" | "setWireguardKey">;
+}
+
+/** Time for other nodes to receive the block by gossip and configure their kernels. */
+const propagationMs = 1_500;
+
+export class OverlayMembership {
+  readonly #ports: OverlayMembershipPorts;
+  readonly #options: { readonly id: NodeId; readonly fleetPrefix: string };
+  readonly #own: OwnBlock;
+  #joined: number | undefined;
+  #cancelReport = (): void => {};
+
+  constructor(ports: OverlayMembershipPorts, options: { readonly id: NodeId; readonly fleetPrefix: string }) {
+    this.#ports = ports;
+    this.#options = options;
+    this.#own = new OwnBlock(ports, options.id);
+  }
+
+  /**
+   * Gossips the persisted block and key before the overlay is set up, because other nodes assume that a node
+   * that gossips no block has none.
+   */
+  async start(): Promise<void> {
+    await this.#own.start();
+    this.#ports.gossip.setWireguardKey(this.#own.key);
+    this.#ports.gossip.setBlock(this.#own.block);
+  }
+
+  /** The claimed block. */
+  get block(): number | undefined {
+    return this.#own.block;
+  }
+
+  /** The block with which this node has joined the overlay. */
+  get joined(): number | undefined {
+    return this.#joined;
+  }
+
+  /** The time at which to re-evaluate the claim even if nothing changes. */
+  get deadline(): OwnBlock["deadline"] {
+    return this.#own.deadline;
+  }
+
+  evaluate(context: ClaimContext): void {
+    this.#own.evaluate(context);
+  }
+
+  async join(): Promise<void> {
+    const { block } = this.#own;
+    if (block === undefined || block === this.#joined) return;
+    const { clock, syncRules, overlay, book: promiseTable } = this.#ports;
+    const { id, fleetPrefix } = this.#options;
+    // Joining activates the packet filter, so send the rules first to keep replicas' existing access.
+    await syncRules();
+    await overlay.join({ node: id, fleetPrefix, block: formatBlock(block) });
+    this.#joined = block;
+    // Nodes route to a replica as soon as they learn its address, so delay the report until they all have a
+    // route to the block.
+    this.#cancelReport();
+    this.#cancelReport = clock.at(clock.now() + propagationMs, () => promiseTable.endpointsChanged());
+  }
+
+  close(): void {
+    this.#own.close();
+    this.#cancelReport();
+  }
+
+  /**
+   * Gossips the current WireGuard key. The key can appear or disappear at any time, along with the kernel
+   * module or program that provides WireGuard.
+   */
+  async gossipKey(): Promise<void> {
+    const { key } = await this.#ports.overlay.view();
+    this.#own.setKey(key);
+    this.#ports.gossip.setWireguardKey(key);
+  }
+}

@@ -1,0 +1,143 @@
+/**
+ * The overlay's view of the other nodes: the address block of each, and the IP addresses at which it receives
+ * overlay packets.
+ */
+import { isIP } from "node:net";
+import type { NodeId } from "../../../model/ids.ts";
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+import type { OverlayPeer } from "../../../ports/overlay.ts";
+import type { Address } from "../../../ports/transport.ts";
+import type { OtherClaim } from "../blocks/block-claim.ts";
+import type { Blocks, GossipedBlock } from "../blocks/known-blocks.ts";
+import type { HostAddresses } from "./host-addresses.ts";
+import { formatBlock } from "../blocks/address-blocks.ts";
+
+export interface PeerTablePorts {
+  readonly hosts: Pick<HostAddresses, "of" | "keep">;
+  /** Called when a node's block or key has changed. */
+  readonly learned: (blocks: Blocks) => void;
+}
+
+export class PeerTable {
+  readonly #ports: PeerTablePorts;
+  readonly #self: NodeId;
+  readonly #places = new Map<NodeId, GossipedBlock>();
+  #peers = new Map<NodeId, OverlayPeer>();
+  #claims: readonly OtherClaim[] = [];
+
+  constructor(ports: PeerTablePorts, self: NodeId) {
+    this.#ports = ports;
+    this.#self = self;
+  }
+
+  /** Restores the blocks that the previous agent run knew. */
+  remember(blocks: Blocks): void {
+    for (const [id, place] of blocks) this.#places.set(id, place);
+  }
+
+  /** The block claims of other nodes. */
+  get claims(): readonly OtherClaim[] {
+    return this.#claims;
+  }
+
+  /** The nodes whose replicas are routed to: alive or suspect members that own their block. */
+  get peers(): readonly OverlayPeer[] {
+    return [...this.#peers.values()];
+  }
+
+  blockOf(node: NodeId): number | undefined {
+    return this.#places.get(node)?.block;
+  }
+
+  has(node: NodeId): boolean {
+    return this.#peers.has(node);
+  }
+
+  /**
+   * Updates the table, and returns the nodes that were added, removed or changed. With `keepsBlocks`, a
+   * member that is unknown or gossips no block keeps its last known block.
+   */
+  update(members: readonly MemberRecord[], own: number | undefined, keepsBlocks: boolean): readonly NodeId[] {
+    const others = members.filter(({ id, status }) => id !== this.#self && status !== "left");
+    this.#learnBlocks(others, keepsBlocks);
+    const present = others.filter(({ status }) => status !== "dead");
+    const presentIds = new Set(present.map(({ id }) => id));
+    this.#claims = [...this.#places].map(([id, { block }]) => ({ id, block, isPresent: presentIds.has(id) }));
+    const before = this.#peers;
+    this.#peers = this.#reached(present, presentIds, own);
+    const changed = [...this.#peers.values()].filter((peer) => !isSame(before.get(peer.node), peer));
+    const gone = [...before.keys()].filter((id) => !this.#peers.has(id));
+    return [...changed.map(({ node }) => node), ...gone];
+  }
+
+  #learnBlocks(others: readonly MemberRecord[], keepsBlocks: boolean): void {
+    const known = new Set(others.map(({ id }) => id));
+    let isNews = false;
+    for (const id of this.#places.keys())
+      if (!known.has(id) && !keepsBlocks) isNews = this.#places.delete(id);
+    for (const { id, meta } of others) {
+      const { block = meta.farBlock, wireguard: key } = meta;
+      const before = this.#places.get(id);
+      if (block === before?.block && (block === undefined || key === before?.key)) continue;
+      if (block === undefined && keepsBlocks) continue;
+      isNews = true;
+      if (block === undefined) this.#places.delete(id);
+      else this.#places.set(id, key === undefined ? { block } : { block, key });
+    }
+    if (isNews) this.#ports.learned(this.#places);
+  }
+
+  /**
+   * Returns the peers to route to. While two nodes claim one block, the one that had it first in this table
+   * keeps it.
+   */
+  #reached(
+    present: readonly MemberRecord[],
+    ids: ReadonlySet<NodeId>,
+    own: number | undefined,
+  ): Map<NodeId, OverlayPeer> {
+    const owners = new Map<string, NodeId>(own === undefined ? [] : [[formatBlock(own), this.#self]]);
+    for (const { node, block } of this.#peers.values())
+      if (ids.has(node) && this.#textOf(node) === block && !owners.has(block)) owners.set(block, node);
+    const reached = new Map<NodeId, OverlayPeer>();
+    const hostNames = new Set<string>();
+    for (const { id, name, addresses } of present) {
+      const block = this.#textOf(id);
+      const [address, ...otherAddresses] = this.#machineAddresses(addresses, hostNames);
+      if (block === undefined || address === undefined) continue;
+      if (!owners.has(block)) owners.set(block, id);
+      if (owners.get(block) !== id) continue;
+      const key = this.#places.get(id)?.key;
+      const peer = { node: id, name, address, otherAddresses, block };
+      reached.set(id, key === undefined ? peer : { ...peer, key });
+    }
+    this.#ports.hosts.keep(hostNames);
+    return reached;
+  }
+
+  #textOf(node: NodeId): string | undefined {
+    const block = this.blockOf(node);
+    return block === undefined ? undefined : formatBlock(block);
+  }
+
+  /** Resolves a member's advertised addresses to IP addresses, preserving their order. */
+  #machineAddresses(addresses: readonly Address[], hostNames: Set<string>): readonly string[] {
+    const found = addresses.map(hostOf).flatMap((host) => {
+      if (isIP(host) !== 0) return host;
+      hostNames.add(host);
+      return this.#ports.hosts.of(host) ?? [];
+    });
+    return [...new Set(found)];
+  }
+}
+
+/** Returns the host of `host:port` or `[v6]:port`. */
+export function hostOf(address: Address): string {
+  return address.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
+}
+
+function isSame(a: OverlayPeer | undefined, b: OverlayPeer): boolean {
+  if (a === undefined || a.address !== b.address || a.block !== b.block || a.name !== b.name) return false;
+  if (a.key !== b.key) return false;
+  return a.otherAddresses?.join() === b.otherAddresses?.join();
+}

@@ -1,0 +1,142 @@
+/**
+ * Persists the aliases of deployments and which deployments are private. A restarted agent needs both before
+ * any leader has reported: an alias cannot be looked up on demand, and private replicas that start at boot
+ * must reject unauthorised clients from the start.
+ */
+import * as v from "valibot";
+import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import type { Overlay } from "../../../ports/overlay.ts";
+import { idSchema, nameSchema, reachEntries } from "../../../wire/scalars.ts";
+import type { Followed, Following } from "../../endpoints/endpoints.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
+
+const recordSchema = v.array(
+  v.object({ deployment: idSchema, namespace: nameSchema, name: nameSchema, ...reachEntries }),
+);
+/**
+ * Time for leaders to push these deployments after startup. The remaining ones are then followed explicitly.
+ */
+const pushWaitMs = 2_000;
+/** Debounces writes, because an application creates several deployments together. */
+const writeIntervalMs = 500;
+
+type Known = Pick<DeploymentEndpoints, "deployment" | "namespace" | "name" | "aliases" | "private">;
+
+export interface KnownReachPorts extends PersistedRecordPorts {
+  readonly following: Pick<Following, "follow" | "unfollow">;
+  readonly overlay: Pick<Overlay, "setPrivateDeployments">;
+}
+
+export class KnownReach {
+  readonly #ports: KnownReachPorts;
+  readonly #record: PersistedRecord<readonly Known[]>;
+  readonly #known = new Map<DeploymentId, Known>();
+  /** Deployment names by namespace and alias, built lazily. */
+  #byAlias: ReadonlyMap<string, readonly string[]> | undefined;
+  /** Deployments that are known only from disk and may have been deleted. */
+  readonly #unconfirmed = new Set<DeploymentId>();
+  /** The unconfirmed deployments that are being followed until a fresh report arrives. */
+  readonly #verifying = new Set<DeploymentId>();
+  #cancelVerify = (): void => {};
+  /** The list of private deployments that was last sent to the overlay. */
+  #synced: string | undefined;
+
+  constructor(ports: KnownReachPorts) {
+    this.#ports = ports;
+    this.#record = new PersistedRecord(ports, {
+      key: "known-reach",
+      schema: recordSchema,
+      subject: "the aliases and privacy settings of deployments",
+      pauseMs: writeIntervalMs,
+    });
+  }
+
+  async start(): Promise<void> {
+    const { clock } = this.#ports;
+    for (const one of (await this.#record.read()) ?? []) {
+      this.#known.set(one.deployment, one);
+      this.#unconfirmed.add(one.deployment);
+    }
+    this.#cancelVerify = clock.at(clock.now() + pushWaitMs, () => this.#verify());
+  }
+
+  close(): void {
+    this.#record.close();
+    this.#cancelVerify();
+  }
+
+  /** Returns the deployments in the namespace that have this alias. */
+  aliased(namespace: string, alias: string): readonly string[] {
+    this.#byAlias ??= namesOf(this.#known.values());
+    return this.#byAlias.get(`${namespace}/${alias}`) ?? [];
+  }
+
+  hasAliasBelow(namespace: string, ending: string): boolean {
+    this.#byAlias ??= namesOf(this.#known.values());
+    return this.#byAlias
+      .keys()
+      .some((place) => place.startsWith(`${namespace}/`) && place.endsWith(`.${ending}`));
+  }
+
+  /**
+   * Records a report. A report without endpoints means that the deployment does not exist or is irrelevant to
+   * this node.
+   */
+  update({ deployment, endpoints, isFresh }: Followed): void {
+    if (isFresh) {
+      this.#unconfirmed.delete(deployment);
+      if (this.#verifying.delete(deployment)) this.#ports.following.unfollow(deployment);
+    }
+    const before = this.#known.get(deployment);
+    const known = endpoints === undefined ? undefined : knownOf(endpoints);
+    if (JSON.stringify(known) === JSON.stringify(before)) return;
+    if (known === undefined) this.#known.delete(deployment);
+    else this.#known.set(deployment, known);
+    this.#byAlias = undefined;
+    this.#record.saveInBackground(() => [...this.#known.values()]);
+  }
+
+  /** Sends the list of private deployments to the overlay if it has changed. */
+  async sync(): Promise<void> {
+    const names = [...this.#known.values()].flatMap((one) =>
+      one.private === true ? [deploymentName(one)] : [],
+    );
+    const text = names.toSorted().join();
+    if (text === this.#synced) return;
+    await this.#ports.overlay.setPrivateDeployments(names.toSorted());
+    this.#synced = text;
+  }
+
+  #verify(): void {
+    for (const deployment of this.#unconfirmed) {
+      this.#verifying.add(deployment);
+      this.#ports.following.follow(deployment);
+    }
+    this.#unconfirmed.clear();
+  }
+}
+
+/** Returns the record to persist, or undefined if the deployment has no aliases and is not private. */
+function knownOf(endpoints: DeploymentEndpoints): Known | undefined {
+  const { deployment, namespace, name, aliases, private: isPrivate } = endpoints;
+  if (aliases === undefined && isPrivate === undefined) return undefined;
+  return {
+    deployment,
+    namespace,
+    name,
+    ...(isPrivate === undefined ? {} : { private: isPrivate }),
+    ...(aliases === undefined ? {} : { aliases }),
+  };
+}
+
+function namesOf(known: Iterable<Known>): ReadonlyMap<string, readonly string[]> {
+  const names = new Map<string, readonly string[]>();
+  for (const { namespace, name, aliases = [] } of known)
+    for (const alias of aliases) {
+      const place = `${namespace}/${alias}`;
+      names.set(place, [...(names.get(place) ?? []), name]);
+    }
+  return names;
+}

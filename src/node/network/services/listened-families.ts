@@ -1,0 +1,147 @@
+/**
+ * Detects the address families that this node's replicas listen on. A process that listens only on IPv4
+ * refuses IPv6 connections, so DNS must not return its IPv6 address.
+ *
+ * The kernel sends no notification when a process starts listening, so this polls with exponential backoff,
+ * which resets on every change. Two consecutive polls must agree, because a process opens its ports one by
+ * one.
+ */
+import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
+import type { Instant } from "../../../core/machine.ts";
+import { addressFamilies, type AddressFamily } from "../../../model/network/endpoints.ts";
+import type { PromiseId } from "../../../model/ids.ts";
+import type { PortSpec } from "../../../model/deployment/spec.ts";
+import { portsOf } from "../../../model/deployment/template.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Fabric, Listener } from "../../../ports/fabric.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
+
+export interface ListenedFamiliesPorts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly fabric: Pick<Fabric, "listeners" | "families">;
+  readonly book: Pick<PromiseTableDriver, "entries" | "get" | "familiesSeen">;
+}
+
+const firstIntervalMs = 100;
+const maxIntervalMs = 30_000;
+/**
+ * A poll that is due within this fraction of its interval runs early, with the others, so that an idle node
+ * wakes up less often.
+ */
+const coalesceFraction = 1 / 2;
+
+interface Watched {
+  readonly endpoint: string;
+  readonly ports: readonly PortSpec[];
+  /** The families found by the last poll. */
+  seen: string;
+  pauseMs: number;
+  lookAt: Instant;
+}
+
+export class ListenedFamilies {
+  readonly #ports: ListenedFamiliesPorts;
+  #watched = new Map<PromiseId, Watched>();
+  #cancel = (): void => {};
+  #isClosed = false;
+
+  constructor(ports: ListenedFamiliesPorts) {
+    this.#ports = ports;
+  }
+
+  /** Updates the set of watched replicas after a change to the promise table. */
+  promiseTableChanged(): void {
+    const now = this.#ports.clock.now();
+    const watched = new Map<PromiseId, Watched>();
+    for (const { terms, report } of this.#ports.book.entries()) {
+      if (report.phase !== "running" || !report.ready || report.network === undefined) continue;
+      const known = this.#watched.get(terms.id) ?? {
+        endpoint: endpointIdOf(terms),
+        ports: portsOf(terms.template),
+        seen: "",
+        pauseMs: firstIntervalMs,
+        lookAt: now,
+      };
+      watched.set(terms.id, known);
+    }
+    this.#watched = watched;
+    this.#schedule();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#cancel();
+  }
+
+  #schedule(): void {
+    this.#cancel();
+    if (this.#isClosed || this.#watched.size === 0) return;
+    const at = Math.min(...Array.from(this.#watched.values(), ({ lookAt: pollAt }) => pollAt));
+    this.#cancel = this.#ports.clock.at(at, () => void this.#poll());
+  }
+
+  async #poll(): Promise<void> {
+    const now = this.#ports.clock.now();
+    const due = [...this.#watched].filter(
+      ([, { lookAt: pollAt, pauseMs }]) => pollAt <= now + pauseMs * coalesceFraction,
+    );
+    for (const [promise, watched] of due) {
+      watched.pauseMs = Math.min(watched.pauseMs * 2, maxIntervalMs);
+      watched.lookAt = now + watched.pauseMs;
+      try {
+        const { fabric } = this.#ports;
+        const held = await fabric.families(watched.endpoint);
+        // With a single address, the sockets are irrelevant. They can even mislead, because binding to the
+        // IPv6 wildcard succeeds without an IPv6 address.
+        const families =
+          held.length === 1 ? held : familiesOf(await fabric.listeners(watched.endpoint), watched.ports);
+        this.#record(promise, watched, families);
+      } catch (error) {
+        this.#ports.logger.debug("failed to list a replica's listening sockets", {
+          promise,
+          error: String(error),
+        });
+      }
+    }
+    this.#schedule();
+  }
+
+  #record(promise: PromiseId, watched: Watched, families: readonly AddressFamily[] | undefined): void {
+    // The process is not listening yet, or its sockets are not visible, so keep the previous result.
+    if (families === undefined) return;
+    const seen = families.join();
+    if (seen !== watched.seen) {
+      watched.seen = seen;
+      watched.pauseMs = firstIntervalMs;
+      watched.lookAt = this.#ports.clock.now() + firstIntervalMs;
+      return;
+    }
+    const { network } = this.#ports.book.get(promise)?.report ?? {};
+    if (network === undefined || (network.families ?? addressFamilies).join() === seen) return;
+    this.#ports.book.familiesSeen(promise, families);
+  }
+}
+
+/**
+ * Returns the families by which a replica is reachable, or undefined if nothing is listening. Considers only
+ * the declared ports if the replica listens on any of them, and otherwise all TCP ports. Omits IPv6 if some
+ * port is IPv4-only and IPv4 reaches every port. Omits IPv4 if no port accepts it.
+ */
+export function familiesOf(
+  listeners: readonly Listener[],
+  ports: readonly PortSpec[],
+): readonly AddressFamily[] | undefined {
+  const isDeclared = ({ port, protocol }: Listener): boolean =>
+    ports.some((declared) => declared.container === port && declared.protocol === protocol);
+  const declared = listeners.filter(isDeclared);
+  // Undeclared UDP sockets are ignored, because any process that has sent a datagram has one.
+  const counted = declared.length > 0 ? declared : listeners.filter(({ protocol }) => protocol === "tcp");
+  if (counted.length === 0) return undefined;
+  const byPort = Map.groupBy(counted, ({ port, protocol }) => `${port}/${protocol}`);
+  const taken = [...byPort.values()].map((some) => new Set(some.flatMap(({ families }) => families)));
+  if (taken.every((families) => !families.has("ipv4"))) return ["ipv6"];
+  const isIpv4Enough = taken.every((families) => families.has("ipv4"));
+  return isIpv4Enough && taken.some((families) => !families.has("ipv6")) ? ["ipv4"] : addressFamilies;
+}

@@ -1,0 +1,32 @@
+/** Sends the list of mutually open namespaces to the overlay, once it is known and whenever it changes. */
+import type { Overlay } from "../../../ports/overlay.ts";
+import type { Namespaces } from "../../fleet/namespaces.ts";
+
+export interface OpenNamespacesPorts {
+  readonly overlay: Pick<Overlay, "setOpenNamespaces">;
+  readonly namespaces: Pick<Namespaces, "open">;
+}
+
+export class OpenNamespaces {
+  readonly #ports: OpenNamespacesPorts;
+  #synced: string | undefined;
+
+  constructor(ports: OpenNamespacesPorts) {
+    this.#ports = ports;
+  }
+
+  async sync(): Promise<void> {
+    const open = this.#ports.namespaces.open;
+    const text = open?.join();
+    if (open === undefined || text === this.#synced) return;
+    await this.#ports.overlay.setOpenNamespaces(open);
+    this.#synced = text;
+  }
+}
+
+/**
+ * Returns whether replicas of the two namespaces can reach each other on all ports, regardless of `allow`.
+ */
+export function areMutuallyOpen(one: string, other: string, open: readonly string[] = []): boolean {
+  return one === other || [one, other].every((namespace) => open.includes(namespace));
+}

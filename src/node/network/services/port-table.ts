@@ -1,0 +1,162 @@
+/**
+ * Decides which deployment owns each published port. A published port is open on every node, so two
+ * deployments cannot both own it everywhere. The older claim wins, except on nodes where a replica of the
+ * other deployment already publishes the port.
+ */
+import { isFixed, type TakenPort } from "../../../core/placement/promise-table.ts";
+import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
+import { isCovered } from "../../../model/network/port-claims.ts";
+import { portsConflict, placeOf, type HostPort } from "../../../model/network/host-port.ts";
+import type { PortSpec } from "../../../model/deployment/spec.ts";
+
+/** The fields of a deployment that determine port ownership. */
+export type PortClaimant = Pick<
+  DeploymentEndpoints,
+  "deployment" | "namespace" | "name" | "declaredMs" | "ports" | "portsClaimedMs"
+>;
+
+export interface HeldPort {
+  readonly port: PortSpec;
+  /** The port's owner on this node. */
+  readonly holder: PortClaimant;
+}
+
+export interface PublishedPort extends HostPort {
+  readonly namespace: string;
+  readonly name: string;
+  readonly holder?: string;
+}
+
+export class PortTable {
+  readonly #claimants = new Map<DeploymentId, PortClaimant>();
+  /** Claimants by port number and protocol, regardless of address. */
+  readonly #byPort = new Map<string, Set<DeploymentId>>();
+  #runsHere: ReadonlyMap<DeploymentId, readonly HostPort[]> = new Map();
+
+  /**
+   * Sets a deployment's claims, or removes them if `claimant` is undefined. Returns the other deployments
+   * whose ports on this node may have changed.
+   */
+  set(deployment: DeploymentId, claimant: PortClaimant | undefined): ReadonlySet<DeploymentId> {
+    const affected = new Set<DeploymentId>();
+    for (const key of keysOf(this.#claimants.get(deployment))) {
+      const sharers = this.#byPort.get(key);
+      sharers?.delete(deployment);
+      if (sharers?.size === 0) this.#byPort.delete(key);
+      for (const id of sharers ?? []) affected.add(id);
+    }
+    this.#claimants.delete(deployment);
+    if (claimant === undefined) return affected;
+    this.#claimants.set(deployment, claimant);
+    for (const key of keysOf(claimant)) {
+      const sharers = this.#byPort.get(key) ?? new Set();
+      for (const id of sharers) affected.add(id);
+      this.#byPort.set(key, sharers.add(deployment));
+    }
+    return affected;
+  }
+
+  /**
+   * Sets the ports that this node's own replicas publish. Returns the deployments whose ports on this node
+   * may have changed.
+   */
+  runHere(places: ReadonlyMap<DeploymentId, readonly HostPort[]>): ReadonlySet<DeploymentId> {
+    const all = new Set([...places.keys(), ...this.#runsHere.keys()]);
+    const changed = [...all].filter((id) => !Bun.deepEquals(places.get(id), this.#runsHere.get(id)));
+    this.#runsHere = places;
+    const keys = changed.flatMap((id) => keysOf(this.#claimants.get(id)));
+    const shared = keys.flatMap((key) => [...(this.#byPort.get(key) ?? [])]);
+    return new Set(shared);
+  }
+
+  /**
+   * Returns the published ports that this node load-balances across the deployment's replicas. Direct ports
+   * are excluded, because they go only to the local replica.
+   */
+  portsOf({ deployment, ports }: PortClaimant): readonly PortSpec[] {
+    return ports.filter(
+      (port) =>
+        isFixed(port.published) &&
+        port.direct === undefined &&
+        this.#ownerOf(port)?.deployment === deployment,
+    );
+  }
+
+  /** Returns the deployment's published ports that another deployment owns on this node. */
+  heldByOthers({ deployment, ports }: PortClaimant): readonly HeldPort[] {
+    return ports.flatMap((port) => {
+      const holder = isFixed(port.published) ? this.#ownerOf(port) : undefined;
+      return holder === undefined || holder.deployment === deployment ? [] : [{ port, holder }];
+    });
+  }
+
+  /** Like `heldByOthers`, in the format used for scheduling. */
+  takenFrom(deployment: DeploymentId, ports: readonly PortSpec[]): readonly TakenPort[] {
+    return this.heldByOthers({ deployment, ports, namespace: "", name: "", declaredMs: 0 }).map(
+      ({ port, holder }) => ({
+        ...placeOf(port),
+        holder: `${holder.namespace}/${holder.name}`,
+      }),
+    );
+  }
+
+  /** Returns all published ports. `holder` is set if another deployment owns the port on this node. */
+  all(): readonly PublishedPort[] {
+    return [...this.#claimants.values()].flatMap((claimant) =>
+      claimant.ports
+        .filter(({ published }) => isFixed(published))
+        .map((port) => {
+          const owner = this.#ownerOf(port);
+          const { namespace, name, deployment } = claimant;
+          return {
+            ...placeOf(port),
+            namespace,
+            name,
+            ...(owner === undefined || owner.deployment === deployment
+              ? {}
+              : { holder: `${owner.namespace}/${owner.name}` }),
+          };
+        }),
+    );
+  }
+
+  #ownerOf(port: PortSpec): PortClaimant | undefined {
+    const claimants = [...(this.#byPort.get(keyOf(port)) ?? [])].flatMap(
+      (id) => this.#claimants.get(id) ?? [],
+    );
+    const place = placeOf(port);
+    const claims = claimants.flatMap((claimant) =>
+      claimant.ports.flatMap((other, index): Claim[] => {
+        if (!portsConflict(placeOf(other), place)) return [];
+        const sinceMs = claimant.portsClaimedMs?.[index] ?? claimant.declaredMs;
+        const runsHere = isCovered(this.#runsHere.get(claimant.deployment) ?? [], placeOf(other));
+        return [{ claimant, sinceMs, runsHere }];
+      }),
+    );
+    return claims.toSorted(byPrecedence)[0]?.claimant;
+  }
+}
+
+interface Claim {
+  readonly claimant: PortClaimant;
+  readonly sinceMs: number;
+  /** Whether a replica on this node publishes the port. */
+  readonly runsHere: boolean;
+}
+
+function byPrecedence(a: Claim, b: Claim): number {
+  return (
+    Number(b.runsHere) - Number(a.runsHere) ||
+    a.sinceMs - b.sinceMs ||
+    (a.claimant.deployment < b.claimant.deployment ? -1 : 1)
+  );
+}
+
+function keyOf({ published, protocol }: PortSpec): string {
+  return `${published}/${protocol}`;
+}
+
+function keysOf(claimant: PortClaimant | undefined): readonly string[] {
+  return [...new Set(claimant?.ports.filter(({ published }) => isFixed(published)).map(keyOf))];
+}

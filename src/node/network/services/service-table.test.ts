@@ -1,0 +1,187 @@
+import { expect, test } from "bun:test";
+import type { DeploymentEndpoints, ReplicaEndpoint } from "../../../model/network/endpoints.ts";
+import type { OverlayService } from "../../../ports/overlay.ts";
+import { ServiceTable } from "./service-table.ts";
+
+const [self, near, far] = ["0", "1", "2"].map((digit) => digit.repeat(32)) as [string, string, string];
+const deployment = "a".repeat(32);
+
+const replicaAt = (replica: number, node: string): ReplicaEndpoint => ({
+  replica,
+  node,
+  network: { ipv4: `10.208.${2 * [self, near, far].indexOf(node)}.${replica}` },
+});
+
+function endpointsOf(...replicas: readonly ReplicaEndpoint[]): DeploymentEndpoints {
+  const name = { deployment, namespace: "shop", name: "web", group: `${deployment}.1.00000000` };
+  return { ...name, epoch: 1, index: 1, declaredMs: 0, ports: [], replicas };
+}
+
+function table() {
+  const reached = new Set([self, near, far]);
+  const cutOff = new Set<string>();
+  const ready = new Set([0]);
+  const everywhere = new Set<string>();
+  const blocks = new Map([self, near, far].map((node, block) => [node, block]));
+  const told: OverlayService[] = [];
+  const removed: string[] = [];
+  let failures = 0;
+  const services = new ServiceTable(
+    {
+      overlay: {
+        setService: async (service) => {
+          if (failures-- > 0) throw new Error("as told");
+          told.push(service);
+          return { ipv4: "10.223.0.1" };
+        },
+        removeService: async (id) => void removed.push(id),
+      },
+      published: { portsOf: ({ ports }) => ports },
+      isReached: (node) => reached.has(node),
+      isCutOff: (node) => cutOff.has(node),
+      blockOf: (node) => blocks.get(node),
+      isReadyHere: (_deployment, replica) => ready.has(replica),
+      isEverywhere: (id) => everywhere.has(id),
+    },
+    { self, fleetPrefix: "fd000001" },
+  );
+  const replicas = () => told.at(-1)?.replicas.map(({ replica }) => replica);
+  return {
+    services,
+    reached,
+    cutOff,
+    ready,
+    everywhere,
+    told,
+    removed,
+    replicas,
+    fail: () => (failures = 1),
+  };
+}
+
+test("replicas are omitted if their node is unreachable or not in the overlay", async () => {
+  const { services, reached, replicas, told } = table();
+  services.set(
+    deployment,
+    endpointsOf(replicaAt(0, self), replicaAt(1, near), replicaAt(2, far), { replica: 3, node: near }),
+  );
+  await services.sync();
+  expect(replicas()).toEqual([0, 1, 2]);
+  expect(services.get(deployment)?.ipv4).toBe("10.223.0.1");
+  reached.delete(far);
+  services.markNodes(new Set([far]));
+  await services.sync();
+  expect(replicas()).toEqual([0, 1]);
+  services.markNodes(new Set([near]));
+  await services.sync();
+  expect(told).toHaveLength(2);
+});
+
+test("a deployment that runs on every node prefers the local replica, unless a port is bound to one address", async () => {
+  const { services, everywhere, told } = table();
+  const prefers = async (...ports: DeploymentEndpoints["ports"]) => {
+    services.set(deployment, { ...endpointsOf(replicaAt(0, self), replicaAt(1, near)), ports });
+    await services.sync();
+    return told.at(-1)?.prefersOwn;
+  };
+  const port = { container: 80, published: 80, protocol: "tcp" } as const;
+  expect(await prefers(port)).toBeUndefined();
+  everywhere.add(deployment);
+  expect(await prefers(port)).toBe(true);
+  expect(await prefers({ ...port, address: "192.0.2.7" })).toBeUndefined();
+  expect(await prefers()).toBeUndefined();
+});
+
+test("replicas on partitioned nodes are omitted while other replicas are reachable", async () => {
+  const { services, cutOff, replicas } = table();
+  services.set(deployment, endpointsOf(replicaAt(1, near), replicaAt(2, far)));
+  const told = async (): Promise<readonly number[] | undefined> => {
+    services.markNodes(new Set([near, far]));
+    await services.sync();
+    return replicas();
+  };
+  cutOff.add(far);
+  expect(await told()).toEqual([1]);
+  cutOff.add(near);
+  expect(await told()).toEqual([1, 2]);
+  cutOff.clear();
+  cutOff.add(near);
+  expect(await told()).toEqual([2]);
+});
+
+test("the allow list and its changes are passed to the overlay", async () => {
+  const { services, told } = table();
+  services.set(deployment, { ...endpointsOf(replicaAt(0, self)), allow: ["blog/web"] });
+  await services.sync();
+  services.set(deployment, endpointsOf(replicaAt(0, self)));
+  await services.sync();
+  expect(told.map(({ allow }) => allow)).toEqual([["blog/web"], undefined]);
+});
+
+test("a service is created once a replica has a reported, reachable address", async () => {
+  const { services, told, replicas, reached } = table();
+  services.set(deployment, endpointsOf({ replica: 0, node: self }, { replica: 1, node: near }));
+  await services.sync();
+  expect(told).toEqual([]);
+  // The node has reported the address, but there is no route to that node yet.
+  reached.delete(near);
+  services.set(deployment, endpointsOf({ replica: 0, node: self }, replicaAt(1, near)));
+  await services.sync();
+  expect(told).toEqual([]);
+  reached.add(near);
+  services.markNodes(new Set([near]));
+  await services.sync();
+  expect(replicas()).toEqual([1]);
+});
+
+test("a published port stays with the local replica while no replica has a reported address", async () => {
+  const { services, told, removed } = table();
+  services.set(deployment, endpointsOf());
+  await services.sync();
+  expect(told).toHaveLength(1);
+  services.set(deployment, endpointsOf({ replica: 0, node: self }, { replica: 1, node: near }));
+  await services.sync();
+  expect(removed).toEqual([deployment]);
+  services.set(deployment, endpointsOf(replicaAt(0, self), replicaAt(1, near)));
+  await services.sync();
+  expect(told).toHaveLength(2);
+});
+
+test("a local replica that has exited is removed before its cohort knows", async () => {
+  const { services, ready, replicas } = table();
+  services.set(deployment, endpointsOf(replicaAt(0, self), replicaAt(1, near)));
+  await services.sync();
+  ready.clear();
+  services.mark([deployment]);
+  await services.sync();
+  expect(replicas()).toEqual([1]);
+});
+
+test("a failed update is retried, and an unfollowed service is removed once", async () => {
+  const { services, told, removed, fail } = table();
+  services.set(deployment, endpointsOf());
+  fail();
+  await expect(services.sync()).rejects.toThrow("as told");
+  await services.sync();
+  expect(told).toHaveLength(1);
+  services.set(deployment, undefined);
+  await services.sync();
+  services.mark([deployment]);
+  await services.sync();
+  expect(removed).toEqual([deployment]);
+});
+
+test("when two replicas share an address after a block conflict, the block owner's replica is routed to", async () => {
+  const { services, told } = table();
+  const moved = { ...replicaAt(1, far), network: { ipv4: "10.208.2.1" } };
+  services.set(deployment, endpointsOf(moved));
+  await services.sync();
+  const other = { ...endpointsOf(replicaAt(1, near)), deployment: "b".repeat(32) };
+  services.set(other.deployment, other);
+  await services.sync();
+  const replicas = () => Object.fromEntries(told.map((one) => [one.deployment[0], one.replicas.length]));
+  expect(replicas()).toEqual({ a: 0, b: 1 });
+  services.set(other.deployment, undefined);
+  await services.sync();
+  expect(replicas()).toEqual({ a: 1, b: 1 });
+});

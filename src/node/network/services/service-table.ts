@@ -1,0 +1,209 @@
+/**
+ * Computes this node's overlay services from the endpoints that cohorts report, corrected by more current
+ * local knowledge.
+ */
+import { replicaAddress, serviceAddress } from "../../../model/network/address.ts";
+import type { DeploymentEndpoints, ReplicaEndpoint } from "../../../model/network/endpoints.ts";
+import type { DeploymentId, NodeId } from "../../../model/ids.ts";
+import type { Overlay, OverlayReplica, OverlayService, ServicePlace } from "../../../ports/overlay.ts";
+import { blockOf } from "../blocks/address-blocks.ts";
+import type { PortTable } from "./port-table.ts";
+
+export interface ServiceTablePorts {
+  readonly overlay: Pick<Overlay, "setService" | "removeService">;
+  readonly published: Pick<PortTable, "portsOf">;
+  /** Returns whether a node, including this one, is part of the overlay and is not dead. */
+  readonly isReached: (node: NodeId) => boolean;
+  /** Returns whether a node is alive but unreachable from this node. */
+  readonly isCutOff: (node: NodeId) => boolean;
+  /** Returns a node's block, or undefined if it has none. */
+  readonly blockOf: (node: NodeId) => number | undefined;
+  /** Returns whether a local replica that its cohort reports as ready is still ready. */
+  readonly isReadyHere: (deployment: DeploymentId, replica: number) => boolean;
+  /** Returns whether the deployment has a ready local replica and runs one replica on every node. */
+  readonly isEverywhere: (deployment: DeploymentId) => boolean;
+}
+
+export interface SyncedService extends OverlayService, ServicePlace {}
+
+export class ServiceTable {
+  readonly #ports: ServiceTablePorts;
+  readonly #self: NodeId;
+  readonly #fleetPrefix: string;
+  readonly #known = new Map<DeploymentId, DeploymentEndpoints>();
+  readonly #synced = new Map<DeploymentId, SyncedService>();
+  /**
+   * Deployments with a replica whose IPv4 address is outside its node's block, and may therefore be assigned
+   * to another replica.
+   */
+  readonly #outsideBlock = new Set<DeploymentId>();
+  /** The deployments whose service may need an update. */
+  #marked = new Set<DeploymentId>();
+
+  constructor(
+    ports: ServiceTablePorts,
+    { self, fleetPrefix }: { readonly self: NodeId; readonly fleetPrefix: string },
+  ) {
+    this.#ports = ports;
+    this.#self = self;
+    this.#fleetPrefix = fleetPrefix;
+  }
+
+  /** Sets a deployment's endpoints. Undefined means that it was deleted or is no longer followed. */
+  set(deployment: DeploymentId, endpoints: DeploymentEndpoints | undefined): void {
+    if (endpoints === undefined) this.#known.delete(deployment);
+    else this.#known.set(deployment, endpoints);
+    this.#marked.add(deployment);
+  }
+
+  mark(deployments: Iterable<DeploymentId>): void {
+    for (const deployment of deployments) this.#marked.add(deployment);
+  }
+
+  /** Marks the deployments that have a replica on any of these nodes. */
+  markNodes(nodes: ReadonlySet<NodeId>): void {
+    if (nodes.size === 0) return;
+    for (const { deployment, replicas } of this.#known.values())
+      if (replicas.some(({ node }) => nodes.has(node))) this.#marked.add(deployment);
+  }
+
+  /** Returns the service as it is configured in the overlay. */
+  get(deployment: DeploymentId): SyncedService | undefined {
+    return this.#synced.get(deployment);
+  }
+
+  all(): readonly SyncedService[] {
+    return [...this.#synced.values()];
+  }
+
+  known(): readonly DeploymentId[] {
+    return [...this.#known.keys()];
+  }
+
+  /** Returns the endpoints that the cohort last reported. */
+  endpoints(deployment: DeploymentId): DeploymentEndpoints | undefined {
+    return this.#known.get(deployment);
+  }
+
+  /** Sends pending changes to the overlay. Failed deployments stay marked, and the first error is thrown. */
+  async sync(): Promise<void> {
+    const marked = this.#marked.union(this.#marked.size === 0 ? this.#marked : this.#outsideBlock);
+    this.#marked = new Set();
+    const failures: unknown[] = [];
+    const synced = [...marked].map((deployment) =>
+      this.#syncOne(deployment).catch((error: unknown) => {
+        this.#marked.add(deployment);
+        failures.push(error);
+      }),
+    );
+    await Promise.all(synced);
+    if (failures.length > 0) throw failures[0];
+  }
+
+  async #syncOne(deployment: DeploymentId): Promise<void> {
+    const { overlay } = this.#ports;
+    const endpoints = this.#known.get(deployment);
+    const before = this.#synced.get(deployment);
+    const service = endpoints && this.#serviceOf(endpoints);
+    if (service === undefined || lacksAddresses(endpoints, service)) {
+      if (before === undefined) return;
+      await overlay.removeService(deployment);
+      this.#synced.delete(deployment);
+      return;
+    }
+    if (before !== undefined && isSame(before, service)) return;
+    this.#synced.set(deployment, { ...service, ...(await overlay.setService(service)) });
+  }
+
+  #serviceOf(endpoints: DeploymentEndpoints): OverlayService {
+    const { deployment, namespace, name, replicas, allow, draining = [] } = endpoints;
+    this.#outsideBlock.delete(deployment);
+    const ports = this.#ports.published.portsOf(endpoints);
+    return {
+      deployment,
+      name: `${namespace}/${name}`,
+      ipv6: serviceAddress(this.#fleetPrefix, deployment),
+      replicas: this.#withinReach(replicas.flatMap((replica) => this.#replicaOf(deployment, replica) ?? [])),
+      ports,
+      ...(this.#ports.isEverywhere(deployment) && areOnAllMachines(ports) ? { prefersOwn: true } : {}),
+      ...(allow === undefined ? {} : { allow }),
+      ...(draining.length === 0
+        ? {}
+        : { draining: draining.flatMap((one) => this.#drainingOf(deployment, one)) }),
+    };
+  }
+
+  /** Skips an address outside its node's block, because it may belong to another replica by now. */
+  #drainingOf(
+    deployment: DeploymentId,
+    { replica, node, network }: ReplicaEndpoint,
+  ): readonly OverlayReplica[] {
+    if (network === undefined || this.#ports.blockOf(node) !== blockOf(network.ipv4)) return [];
+    return [
+      { replica, node, ipv6: replicaAddress(this.#fleetPrefix, deployment, replica), ipv4: network.ipv4 },
+    ];
+  }
+
+  /**
+   * Omits partitioned replicas, unless all are partitioned. Clients then wait for the link to recover instead
+   * of being refused.
+   */
+  #withinReach(replicas: readonly OverlayReplica[]): readonly OverlayReplica[] {
+    const reached = replicas.filter(({ node }) => !this.#ports.isCutOff(node));
+    return reached.length === 0 ? replicas : reached;
+  }
+
+  #replicaOf(
+    deployment: DeploymentId,
+    { replica, node, network }: ReplicaEndpoint,
+  ): OverlayReplica | undefined {
+    const { isReached, isReadyHere, blockOf: blockOfNode } = this.#ports;
+    if (network === undefined || !isReached(node)) return undefined;
+    if (node === this.#self && !isReadyHere(deployment, replica)) return undefined;
+    if (blockOfNode(node) !== blockOf(network.ipv4)) {
+      this.#outsideBlock.add(deployment);
+      if (this.#isReassigned(network.ipv4)) return undefined;
+    }
+    return {
+      replica,
+      node,
+      ipv6: replicaAddress(this.#fleetPrefix, deployment, replica),
+      ipv4: network.ipv4,
+    };
+  }
+
+  /**
+   * Returns whether the owner of the address's block has assigned the address to one of its replicas. After a
+   * block conflict, the losing node's replicas keep their addresses, so this can happen. A client must never
+   * be routed to the wrong replica.
+   */
+  #isReassigned(ipv4: string): boolean {
+    const { blockOf: blockOfNode } = this.#ports;
+    const block = blockOf(ipv4);
+    return [...this.#known.values()].some(({ replicas }) =>
+      replicas.some((other) => other.network?.ipv4 === ipv4 && blockOfNode(other.node) === block),
+    );
+  }
+}
+
+/**
+ * Returns whether the replicas' addresses have not been reported yet. A cohort stored by the first release
+ * lacks them until the nodes report again. Until a replica is reachable, the published port goes to each
+ * node's local replica.
+ */
+function lacksAddresses(endpoints: DeploymentEndpoints | undefined, { replicas }: OverlayService): boolean {
+  return replicas.length === 0 && endpoints?.replicas.some(({ network }) => network === undefined) === true;
+}
+
+/**
+ * Returns whether all ports are published on every node. Clients of such ports choose a node themselves, so
+ * forwarding would only add a second point of failure. A port bound to one address sends all clients to one
+ * node, which must balance them.
+ */
+function areOnAllMachines(ports: OverlayService["ports"]): boolean {
+  return ports.length > 0 && ports.every(({ address }) => address === undefined);
+}
+
+function isSame(synced: SyncedService, service: OverlayService): boolean {
+  return JSON.stringify({ ...synced, ipv4: undefined }) === JSON.stringify(service);
+}

@@ -1,0 +1,285 @@
+/**
+ * Traces a packet from one replica to another replica, or to each replica of a deployment. Each node on the
+ * path checks its own part, and then a real packet is sent end to end.
+ */
+import type { DeploymentKey } from "../../../api/deployments.ts";
+import type { TraceRequest } from "../../../api/network.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import { callersOf } from "../../../model/deployment/programs.ts";
+import { nodeAddress } from "../../../model/network/address.ts";
+import { advise, commandName } from "../../../model/problems/advice-text.ts";
+import type { Advised } from "../../../model/problems/advice.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { nodesNamed, type MemberRecord } from "../../../model/fleet/member.ts";
+import { labelOf } from "../../../model/deployment/dns-label.ts";
+import {
+  stepAdvice,
+  type TraceStepView,
+  type TraceView,
+  type PacketPort,
+} from "../../../model/network/network-views.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { isCaller, type Reach } from "../../../model/network/reach.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import type { DeploymentView, ReplicaView } from "../../../model/views.ts";
+import type { PacketTarget } from "../../../ports/overlay.ts";
+import { methods } from "../../../wire/calls.ts";
+import { isRunning, noReplica } from "../../containers/chosen-container.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
+import type { Namespaces } from "../../fleet/namespaces.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { areMutuallyOpen } from "../services/open-namespaces.ts";
+
+export interface TracesPorts {
+  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly peers: Peers;
+  readonly namespaces: Pick<Namespaces, "open">;
+  readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
+}
+
+/** One end of the path. */
+interface End {
+  readonly name: string;
+  readonly node: NodeId;
+  /** Undefined if the end is the node itself. */
+  readonly replica: ReplicaView | undefined;
+}
+
+interface Ends {
+  readonly ends: readonly End[];
+  /** The deployment that the replicas belong to. */
+  readonly deployment?: DeploymentView;
+  /** True if the request named one replica instead of the whole deployment. */
+  readonly isSingle: boolean;
+}
+
+type TraceCall = Parameters<typeof query>[2];
+
+const pathsMax = 8;
+const whenDead = advise`${{ kind: "list-nodes" }} shows which nodes are up`;
+/** A probe of an unresponsive peer takes two seconds. */
+const timeoutMs = 4_000;
+/** The first lookup of a name can take another two seconds. */
+const leavingTimeoutMs = 8_000;
+
+export class Traces {
+  readonly #ports: TracesPorts;
+  readonly #fleetPrefix: string;
+
+  constructor(ports: TracesPorts, { fleetPrefix }: { readonly fleetPrefix: string }) {
+    this.#ports = ports;
+    this.#fleetPrefix = fleetPrefix;
+  }
+
+  async trace({ from, to, namespace, port }: TraceRequest): Promise<Outcome<TraceView, Problem>> {
+    const [sender, receivers] = await Promise.all([this.#find(from, namespace), this.#find(to, namespace)]);
+    if (!sender.ok) return sender;
+    if (!receivers.ok) return receivers;
+    const [first] = sender.value.ends;
+    const { ends } = receivers.value;
+    if (port !== undefined && receivers.value.deployment === undefined)
+      return refused({
+        code: "invalid-request",
+        message: `${to} is a node, and only ports of replicas can be traced`,
+        next: "name a deployment or a replica, or omit the port",
+      });
+    if (first === undefined)
+      return refused({ code: "internal", message: `${from} matches no replica or node` });
+    const paths = await Promise.all(
+      ends.slice(0, pathsMax).map(async (end) => {
+        const found = await this.#follow(first, end, receivers.value, port);
+        const steps = found.map((step) =>
+          explainStep(step, sender.value.deployment, receivers.value.deployment, this.#ports.namespaces.open),
+        );
+        const passes = steps.every((step) => step.passes);
+        return { to: end.name, nodeName: this.#nameOf(end.node), passes, steps };
+      }),
+    );
+    return ok({ from: first.name, to, paths, others: Math.max(0, ends.length - pathsMax) });
+  }
+
+  /** Resolves a name to a deployment in the namespace, or otherwise to a node. */
+  async #find(text: string, namespace: string): Promise<Outcome<Ends, Problem>> {
+    const { parts, isSingle, name, inNamespace, rest } = partyOf(text, namespace);
+    if (name === "" || inNamespace === "" || rest.length > 0)
+      return refused({
+        code: "invalid-request",
+        message: `${JSON.stringify(text)} is not a valid replica, deployment or node name`,
+        next: "use web/1, shop/web/1, web, or the name of a node",
+      });
+    const found = await this.#ports.inspect({ namespace: labelOf(inNamespace), name: labelOf(name) });
+    if (found.ok) return endsOf(found.value, isSingle ? Number(parts.at(-1)) : undefined);
+    const [node] = nodesNamed(this.#members(), text);
+    if (node === undefined)
+      return parts.length > 1 || found.error.code !== "not-found"
+        ? found
+        : refused({
+            code: "not-found",
+            message: `there is no deployment ${inNamespace}/${name}, and no node ${name}`,
+            ...advise`${{ kind: "list-deployments" }} lists the deployments, ${{ kind: "list-nodes" }} the nodes`,
+          });
+    return ok({ ends: [{ name: node.name, node: node.id, replica: undefined }], isSingle: true });
+  }
+
+  async #follow(
+    sender: End,
+    receiver: End,
+    { deployment, isSingle }: Ends,
+    port: PacketPort | undefined,
+  ): Promise<readonly TraceStepView[]> {
+    const from = sender.replica === undefined ? {} : { from: sender.replica.address };
+    const to = this.#targetOf(receiver);
+    const ported = port === undefined ? {} : { port };
+    const { namespace = "", name = "" } = deployment ?? {};
+    const ofDeployment = deployment === undefined ? {} : { deployment: { namespace, name } };
+    const leaving = { part: "leaving", ...from, to, ...ofDeployment, isNamed: !isSingle } as const;
+    const steps = [...(await this.#query(sender.node, leaving))];
+    const last = steps.at(-1);
+    if (last?.passes === false && this.#isDead(receiver.node))
+      return [
+        ...steps.slice(0, -1),
+        { ...last, detail: `${this.#nameOf(receiver.node)} is dead`, ...stepAdvice(whenDead) },
+      ];
+    if (last?.passes === false)
+      return last.at === "tunnel"
+        ? [...steps.slice(0, -1), ...(await this.#diagnoseTunnel(receiver, last, sender, leaving))]
+        : steps;
+    if (receiver.replica !== undefined) {
+      const arriving = { part: "arriving", to: receiver.replica.address, ...ported } as const;
+      const found = await this.#query(receiver.node, arriving);
+      // Replicas keep running without their agent, so an unresponsive agent is not a failure. The real packet
+      // decides.
+      steps.push(...found.map((step) => (step.at === "agent" ? { ...step, passes: true } : step)));
+    }
+    if (steps.some(({ passes }) => !passes)) return steps;
+    return [...steps, ...(await this.#query(sender.node, { part: "whole", ...from, to, ...ported }))];
+  }
+
+  /**
+   * Determines which direction of an unresponsive tunnel is broken: resends the packet while the other node
+   * listens for it.
+   */
+  async #diagnoseTunnel(
+    receiver: End,
+    silence: TraceStepView,
+    sender: End,
+    leaving: TraceCall,
+  ): Promise<readonly TraceStepView[]> {
+    const [[there]] = await Promise.all([
+      this.#query(receiver.node, { part: "tunnel", from: sender.node }),
+      this.#query(sender.node, leaving),
+    ]);
+    if (there?.at !== "tunnel") {
+      const unknown = `${this.#nameOf(receiver.node)} did not report whether packets arrive`;
+      return [{ ...silence, detail: `${silence.detail}; ${unknown}` }];
+    }
+    const { nodeName, advice } = there;
+    if (!there.passes) return [{ ...silence, detail: `${silence.detail}, and nothing arrives there` }];
+    const back = `its replies do not arrive at ${silence.nodeName}`;
+    return [
+      { nodeName: silence.nodeName, at: "tunnel", passes: true, detail: `packets arrive at ${nodeName}` },
+      { nodeName, at: "tunnel", passes: false, detail: back, ...(advice === undefined ? {} : { advice }) },
+    ];
+  }
+
+  /** Queries a node for its steps. If the node does not respond, returns a failed `agent` step. */
+  async #query(node: NodeId, request: TraceCall): Promise<readonly TraceStepView[]> {
+    const nodeName = this.#nameOf(node);
+    const lost = (detail: string, advised: Advised): readonly TraceStepView[] => [
+      { nodeName, at: "agent", passes: false, detail, ...stepAdvice(advised) },
+    ];
+    if (this.#isDead(node)) return lost("the node is dead", whenDead);
+    try {
+      return (await query(this.#ports.peers, node, request)).map((step) => ({ nodeName, ...step }));
+    } catch (error) {
+      return lost(
+        `its agent did not respond: ${errorMessage(error)}`,
+        advise`${{ kind: "list-nodes" }} shows whether the node is up`,
+      );
+    }
+  }
+
+  #targetOf({ node, replica }: End): PacketTarget {
+    if (replica === undefined) return { node, ipv6: nodeAddress(this.#fleetPrefix, node, "fabric") };
+    const { address: ipv6, ipv4 } = replica;
+    return ipv4 === undefined ? { node, ipv6 } : { node, ipv6, ipv4 };
+  }
+
+  #members(): readonly MemberRecord[] {
+    return this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
+  }
+
+  #isDead(node: NodeId): boolean {
+    return this.#members().some(({ id, status }) => id === node && status === "dead");
+  }
+
+  #nameOf(node: NodeId): string {
+    return this.#members().find(({ id }) => id === node)?.name ?? node.slice(0, 8);
+  }
+}
+
+function partyOf(text: string, namespace: string) {
+  const parts = text.split("/");
+  const isSingle = parts.length > 1 && /^\d{1,9}$/.test(parts.at(-1) ?? "");
+  const [name = "", inNamespace = namespace, ...rest] = (isSingle ? parts.slice(0, -1) : parts).toReversed();
+  return { parts, isSingle, name, inNamespace, rest };
+}
+
+/** Returns the namespaces in which the two ends of a trace are looked up. */
+export function namespacesOfTrace({ from, to, namespace }: TraceRequest): readonly string[] {
+  return [from, to].map((text) => labelOf(partyOf(text, namespace).inNamespace));
+}
+
+function query(
+  peers: Peers,
+  node: NodeId,
+  request: Parameters<typeof peers.call<typeof methods.packet.request, typeof methods.packet.response>>[2],
+) {
+  const callTimeoutMs = request.part === "leaving" ? leavingTimeoutMs : timeoutMs;
+  return peers.call(node, methods.packet, request, callTimeoutMs);
+}
+
+/** Returns the running replicas as ends. Other replicas have no known location. */
+function endsOf(view: DeploymentView, wanted: number | undefined): Outcome<Ends, Problem> {
+  const running = view.replicas.filter(
+    (replica) =>
+      isRunning({ replica, container: "" }) && (wanted === undefined || replica.replica === wanted),
+  );
+  if (running.length === 0) return refused(noReplica(view, wanted));
+  const ends = running
+    .toSorted((a, b) => a.replica - b.replica)
+    .map((replica) => ({ name: `${deploymentName(view)}/${replica.replica}`, node: replica.node, replica }));
+  return ok({ ends, deployment: view, isSingle: wanted !== undefined });
+}
+
+type Side = Pick<DeploymentView, "namespace" | "name"> & { readonly spec: Reach };
+
+/** Adds an explanation to a failed end-to-end step, if the receiver's spec blocks the sender. */
+export function explainStep(
+  step: TraceStepView,
+  sender: Side | undefined,
+  receiver: Side | undefined,
+  open?: readonly string[],
+): TraceStepView {
+  if (step.passes || step.at !== "way" || sender === undefined || receiver === undefined) return step;
+  const [from, to] = [deploymentName(sender), deploymentName(receiver)];
+  const { private: isPrivate } = receiver.spec;
+  if (isCaller(callersOf(receiver.spec) ?? [], from) || from === to) return step;
+  const advice = `add ${from} to the allow list of ${to}`;
+  if (isPrivate === true)
+    return {
+      ...step,
+      at: "rules",
+      detail: `${to} is private, and ${from} is not in its allow list`,
+      advice,
+    };
+  if (areMutuallyOpen(sender.namespace, receiver.namespace, open)) return step;
+  return {
+    ...step,
+    at: "rules",
+    detail: `${to} accepts only its own namespace and its allow list, and ${from} is in neither`,
+    advice: `${advice}, or open both namespaces with ${commandName("open-namespace")}`,
+    helps: [sender, receiver].map(({ namespace }) => ({ kind: "open-namespace", namespace })),
+  };
+}

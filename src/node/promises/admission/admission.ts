@@ -1,0 +1,52 @@
+/**
+ * Admission control for an award. Each promise is admitted to the promise table or refused with a reason,
+ * possibly after starting a preemption.
+ */
+import type { PromiseRow, PromiseTableSummary } from "../../../core/placement/promise-table.ts";
+import { displacedBy } from "../../../core/placement/preemption.ts";
+import { admit } from "../../../core/placement/quote.ts";
+import type { PromiseId } from "../../../model/ids.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
+import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { needsOf } from "../../../model/deployment/template.ts";
+import type { Reservations } from "./reservations.ts";
+
+export interface AdmissionTerms {
+  /** Returns the current summary of the promise table, without the promises that this call admits. */
+  readonly summary: () => PromiseTableSummary;
+  readonly rooms: Reservations;
+  /** The refusals known so far. New refusals are added to this map. */
+  readonly refusals: Map<PromiseId, Refusal>;
+  /** Whether lower-priority replicas may be preempted if capacity is short. */
+  readonly makesRoom: boolean;
+}
+
+export function admissible(
+  promises: readonly PromiseTerms[],
+  { place }: Pick<CohortRef, "place">,
+  { summary, rooms, refusals, makesRoom }: AdmissionTerms,
+): readonly PromiseTerms[] {
+  const admitted: PromiseRow[] = [];
+  const where = place === undefined ? {} : { place };
+  return promises.filter((terms) => {
+    const { id, deployment, epoch } = terms;
+    const before = summary();
+    const promiseTable = { ...before, lines: [...before.lines, ...admitted] };
+    const { images: _images, access: _access, ...needs } = needsOf(terms.template);
+    const refusal = refusals.get(id) ?? admit(promiseTable, terms, place);
+    if (refusal !== undefined) {
+      const mayMakeRoom = makesRoom || rooms.has(id);
+      const displaced = mayMakeRoom
+        ? displacedBy(promiseTable, refusal, { ...needs, ...where, promise: id })
+        : undefined;
+      const isMakingRoom = displaced !== undefined && rooms.keep(terms, displaced);
+      refusals.set(id, isMakingRoom ? { ...refusal, isMakingRoom } : refusal);
+      return false;
+    }
+    rooms.end(id);
+    if (!promiseTable.lines.some((line) => line.promise === id))
+      admitted.push({ promise: id, deployment, holder: deploymentName(terms), epoch, ...needs, ...where });
+    return true;
+  });
+}

@@ -1,0 +1,120 @@
+/**
+ * Processes awards: first the asynchronous checks against the host and the fleet, then one atomic admission
+ * step in the supervisor.
+ */
+import type { SupervisorInput } from "../../../core/supervisor/protocol.ts";
+import type { PromiseTableSummary, TakenPort } from "../../../core/placement/promise-table.ts";
+import type { DeploymentId, NodeId, PromiseId } from "../../../model/ids.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
+import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { PortSpec } from "../../../model/deployment/spec.ts";
+import { portNeedsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Fabric } from "../../../ports/fabric.ts";
+import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
+import { admissible } from "./admission.ts";
+import type { Reservations } from "./reservations.ts";
+import { takenPorts } from "./offers.ts";
+
+export interface AwardPorts {
+  readonly clock: Clock;
+  readonly fabric: Fabric;
+  readonly volumeHomes: Pick<VolumeHomes, "claim">;
+  /** Returns a refusal with the new location if the replica's data has moved away from this node. */
+  readonly forwarded: (terms: PromiseTerms) => Promise<Refusal | undefined>;
+  /** Returns a refusal for a job attempt whose volumes are being moved. */
+  readonly postponed: (terms: PromiseTerms) => Refusal | undefined;
+  /** Returns the published ports that other deployments own on this node through the overlay network. */
+  readonly portsOfOthers: (deployment: DeploymentId, ports: readonly PortSpec[]) => readonly TakenPort[];
+}
+
+/** The part of the promise table that awards need. */
+export interface AwardedTable {
+  readonly node: NodeId;
+  readonly rooms: Reservations;
+  readonly has: (promise: PromiseId) => boolean;
+  readonly summary: (taken?: readonly TakenPort[]) => PromiseTableSummary;
+  /** Queues an input that is built just before the supervisor processes it. */
+  readonly feedWith: (make: () => SupervisorInput) => void;
+}
+
+/** The result for one promise of an award. Results are in the order of the promises. */
+export interface Admission {
+  readonly promise: PromiseId;
+  readonly refusal?: Refusal;
+}
+
+export class Awards {
+  readonly #ports: AwardPorts;
+  readonly #promiseTable: AwardedTable;
+  /** Awards that are waiting for their `admission` effect, oldest first. */
+  readonly #waiting: ((admitted: ReadonlySet<PromiseId>) => void)[] = [];
+
+  constructor(ports: AwardPorts, promiseTable: AwardedTable) {
+    this.#ports = ports;
+    this.#promiseTable = promiseTable;
+  }
+
+  /**
+   * Resolves once each promise is either durably admitted or refused with a reason. `makesRoom` allows
+   * preemption of lower-priority replicas if capacity is short.
+   */
+  async take(
+    promises: readonly PromiseTerms[],
+    cohort: CohortRef,
+    makesRoom = false,
+  ): Promise<readonly Admission[]> {
+    const { rooms } = this.#promiseTable;
+    const ports = promises.flatMap(({ template }) => portNeedsOf(template).ports);
+    const programs = await takenPorts(this.#ports.fabric, this.#promiseTable.summary(), ports);
+    const deployment = promises[0]?.deployment;
+    const taken =
+      deployment === undefined ? programs : [...programs, ...this.#ports.portsOfOthers(deployment, ports)];
+    const refusals = await this.#claimVolumes(promises);
+    const admitted = await new Promise<ReadonlySet<PromiseId>>((resolve) => {
+      this.#promiseTable.feedWith(() => {
+        for (const one of promises) {
+          const refusal =
+            this.#promiseTable.has(one.id) || refusals.has(one.id) ? undefined : this.#ports.postponed(one);
+          if (refusal !== undefined) refusals.set(one.id, refusal);
+        }
+        const summary = (): PromiseTableSummary => this.#promiseTable.summary(taken);
+        const terms = admissible(promises, cohort, { summary, rooms, refusals, makesRoom });
+        this.#waiting.push(resolve);
+        return { kind: "admit", terms, cohort, wallMs: this.#ports.clock.wallMs() };
+      });
+    });
+    return promises.map(({ id }): Admission => {
+      if (admitted.has(id)) return { promise: id };
+      return { promise: id, refusal: refusals.get(id) ?? this.#lateRefusal(id) };
+    });
+  }
+
+  /** Completes the oldest waiting award with the supervisor's result. */
+  admitted(promises: readonly PromiseId[]): void {
+    this.#waiting.shift()?.(new Set(promises));
+  }
+
+  /**
+   * Claims the promises' shared volumes for this node, or returns refusals that name the node that has them.
+   * Promises that are already admitted are not checked again.
+   */
+  async #claimVolumes(promises: readonly PromiseTerms[]): Promise<Map<PromiseId, Refusal>> {
+    const refusals = new Map<PromiseId, Refusal>();
+    for (const terms of promises) {
+      if (this.#promiseTable.has(terms.id)) continue;
+      const { forwarded, volumeHomes } = this.#ports;
+      const refusal = (await forwarded(terms)) ?? (await volumeHomes.claim(sharedVolumesOf(terms)));
+      if (refusal !== undefined) refusals.set(terms.id, refusal);
+    }
+    return refusals;
+  }
+
+  #lateRefusal(id: PromiseId): Refusal {
+    return {
+      node: this.#promiseTable.node,
+      reason: "stopping",
+      detail: `promise ${id} was released here or is another one, or the node leaves`,
+    };
+  }
+}

@@ -1,0 +1,75 @@
+/** Pre-pulls a replica's images before the replica is awarded to this node. */
+import type { PreparationAnswer } from "../../../core/cohort/messages.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { pinFor, type Pin } from "../../../model/images/pin.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { needsImages } from "../../../model/deployment/template.ts";
+import { type Clock, pause } from "../../../ports/clock.ts";
+import { ImageError, type ImageErrorInfo, type ImageStore } from "../../../ports/image-store.ts";
+import { ensurePinned, findPinned } from "../spec/pinned-images.ts";
+
+export interface PreparationsPorts {
+  readonly images: ImageStore;
+  readonly clock: Clock;
+}
+
+/** Error codes that would occur on every node. */
+const specErrorCodes: ReadonlySet<ImageErrorInfo["code"]> = new Set([
+  "not-found",
+  "unauthorized",
+  "bad-reference",
+  "bad-manifest",
+  "digest-mismatch",
+]);
+/** Time to wait for a quick pull before responding with `pulling`. */
+const pullWaitMs = 400;
+
+export class Preparations {
+  readonly #ports: PreparationsPorts;
+  readonly #self: NodeId;
+  /** Running pulls, and finished pulls whose result has not been collected yet. */
+  readonly #pulls = new Map<string, { error?: unknown; isOver: boolean }>();
+
+  constructor(ports: PreparationsPorts, self: NodeId) {
+    this.#ports = ports;
+    this.#self = self;
+  }
+
+  async images(template: ReplicaTemplate, pins: readonly Pin[] = []): Promise<PreparationAnswer> {
+    if (!needsImages(template)) return { kind: "ready" };
+    const { images, clock } = this.#ports;
+    const needed = new Map<string, Promise<unknown>>();
+    const keys = new Set<string>();
+    for (const container of [...template.initContainers, ...template.containers]) {
+      const pin = pinFor(pins, container.image);
+      const key = `${container.pull} ${container.image} ${pin?.digest ?? ""}`;
+      keys.add(key);
+      if (this.#pulls.has(key) || (await findPinned(images, container, pin)) !== undefined) continue;
+      const state: { error?: unknown; isOver: boolean } = { isOver: false };
+      this.#pulls.set(key, state);
+      const pulling = ensurePinned(images, container, pin, new AbortController().signal).then(
+        () => void (state.isOver = true),
+        (error: unknown) => void Object.assign(state, { isOver: true, error }),
+      );
+      needed.set(key, pulling);
+    }
+    if (needed.size > 0) await Promise.race([Promise.all(needed.values()), pause(clock, pullWaitMs)]);
+    return this.#outcome(keys);
+  }
+
+  #outcome(keys: ReadonlySet<string>): PreparationAnswer {
+    const states = [...keys].flatMap((key) => this.#pulls.get(key) ?? []);
+    if (states.some(({ isOver }) => !isOver)) return { kind: "pulling" };
+    for (const key of keys) this.#pulls.delete(key);
+    const error = states.find((state) => state.error !== undefined)?.error;
+    if (error === undefined) return { kind: "ready" };
+    const detail = errorMessage(error);
+    if (error instanceof ImageError && specErrorCodes.has(error.info.code)) {
+      const { info } = error;
+      const isMissing = info.code === "not-found" || info.code === "unauthorized";
+      return { kind: "fault", detail, ...(isMissing ? { image: info.reference } : {}) };
+    }
+    return { kind: "refusal", refusal: { node: this.#self, reason: "policy", detail } };
+  }
+}

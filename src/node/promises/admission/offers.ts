@@ -1,0 +1,129 @@
+/** Responds to requests for offers. Offers are computed from the promise table, and reserve nothing. */
+import type { PreparationAnswer } from "../../../core/cohort/messages.ts";
+import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
+import { isFixed, type PromiseTableSummary, type TakenPort } from "../../../core/placement/promise-table.ts";
+import { quote } from "../../../core/placement/quote.ts";
+import type { DeploymentId, DeploymentName, PromiseId } from "../../../model/ids.ts";
+import { ownImage } from "../../../model/images/own-image.ts";
+import type { Pin } from "../../../model/images/pin.ts";
+import type { Place } from "../../../model/scheduling/constraints.ts";
+import type { OfferResponse, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import { portsConflict, placeOf, formatHostPort } from "../../../model/network/host-port.ts";
+import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { boundPathsOf, needsOf, type SharedVolume } from "../../../model/deployment/template.ts";
+import type { Fabric } from "../../../ports/fabric.ts";
+import type { ImageStore } from "../../../ports/image-store.ts";
+import type { VolumeStore } from "../../../ports/volume-store.ts";
+import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
+import type { PromiseTableDriverPorts } from "../promise-table-driver.ts";
+import { Preparations, type PreparationsPorts } from "./image-prepull.ts";
+
+export interface OffersPorts extends PreparationsPorts {
+  readonly book: {
+    summary(takenPorts?: readonly TakenPort[]): PromiseTableSummary;
+    get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
+  };
+  readonly images: ImageStore;
+  readonly fabric: Pick<Fabric, "portHolder">;
+  readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
+  readonly volumeHomes: Pick<VolumeHomes, "elsewhere">;
+  readonly volumes: Pick<VolumeStore, "firstMissingPath">;
+}
+
+export class Offers {
+  readonly #ports: OffersPorts;
+  readonly #preparations: Preparations;
+
+  constructor(ports: OffersPorts) {
+    this.#ports = ports;
+    this.#preparations = new Preparations(ports, ports.book.summary().node);
+  }
+
+  async quote(request: PlacementRequest): Promise<OfferResponse> {
+    const { images } = this.#ports;
+    const unfit = await this.#missingMount(request);
+    if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
+    const summary = await this.#summary(request);
+    // Every node has `ownImage`, but builds it on the first lookup, which on a slow disk would exceed the RPC
+    // timeout.
+    const pulled = request.images.filter((image) => image !== ownImage);
+    const found = await Promise.all(pulled.map((image) => images.find(image)));
+    return quote(
+      summary,
+      request,
+      found.every((image) => image !== undefined),
+    );
+  }
+
+  /** Prepares this node for a replica that will replace one running here. */
+  async prepare({
+    replaces,
+    deployment,
+    template,
+    pins,
+    volumes = [],
+    name,
+    place,
+  }: {
+    readonly replaces: PromiseId;
+    readonly deployment: DeploymentId;
+    readonly template: ReplicaTemplate;
+    readonly pins?: readonly Pin[];
+    readonly volumes?: readonly SharedVolume[];
+    readonly name?: DeploymentName;
+    readonly place?: Place;
+  }): Promise<PreparationAnswer> {
+    const unfit = await this.#missingMount({ volumes, paths: boundPathsOf(template) });
+    if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
+    const needs = needsOf(template);
+    // On the host network, the old process may already hold a port that only the new version declares.
+    const old = this.#ports.book.get(replaces)?.terms;
+    const summary = await this.#summary({ deployment, ports: needs.ports }, old && endpointIdOf(old));
+    const lines = summary.lines.filter(({ promise }) => promise !== replaces);
+    // A replica that must stay on this node is replaced in place, even if the node is cordoned.
+    const isClosed = summary.isClosed === true && lines.length === summary.lines.length;
+    const where = { ...(name === undefined ? {} : { name }), ...(place === undefined ? {} : { place }) };
+    const answer = quote({ ...summary, lines, isClosed }, { deployment, count: 1, ...needs, ...where }, true);
+    return answer.kind === "refusal" ? answer : this.#preparations.images(template, pins);
+  }
+
+  /** Returns a refusal if this node lacks a host path or shared volume that the replica mounts. */
+  async #missingMount({
+    volumes = [],
+    paths = [],
+  }: Pick<PlacementRequest, "volumes" | "paths">): Promise<Refusal | undefined> {
+    const { book: promiseTable, volumeHomes, volumes: store } = this.#ports;
+    const path = paths.length === 0 ? undefined : await store.firstMissingPath(paths);
+    if (path === undefined) return volumeHomes.elsewhere(volumes);
+    return { node: promiseTable.summary().node, reason: "path", detail: `there is no ${path}` };
+  }
+
+  async #summary(
+    { deployment, ports }: Pick<PlacementRequest, "deployment" | "ports">,
+    except?: string,
+  ): Promise<PromiseTableSummary> {
+    const { book: promiseTable, fabric, portsOfOthers } = this.#ports;
+    const programs = await takenPorts(fabric, promiseTable.summary(), ports, except);
+    return promiseTable.summary([...programs, ...portsOfOthers(deployment, ports)]);
+  }
+}
+
+/** Returns the requested ports that are in use by something outside the promise table. */
+export async function takenPorts(
+  fabric: Pick<Fabric, "portHolder">,
+  { lines }: PromiseTableSummary,
+  ports: readonly PortSpec[],
+  except?: string,
+): Promise<readonly TakenPort[]> {
+  const own = lines.flatMap((line) => line.ports.map(placeOf));
+  const taken = new Map<string, TakenPort>();
+  for (const port of ports) {
+    const place = placeOf(port);
+    const key = formatHostPort(place);
+    if (!isFixed(port.published) || own.some((one) => portsConflict(one, place)) || taken.has(key)) continue;
+    const holder = await fabric.portHolder(place, except);
+    if (holder !== undefined) taken.set(key, { ...place, holder });
+  }
+  return [...taken.values()];
+}

@@ -1,0 +1,213 @@
+/**
+ * Writes new config versions into the files of running containers, and signals the containers. The promise
+ * table records a version only after the last signal. If the agent dies in between, it signals again after
+ * the restart, so no signal is missed.
+ */
+import { ownerOf } from "../../../core/supervisor/containers/container-ids.ts";
+import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
+import type { Instant } from "../../../core/machine.ts";
+import {
+  copyOf,
+  newerCopiesFor,
+  reloadedCopies,
+  withCopies,
+  type ConfigCopy,
+} from "../../../model/storage/config.ts";
+import { signalNumberOf } from "../../../model/container/signal.ts";
+import type { GroupId, PromiseId } from "../../../model/ids.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
+import { resolveFile } from "../spec/config-files.ts";
+
+/** A container without probes is assumed to have installed its signal handlers after this time. */
+const unprobedStartMs = 10_000;
+/** A container that stays unready gets its second signal after this time. */
+const unreadyMsMax = 5 * 60_000;
+
+/** The reload state of one container's current run. */
+interface Run {
+  readonly id: string;
+  readonly startedAt: Instant;
+  /** The config copies that have been written to its files. */
+  readonly taken: readonly ConfigCopy[];
+  /** The signals that still have to be sent or repeated. */
+  readonly signals: ReadonlySet<string>;
+  /** The time at which these signals were first sent. */
+  readonly signalledAt: Instant | undefined;
+}
+
+interface Replica {
+  /** Copies that are newer than those in the promise table. A restarting container gets them too. */
+  copies: readonly ConfigCopy[];
+  /** By container name. */
+  readonly runs: Map<string, Run>;
+}
+
+export interface ReloadsPorts {
+  readonly clock: Clock;
+  readonly runtime: ContainerRuntime;
+  readonly seal: FileSeal;
+  readonly logger: Logger;
+  readonly entries: () => readonly PromiseEntryView[];
+  /** Stores the copies in the promise table, and resolves once they are durable. */
+  readonly keep: (promise: PromiseId, copies: readonly ConfigCopy[]) => Promise<void>;
+}
+
+export class Reloads {
+  readonly #ports: ReloadsPorts;
+  readonly #replicas = new Map<PromiseId, Replica>();
+  /**
+   * Serialises the work, so that an older version never overwrites a newer one, and no container starts
+   * between a file write and its record in the promise table.
+   */
+  #last: Promise<unknown> = Promise.resolve();
+
+  constructor(ports: ReloadsPorts) {
+    this.#ports = ports;
+  }
+
+  /**
+   * Applies config copies to a group's replicas. Resolves to false if a container still needs the copies or a
+   * signal, in which case the leader sends them again.
+   */
+  take(group: GroupId, copies: readonly ConfigCopy[]): Promise<boolean> {
+    return this.#serialized(async () => {
+      let isDone = true;
+      for (const view of this.#ports.entries().filter((one) => one.terms.group === group)) {
+        const isReloaded = await this.#reload(view, copies).catch((error: unknown) => {
+          this.#ports.logger.warn("failed to reload a config file", {
+            promise: view.terms.id,
+            error: String(error),
+          });
+          return false;
+        });
+        isDone &&= isReloaded;
+      }
+      return isDone;
+    });
+  }
+
+  /**
+   * Writes the latest config files and then calls `start`, because a newer version may have arrived while the
+   * container was being created.
+   */
+  starting<T>(
+    terms: PromiseTerms,
+    run: { id: string; template: ContainerTemplate },
+    start: () => Promise<T>,
+  ): Promise<T> {
+    if (reloadedCopies(terms.template).length === 0) return start();
+    return this.#serialized(async () => {
+      const { template } = this.#ports.entries().find((one) => one.terms.id === terms.id)?.terms ?? terms;
+      const { copies, runs } = this.#replicaOf(terms.id);
+      const taken = reloadedCopies(withCopies(template, copies));
+      await this.#write(run.id, run.template, taken);
+      const startedAt = this.#ports.clock.now();
+      runs.set(run.template.name, {
+        id: run.id,
+        startedAt,
+        taken,
+        signals: new Set(),
+        signalledAt: undefined,
+      });
+      return start();
+    });
+  }
+
+  #serialized<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#last.then(work);
+    this.#last = result.catch(() => undefined);
+    return result;
+  }
+
+  /** Returns whether all containers of the replica have the copies, and will not be signalled for them again. */
+  async #reload(view: PromiseEntryView, offered: readonly ConfigCopy[]): Promise<boolean> {
+    const { runtime, keep } = this.#ports;
+    const { id: promise, template } = view.terms;
+    const replica = this.#replicaOf(promise);
+    const newer = newerCopiesFor(withCopies(template, replica.copies), offered);
+    const news = newerCopiesFor(
+      template,
+      reloadedCopies(withCopies(withCopies(template, replica.copies), newer)),
+    );
+    replica.copies = news;
+    if (news.length === 0) return true;
+    let isDone = true;
+    for (const { id, labels, phase } of await runtime.list()) {
+      const owner = ownerOf(labels);
+      if (owner?.promise !== promise || phase !== "running") continue;
+      const container = [...template.initContainers, ...template.containers].find(
+        ({ name }) => name === owner.container,
+      );
+      if (container !== undefined && !(await this.#reloadContainer(view, id, container))) isDone = false;
+    }
+    if (isDone) await keep(promise, news);
+    return isDone;
+  }
+
+  /**
+   * A starting program may have read the old file and have no signal handler yet. The signal therefore waits for the startup probe,
+   * and is repeated once when it may have come too early. Returns whether the container needs no further signal.
+   */
+  async #reloadContainer(view: PromiseEntryView, id: string, container: ContainerTemplate): Promise<boolean> {
+    const { runtime, clock, logger } = this.#ports;
+    const { copies, runs } = this.#replicaOf(view.terms.id);
+    const run = runs.get(container.name)?.id === id ? runs.get(container.name) : undefined;
+    const { startedAt = -Infinity, taken = [], signals = new Set<string>() } = run ?? {};
+    const fresh = copies.filter(({ name, setMs }) => copyOf(taken, name)?.setMs !== setMs);
+    const written = await this.#write(id, container, fresh);
+    const next: Run = {
+      ...{ id, startedAt, taken: copies, signals: signals.union(written) },
+      signalledAt: written.size > 0 ? undefined : run?.signalledAt,
+    };
+    runs.set(container.name, next);
+    if (next.signals.size === 0) return true;
+    if (view.containers.some(({ name, isStartingUp }) => name === container.name && isStartingUp === true))
+      return false;
+    const now = clock.now();
+    const isProbed = (container.probes.startup ?? container.probes.readiness) !== undefined;
+    const isReady = view.report.containers.some(({ name, ready }) => name === container.name && ready);
+    const isUp = isReady
+      ? isProbed || now >= startedAt + unprobedStartMs
+      : now >= (next.signalledAt ?? now) + unreadyMsMax;
+    if (!isUp && next.signalledAt !== undefined) return false;
+    for (const signal of next.signals) {
+      await runtime.signal(id, signalNumberOf(signal) ?? Number(signal));
+      logger.info("reloaded", { promise: view.terms.id, container: container.name, signal });
+    }
+    runs.set(container.name, isUp ? { ...next, signals: new Set() } : { ...next, signalledAt: now });
+    return isUp;
+  }
+
+  /** Returns the replica's record, and prunes the records of removed replicas. */
+  #replicaOf(promise: PromiseId): Replica {
+    const known = this.#replicas.get(promise);
+    if (known !== undefined) return known;
+    const held = new Set(this.#ports.entries().map(({ terms }) => terms.id));
+    for (const id of this.#replicas.keys()) if (!held.has(id)) this.#replicas.delete(id);
+    const replica: Replica = { copies: [], runs: new Map() };
+    this.#replicas.set(promise, replica);
+    return replica;
+  }
+
+  /** Rewrites the container's config files, and returns the set of their reload signals. */
+  async #write(
+    id: string,
+    { files }: ContainerTemplate,
+    copies: readonly ConfigCopy[],
+  ): Promise<ReadonlySet<string>> {
+    const { runtime, seal } = this.#ports;
+    const signals = new Set<string>();
+    for (const [index, file] of files.entries()) {
+      if (file.from === undefined || file.reload === undefined || copyOf(copies, file.from) === undefined)
+        continue;
+      await runtime.rewrite(id, index, resolveFile(file, copies, seal));
+      signals.add(file.reload);
+    }
+    return signals;
+  }
+}

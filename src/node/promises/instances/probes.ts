@@ -1,0 +1,94 @@
+/** Runs the probes and pre-stop hooks that the supervisor requests for running containers. */
+import type { ProbeAction } from "../../../model/container/probe.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
+import type { Fabric } from "../../../ports/fabric.ts";
+import type { ProbeResult, Prober } from "../../../ports/prober.ts";
+
+export interface InstanceProbesPorts {
+  readonly clock: Clock;
+  readonly runtime: ContainerRuntime;
+  readonly fabric: Fabric;
+  readonly prober: Prober;
+}
+
+/** The target of a probe or hook. */
+export interface ProbeTarget {
+  readonly containerId: string;
+  readonly endpointId: string;
+  readonly timeoutMs: number;
+}
+
+const detailMax = 200;
+
+export class InstanceProbes {
+  readonly #ports: InstanceProbesPorts;
+  /** A cache of addresses by endpoint ID. */
+  readonly #addresses = new Map<string, readonly string[]>();
+
+  constructor(ports: InstanceProbesPorts) {
+    this.#ports = ports;
+  }
+
+  /** Invalidates the cached addresses of an endpoint that was recreated or removed. */
+  forget(endpointId: string): void {
+    this.#addresses.delete(endpointId);
+  }
+
+  /** Runs a probe. Never rejects, and resolves no later than the timeout. */
+  async probe(action: ProbeAction, target: ProbeTarget): Promise<ProbeResult> {
+    const { clock } = this.#ports;
+    const abort = new AbortController();
+    const cancel = clock.at(clock.now() + target.timeoutMs, () => abort.abort());
+    const timedOut = new Promise<ProbeResult>((resolve) => {
+      // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
+      const onTimeout = (): void => resolve({ isWell: false, detail: `no answer in ${target.timeoutMs} ms` });
+      abort.signal.addEventListener("abort", onTimeout, { once: true });
+    });
+    try {
+      return await Promise.race([this.#run(action, target, abort.signal), timedOut]);
+    } catch (error) {
+      return { isWell: false, detail: oneLine(errorMessage(error)) };
+    } finally {
+      cancel();
+      abort.abort();
+    }
+  }
+
+  async #run(action: ProbeAction, target: ProbeTarget, signal: AbortSignal): Promise<ProbeResult> {
+    if (action.kind === "exec") return this.#exec(action.command, target.containerId, signal);
+    return this.#ports.prober.probe(action, await this.#addressesOf(target.endpointId), signal);
+  }
+
+  async #exec(args: readonly string[], containerId: string, signal: AbortSignal): Promise<ProbeResult> {
+    const session = await this.#ports.runtime.exec(containerId, { args, env: [], hasInput: false });
+    const kill = (): void => session.kill();
+    signal.addEventListener("abort", kill, { once: true });
+    if (signal.aborted) kill();
+    let printed = "";
+    const decoder = new TextDecoder();
+    for await (const { data } of session.output)
+      if (printed.length < detailMax) printed += decoder.decode(data, { stream: true });
+    const code = await session.exitCode;
+    signal.removeEventListener("abort", kill);
+    // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
+    const detailText =
+      printed.trim() === "" ? `exited with ${code}` : `exited with ${code}: ${oneLine(printed)}`;
+    return { isWell: code === 0, detail: detailText };
+  }
+
+  /** Returns the endpoint's addresses with IPv4 first, because some processes do not support IPv6. */
+  async #addressesOf(endpointId: string): Promise<readonly string[]> {
+    const known = this.#addresses.get(endpointId);
+    if (known !== undefined) return known;
+    const endpoint = (await this.#ports.fabric.list()).find(({ id }) => id === endpointId);
+    const addresses = endpoint === undefined ? [] : [endpoint.ipv4, endpoint.ipv6];
+    if (endpoint !== undefined) this.#addresses.set(endpointId, addresses);
+    return addresses;
+  }
+}
+
+function oneLine(text: string): string {
+  return (text.trim().split("\n")[0] ?? "").slice(0, detailMax);
+}

@@ -1,0 +1,319 @@
+/**
+ * Executes the supervisor's steps for a promise: pulls images, attaches the network, starts containers, and
+ * tears them down again.
+ */
+import { errorMessage } from "../../../model/error-message.ts";
+import type { Image } from "../../../model/images/image.ts";
+import { withMachineFiles } from "../spec/own-image.ts";
+import type { ContainerRun, StepEffect, StepFailure } from "../../../core/supervisor/protocol.ts";
+import { replicaAddress } from "../../../model/network/address.ts";
+import type { ReplicaNetwork } from "../../../model/network/endpoints.ts";
+import { defined } from "../../../model/assert.ts";
+import { probeOf } from "../../../model/container/health-check.ts";
+import { pinnedReference, type Pin } from "../../../model/images/pin.ts";
+import type { Probe } from "../../../model/container/probe.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import { signalNumberOf } from "../../../model/container/signal.ts";
+import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { needsImages, portsOf, volumeMountsOf } from "../../../model/deployment/template.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import { reasonOf, RuntimeError, type ContainerRuntime } from "../../../ports/container-runtime.ts";
+import { FabricError, type Fabric } from "../../../ports/fabric.ts";
+import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
+import { VolumeError, type VolumeStore } from "../../../ports/volume-store.ts";
+import { withApiSocket, type ApiSockets } from "./api-sockets.ts";
+import { containerSpecOf } from "../spec/container-spec.ts";
+import { withoutDeviceFiles } from "../spec/device-files.ts";
+import { withFencingToken } from "../spec/fencing.ts";
+import { resolveContainer } from "../spec/config-files.ts";
+import { ensurePinned, type PinnedImage } from "../spec/pinned-images.ts";
+import { dataHolderOf, placeOfVolume } from "../spec/volume-locations.ts";
+import type { InstanceProbes } from "./probes.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
+
+export interface InstanceStepsPorts {
+  readonly runtime: ContainerRuntime;
+  readonly images: ImageStore;
+  readonly fabric: Fabric;
+  readonly volumes: VolumeStore;
+  readonly clock: Clock;
+  readonly seal: FileSeal;
+  readonly probes: InstanceProbes;
+  readonly sockets: Pick<ApiSockets, "open">;
+  /**
+   * Resolves with the DNS server address for replicas, or undefined if they should not use this node's
+   * server. Waits for the decision, because a container keeps this setting for life.
+   */
+  readonly namesAt: () => Promise<string | undefined>;
+  readonly hasEditor: (namespace: string) => boolean;
+}
+
+/** The result of a completed step, for the supervisor. */
+export interface StepResult {
+  readonly imageDigest?: string;
+  readonly pin?: Pin;
+  readonly imageProbe?: Probe;
+  readonly networkNamespace?: string;
+  readonly chosenPorts?: readonly PortSpec[];
+  readonly network?: ReplicaNetwork;
+}
+
+/** A placeholder for runtimes that need no image. */
+const noImage: Image = {
+  reference: "none",
+  digest: "none",
+  layers: [],
+  config: { entrypoint: [], command: [], env: [], workingDirectory: "", user: "" },
+  sizeBytes: 0,
+};
+
+const signalKill = 9;
+const signalTerm = 15;
+
+export class InstanceSteps {
+  readonly #ports: InstanceStepsPorts;
+  readonly #fleetPrefix: string;
+  readonly #machineName: string;
+  /** Running pulls, by promise and container. */
+  readonly #pulls = new Map<string, AbortController>();
+
+  constructor(ports: InstanceStepsPorts, options: { readonly fleetPrefix: string; readonly name: string }) {
+    this.#ports = ports;
+    this.#fleetPrefix = options.fleetPrefix;
+    this.#machineName = options.name;
+  }
+
+  /** Cancels a container's running image pull. */
+  abort(promise: string, container: string): void {
+    this.#pulls.get(`${promise} ${container}`)?.abort();
+  }
+
+  close(): void {
+    for (const pull of this.#pulls.values()) pull.abort();
+  }
+
+  /** Executes one step. Rejects with the port's error, which `failureOf` converts for the supervisor. */
+  async perform(effect: StepEffect): Promise<StepResult> {
+    const { step, terms, endpointId } = effect;
+    if (step === "attach") return this.#attach(terms, endpointId);
+    if (step === "detach") {
+      await this.#ports.fabric.detach(endpointId);
+      this.#ports.probes.forget(endpointId);
+      return {};
+    }
+    const run = defined(effect.container, "the container of a step");
+    if (step === "ensure-image") {
+      const { image, ...pinned } = await this.#pull(effect, run);
+      const imageDigest = image.digest;
+      return { imageDigest, ...pinned, ...(await this.#imageProbe({ ...run, imageDigest })) };
+    }
+    await this.#performOn(run, effect);
+    return {};
+  }
+
+  async #performOn(run: ContainerRun, effect: StepEffect): Promise<void> {
+    const { id } = run;
+    const { runtime } = this.#ports;
+    const { step, terms } = effect;
+    switch (step) {
+      case "create":
+        return this.#create(effect);
+      case "start":
+        // An earlier agent run may have created the container, so its socket may not be open yet.
+        if (terms.template.api !== undefined) await this.#ports.sockets.open(terms);
+        return runtime.start(id);
+      case "pre-stop":
+        return this.#runHook(effect);
+      case "stop":
+        return runtime.signal(id, await this.#stopSignal(terms.template, run));
+      case "kill":
+        return runtime.signal(id, signalKill);
+      case "remove":
+        await runtime.remove(id);
+        return this.#releaseVolumes(terms, run);
+      case "ensure-image":
+      case "attach":
+      case "detach":
+    }
+  }
+
+  async #releaseVolumes(terms: PromiseTerms, { template }: ContainerRun): Promise<void> {
+    const { volumes, clock } = this.#ports;
+    for (const { owner, volume } of volumeMountsOf(template).map((mount) => placeOfVolume(terms, mount)))
+      await volumes.release(owner.deployment, volume, Math.round(clock.wallMs()));
+  }
+
+  async #attach(terms: PromiseTerms, endpointId: string): Promise<StepResult> {
+    this.#ports.probes.forget(endpointId);
+    const ipv6 = replicaAddress(this.#fleetPrefix, terms.deployment, terms.replica);
+    const owner = `${terms.namespace}/${terms.name}, replica ${terms.replica}`;
+    const { networkMode } = terms.template;
+    const declared = portsOf(terms.template);
+    // On the host network, the process binds its port directly, so nothing is published.
+    const ports =
+      networkMode === "host" ? declared.map(({ published: _published, ...port }) => port) : declared;
+    const mode = networkMode === undefined ? {} : { networkMode };
+    const from = terms.template.oneOff?.from;
+    const counted = from === undefined ? {} : { countsAs: `${terms.namespace}/${from}` };
+    const spec = { id: endpointId, owner, ipv6, ports, ...mode, ...counted };
+    // This waits until the node has its overlay addresses, if it gets any.
+    await this.#ports.namesAt();
+    const { networkNamespace, chosenPorts, network } = await this.#ports.fabric.attach(spec);
+    return { networkNamespace, chosenPorts, ...(network === undefined ? {} : { network }) };
+  }
+
+  async #create({ terms, endpointId, container, networkNamespace }: StepEffect): Promise<void> {
+    const { fabric, runtime, volumes, seal } = this.#ports;
+    const given = defined(container, "the container of a step");
+    const run = { ...given, template: resolveContainer(given.template, terms.template.configs, seal) };
+    const endpoint = (await fabric.list()).find(({ id }) => id === endpointId);
+    const nameServer = await this.#ports.namesAt();
+    const directories = new Map<string, string>();
+    const user = {
+      replica: dataHolderOf(terms).replica,
+      promise: terms.id,
+      atMs: this.#ports.clock.wallMs(),
+    };
+    for (const mount of volumeMountsOf(run.template)) {
+      const place = placeOfVolume(terms, mount);
+      if (directories.has(place.key)) continue;
+      directories.set(place.key, (await volumes.directory(place.owner, place.volume, user)).path);
+    }
+    const image = await this.#imageOf(terms.template, run);
+    const plain = containerSpecOf(terms, image, {
+      run,
+      addresses: endpoint === undefined ? [] : [endpoint.ipv6, endpoint.ipv4],
+      volumes: directories,
+      machineName: this.#machineName,
+      ...(nameServer === undefined ? {} : { nameServer }),
+      ...(networkNamespace === undefined ? {} : { networkNamespace }),
+    });
+    const directory = terms.template.api === undefined ? undefined : await this.#ports.sockets.open(terms);
+    const spec =
+      directory === undefined
+        ? plain
+        : withApiSocket(plain, terms, { directory, declared: run.template.env });
+    const hasEditor = this.#ports.hasEditor(terms.namespace);
+    await runtime.create(
+      withMachineFiles(
+        withFencingToken(hasEditor ? withoutDeviceFiles(spec, terms.template) : spec, terms),
+        image,
+      ),
+    );
+  }
+
+  /** Runs the pre-stop hook. A failure is reported, but does not prevent the stop. */
+  async #runHook({ terms, endpointId, container }: StepEffect): Promise<void> {
+    const { id, template } = defined(container, "the container of a step");
+    const action = defined(template.preStop, "a hook");
+    const timeoutMs = terms.template.stopTimeoutMs;
+    const answer = await this.#ports.probes.probe(action, { containerId: id, endpointId, timeoutMs });
+    if (!answer.isWell) throw new Error(`the hook before the stop failed: ${answer.detail}`);
+  }
+
+  async #pull({ promise, terms }: StepEffect, { template, pin }: ContainerRun): Promise<PinnedImage> {
+    if (!needsImages(terms.template)) return { image: noImage };
+    const key = `${promise} ${template.name}`;
+    const abort = new AbortController();
+    this.#pulls.set(key, abort);
+    try {
+      return await ensurePinned(this.#ports.images, template, pin, abort.signal);
+    } finally {
+      this.#pulls.delete(key);
+    }
+  }
+
+  /**
+   * Returns the image's HEALTHCHECK as a probe. This needs `inspect`, because for most images the store keeps
+   * only the fields needed to create a container.
+   */
+  async #imageProbe(run: ContainerRun): Promise<Pick<StepResult, "imageProbe">> {
+    if (run.template.probes.asksImage !== true) return {};
+    const { healthCheck } = await this.#ports.images.inspect(referenceOf(run));
+    return healthCheck === undefined ? {} : { imageProbe: probeOf(healthCheck) };
+  }
+
+  async #imageOf(replica: ReplicaTemplate, run: ContainerRun): Promise<Image> {
+    const { image } = run.template;
+    const found = await imageOf(replica, () => this.#ports.images.find(referenceOf(run)));
+    if (found === undefined) {
+      throw new ImageError(`image ${image} is not on this node any more`, {
+        code: "not-found",
+        reference: image,
+      });
+    }
+    return found;
+  }
+
+  async #stopSignal(replica: ReplicaTemplate, run: ContainerRun): Promise<number> {
+    const image = await imageOf(replica, () => this.#ports.images.find(referenceOf(run)));
+    const name = run.template.stopSignal ?? image?.config.stopSignal ?? "SIGTERM";
+    return signalNumberOf(name) ?? (Number(name) || signalTerm);
+  }
+}
+
+/** Error codes for which a prompt retry will not help. */
+const permanentCodes: ReadonlySet<string> = new Set([
+  "bad-command",
+  "bad-spec",
+  "bad-volume",
+  "elsewhere",
+  "not-here",
+  "bad-reference",
+  "bad-archive",
+  "bad-manifest",
+  "digest-mismatch",
+  "no-platform",
+  "plain-http",
+  "unauthorized",
+]);
+
+/** Error codes that would occur on every node. */
+const specCodes: ReadonlySet<string> = new Set([
+  "bad-command",
+  "bad-volume",
+  "bad-reference",
+  "bad-archive",
+  "bad-manifest",
+  "digest-mismatch",
+  "not-found",
+  "unauthorized",
+]);
+
+/** Converts the error of a failed step into the supervisor's `StepFailure`. */
+export function failureOf(error: unknown): StepFailure {
+  const isOfPort =
+    error instanceof RuntimeError ||
+    error instanceof FabricError ||
+    error instanceof ImageError ||
+    error instanceof VolumeError;
+  if (isOfPort) {
+    const { code } = error.info;
+    const owner = specCodes.has(code) ? "spec" : "machine";
+    return { code, message: messageOf(error), permanent: permanentCodes.has(code), owner };
+  }
+  const message = errorMessage(error);
+  return { code: "failed", message, permanent: false, owner: "machine" };
+}
+
+/**
+ * Returns the message without the container or endpoint ID. The ID differs between nodes, and would prevent
+ * identical reasons from being merged.
+ */
+function messageOf(error: RuntimeError | FabricError | ImageError | VolumeError): string {
+  if (error instanceof RuntimeError) return reasonOf(error);
+  return error instanceof FabricError && error.info.code === "failed" ? error.info.detail : error.message;
+}
+
+/** Returns the reference by digest if it is known, because the tag may have moved to another image. */
+function referenceOf({ template: { image }, imageDigest: digest }: ContainerRun): string {
+  return digest === undefined ? image : pinnedReference({ image, digest });
+}
+
+/** Calls `find` only if the replica's runtime uses images. */
+async function imageOf(
+  template: ReplicaTemplate,
+  find: () => Promise<Image | undefined>,
+): Promise<Image | undefined> {
+  return needsImages(template) ? find() : noImage;
+}

@@ -1,0 +1,25 @@
+/** Finds the unnamed data (`model/storage/unnamed-data.ts`) of a replica on this node. */
+import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
+import { unnamedPathsMax, type UnnamedDataHolder } from "../../../model/storage/unnamed-data.ts";
+import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
+
+export type UnnamedDataRuntime = Pick<ContainerRuntime, "writtenVolumes">;
+
+/**
+ * Skips jobs, one-off runs, init containers and finished replicas, because their files are never read again.
+ */
+export async function unnamedDataOf(
+  runtime: UnnamedDataRuntime,
+  { terms, report, containers }: PromiseEntryView,
+): Promise<UnnamedDataHolder> {
+  const { namespace, name, replica, run, template } = terms;
+  const isLasting =
+    run === undefined &&
+    template.oneOff === undefined &&
+    !["completed", "stopping", "stopped"].includes(report.phase);
+  const paths = await Promise.all(
+    containers.flatMap(({ id, isInit }) => (isLasting && !isInit ? runtime.writtenVolumes(id) : [])),
+  );
+  const unnamedData = [...new Set(paths.flat())].slice(0, unnamedPathsMax);
+  return { namespace, name, replica, ...(unnamedData.length === 0 ? {} : { unnamedData }) };
+}

@@ -1,0 +1,31 @@
+/** Sends this node's lease renewal requests to the cohort's leader. */
+import { methods } from "../../../wire/calls.ts";
+import { callSteward, type StewardRoutePorts } from "../../cohorts/routing/steward-route.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { InstanceLeasePorts } from "./instance-leases.ts";
+
+export interface LeaseRequestPorts extends StewardRoutePorts {
+  readonly peers: Peers;
+  /** Returns true if this machine may be a clone of another machine that runs the leased instances. */
+  readonly mayBeCopy: () => boolean;
+}
+
+/** Request timeout. The supervisor retries at the same interval. */
+const requestTimeoutMs = 1_000;
+
+export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["askLeases"] {
+  return async ({ group, voters }, promises) => {
+    if (ports.mayBeCopy()) return [];
+    const deadline = ports.clock.now() + requestTimeoutMs;
+    const request = { group, promises: [...promises] };
+    const answer = await callSteward(ports, { group, voters }, deadline, async (node, timeoutMs) => {
+      try {
+        const response = await ports.peers.call(node, methods.lease, request, timeoutMs);
+        return response.kind === "granted" ? { kind: "done", value: response.promises } : response;
+      } catch (error) {
+        return { kind: "failed", reason: String(error) };
+      }
+    });
+    return answer.ok ? answer.value : [];
+  };
+}

@@ -1,0 +1,78 @@
+/**
+ * Transfers promises between lineages. A cohort that was recovered after quorum loss inherits the promises of
+ * its predecessor. During a network partition, however, the predecessor may still be alive. A node then stays
+ * with the predecessor until the two cohorts merge (docs/internals/protocols/bootstrap.md).
+ */
+import type { HeldInstance } from "../../model/cohort/ancestry.ts";
+import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
+import type { CohortRef } from "../../model/cohort/promise.ts";
+import { hasLeader } from "../cohorts/routing/poll-voters.ts";
+import type { Peers } from "../peers/peers.ts";
+import type { PromiseTableDriver } from "./promise-table-driver.ts";
+
+export interface InheritancePorts {
+  readonly peers: Peers;
+  readonly book: Pick<PromiseTableDriver, "entries">;
+}
+
+/**
+ * Returns the cohort with `groupsBefore` limited to the predecessors that have promises here and no live
+ * leader.
+ */
+export async function heirOf(
+  { peers, book: promiseTable }: InheritancePorts,
+  cohort: CohortRef,
+): Promise<CohortRef> {
+  const { groupsBefore = [], ...alone } = cohort;
+  const held = new Map(
+    promiseTable
+      .entries()
+      .filter(({ terms }) => groupsBefore.includes(terms.group))
+      .map(({ terms, cohort: own }) => [terms.group, own.voters]),
+  );
+  if (held.size === 0) return alone;
+  const led = await Promise.all(
+    [...held].map(async ([group, voters]) => ((await hasLeader(peers, group, voters)) ? [group] : [])),
+  );
+  const living = new Set(led.flat());
+  return { ...alone, groupsBefore: [...held.keys()].filter((group) => !living.has(group)) };
+}
+
+/** Returns whether the promise belongs to a lineage other than this cohort's and its predecessors'. */
+export function isForeign(
+  promiseTable: Pick<PromiseTableDriver, "get">,
+  { group, groupsBefore = [] }: CohortRef,
+  id: PromiseId,
+): boolean {
+  const holder = promiseTable.get(id)?.terms.group;
+  return holder !== undefined && holder !== group && !groupsBefore.includes(holder);
+}
+
+/** Returns whether this node runs a replica of the deployment for another lineage. */
+export function runsForOthers(
+  promiseTable: Pick<PromiseTableDriver, "entries">,
+  { deployment, group }: CohortRef,
+): boolean {
+  return promiseTable
+    .entries()
+    .some(
+      ({ terms, desired }) =>
+        terms.deployment === deployment && terms.group !== group && desired === "running",
+    );
+}
+
+/**
+ * Returns the deployment's running instances on this node, in the form that another lineage needs to adopt
+ * them.
+ */
+export function heldOf(
+  promiseTable: Pick<PromiseTableDriver, "entries">,
+  deployment: DeploymentId,
+  group?: GroupId,
+): readonly HeldInstance[] {
+  return promiseTable
+    .entries()
+    .filter(({ terms, desired }) => terms.deployment === deployment && desired === "running")
+    .filter(({ terms }) => group === undefined || terms.group === group)
+    .map(({ terms, report }) => ({ replica: terms.replica, templateHash: terms.templateHash, report }));
+}

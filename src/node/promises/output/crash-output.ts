@@ -1,0 +1,237 @@
+/**
+ * Stores crash output: the last log lines of runs that failed on this node, kept after their containers are
+ * removed. Logs may contain secrets, so the lines stay on this node, encrypted like secret files. They never
+ * enter a cohort's log, snapshot or backup.
+ */
+import type { PromiseEntryView, HeldContainer } from "../../../core/supervisor/protocol.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import type { LogLine } from "../../../model/container/log-line.ts";
+import type { DeploymentId, PromiseId } from "../../../model/ids.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { Store, StoreWrite } from "../../../ports/store.ts";
+import { encode, jsonAs } from "../../../wire/codec.ts";
+import {
+  storedCrashOutputSchema,
+  type StoredCrashOutput,
+  type CrashOutputResponse,
+  type CrashOutputRequest,
+} from "../../../wire/last-words.ts";
+import { logLinesSchema } from "../../../wire/stream-headers.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
+import { readableRecords } from "../../turn/stored-records.ts";
+
+export interface CrashOutputPorts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly store: Store;
+  readonly runtime: ContainerRuntime;
+  readonly seal: FileSeal;
+  readonly charterOf: (deployment: DeploymentId) => Promise<Charter | undefined>;
+}
+
+const linesMax = 100;
+/** Limits in characters, for one line and for all lines of a run. */
+const lineLengthMax = 1_000;
+const lengthMax = 16_000;
+/** Limits on the number of saved containers, per version and in total. The oldest are dropped first. */
+const ofVersionMax = 8;
+const keptMax = 128;
+const keptMs = 7 * 24 * 3_600_000;
+/** Timeout for reading the lines, which delays the next run. */
+const readTimeoutMs = 2_000;
+/**
+ * Interval at which the directory is polled for deleted deployments, because a node that has only crash
+ * output is not notified.
+ */
+const sweepIntervalMs = 3_600_000;
+
+type Origin = Omit<StoredCrashOutput, "atMs" | "sealed">;
+
+export class CrashOutput {
+  readonly #ports: CrashOutputPorts;
+  /** Oldest first. */
+  readonly #kept = new Map<string, StoredCrashOutput>();
+  readonly #readings = new Map<PromiseId, Promise<void>>();
+  #cancelSweep: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(ports: CrashOutputPorts) {
+    this.#ports = ports;
+  }
+
+  async start(): Promise<void> {
+    const stored = await readableRecords(this.#ports, "last-words", storedCrashOutputSchema);
+    for (const [key, words] of [...stored].toSorted(([, a], [, b]) => a.atMs - b.atMs))
+      this.#kept.set(key, words);
+    this.#scheduleSweep();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#cancelSweep?.();
+  }
+
+  /** Saves a container's last lines, replacing those of its earlier run. */
+  keep(view: PromiseEntryView, { name, id }: Pick<HeldContainer, "name" | "id">): void {
+    const promise = view.terms.id;
+    const reading: Promise<void> = Promise.resolve(this.#readings.get(promise))
+      .then(() => this.#keep(originOf(view, name), id))
+      .finally(() => this.#readings.get(promise) === reading && this.#readings.delete(promise));
+    this.#readings.set(promise, reading);
+  }
+
+  /**
+   * Returns the pending read for a promise, if any. The promise's containers must not be removed until it
+   * completes.
+   */
+  reading(promise: PromiseId): Promise<void> | undefined {
+    return this.#readings.get(promise);
+  }
+
+  /**
+   * Returns the latest matching crash output. Also checks the live containers in `held`, because a version
+   * can fail through a replica that runs but never becomes ready.
+   */
+  async answer(request: CrashOutputRequest, held: readonly PromiseEntryView[]): Promise<CrashOutputResponse> {
+    await Promise.all(this.#readings.values());
+    for (const view of request.templateHash === undefined ? [] : held)
+      for (const { name, id } of view.containers) {
+        const reported = view.report.containers.find((one) => one.name === name);
+        if (reported?.phase !== "running" || reported.ready || !matches(originOf(view, name), request))
+          continue;
+        const lines = await this.#read(id, 0);
+        if (lines.length > 0) return { words: { replica: view.terms.replica, atMs: this.#wallMs(), lines } };
+      }
+    const words = [...this.#kept.values()].findLast((one) => matches(one, request));
+    const lines = this.#decrypt(words);
+    if (words === undefined || lines.length === 0) return {};
+    return { words: { replica: words.replica, atMs: words.atMs, lines } };
+  }
+
+  /**
+   * Deletes expired output and the output of deleted deployments. `only` limits the sweep to one deployment.
+   */
+  async sweep(only?: DeploymentId): Promise<void> {
+    for (const deployment of new Set([...this.#kept.values()].map((one) => one.deployment))) {
+      if (only !== undefined && deployment !== only) continue;
+      const charter = await this.#ports.charterOf(deployment).catch(() => undefined);
+      const isOver = ({ epoch, atMs }: StoredCrashOutput): boolean =>
+        this.#wallMs() - atMs > keptMs ||
+        (charter !== undefined && (charter.epoch > epoch || (charter.epoch === epoch && charter.deleted)));
+      const over = [...this.#kept.values()].filter((one) => one.deployment === deployment && isOver(one));
+      this.#commit(this.#drop(over));
+    }
+  }
+
+  async #keep(origin: Origin, containerId: string): Promise<void> {
+    const key = keyOf(origin);
+    const before = this.#kept.get(key);
+    // A run's log begins with the lines of earlier runs, so skip the lines that were saved before.
+    const known = before?.promise === origin.promise ? this.#decrypt(before).at(-1) : undefined;
+    const lines = await this.#read(containerId, known === undefined ? 0 : known.atMs + 1);
+    if (lines.length === 0) return;
+    const words = {
+      ...origin,
+      atMs: this.#wallMs(),
+      sealed: this.#ports.seal.seal(JSON.stringify(lines), key),
+    };
+    this.#kept.delete(key);
+    this.#kept.set(key, words);
+    const { deployment, epoch, templateHash } = origin;
+    const ofVersion = [...this.#kept.values()].filter((one) =>
+      matches(one, { deployment, epoch, templateHash }),
+    );
+    this.#commit([
+      ...this.#drop(ofVersion.slice(0, -ofVersionMax)),
+      ...this.#drop([...this.#kept.values()].slice(0, -keptMax)),
+      { kind: "put", table: "last-words", key, value: encode(words) },
+    ]);
+    this.#scheduleSweep();
+  }
+
+  /** Reads a container's last lines. Never rejects; unreadable lines are skipped. */
+  async #read(containerId: string, sinceMs: number): Promise<LogLine[]> {
+    const { clock, logger, runtime } = this.#ports;
+    const abort = new AbortController();
+    const cancel = clock.at(clock.now() + readTimeoutMs, () => abort.abort());
+    const lines: LogLine[] = [];
+    try {
+      for await (const line of runtime.logs(containerId, {
+        follow: false,
+        tail: linesMax,
+        signal: abort.signal,
+      }))
+        if (line.atMs >= sinceMs)
+          lines.push({ ...line, text: line.text.slice(0, lineLengthMax).toWellFormed() });
+    } catch (error) {
+      logger.debug("failed to read crash output", { containerId, error: String(error) });
+    }
+    cancel();
+    let length = 0;
+    return lines.slice(lines.findLastIndex(({ text }) => (length += text.length) > lengthMax) + 1);
+  }
+
+  #decrypt(words: StoredCrashOutput | undefined): LogLine[] {
+    const json = words === undefined ? undefined : this.#ports.seal.open(words.sealed);
+    return json === undefined ? [] : jsonAs(logLinesSchema, json);
+  }
+
+  #drop(all: readonly StoredCrashOutput[]): readonly StoreWrite[] {
+    const keys = all.map(keyOf);
+    for (const key of keys) this.#kept.delete(key);
+    return keys.map((key) => ({ kind: "delete", table: "last-words", key }));
+  }
+
+  /**
+   * On a nearly full disk, the lines are kept only in memory, so that the remaining space is left for the
+   * promise table.
+   */
+  #commit(all: readonly StoreWrite[]): void {
+    const { store, logger } = this.#ports;
+    if (all.length === 0 || this.#isClosed) return;
+    const writes = store.hasRoom() ? all : all.filter(({ kind }) => kind === "delete");
+    store
+      .commit(writes)
+      .catch((error: unknown) => logger.debug("failed to store crash output", { error: String(error) }));
+  }
+
+  #scheduleSweep(): void {
+    if (this.#cancelSweep !== undefined || this.#kept.size === 0 || this.#isClosed) return;
+    const { clock } = this.#ports;
+    this.#cancelSweep = clock.at(clock.now() + sweepIntervalMs, () => {
+      this.#cancelSweep = undefined;
+      void this.sweep().then(() => this.#scheduleSweep());
+    });
+  }
+
+  #wallMs(): number {
+    return Math.round(this.#ports.clock.wallMs());
+  }
+}
+
+function originOf({ terms, cohort }: PromiseEntryView, container: string): Origin {
+  const { deployment, templateHash, replica, id: promise } = terms;
+  return {
+    deployment,
+    epoch: Math.max(terms.epoch, cohort.epoch),
+    templateHash,
+    replica,
+    container,
+    promise,
+  };
+}
+
+function keyOf({ deployment, templateHash, replica, container }: Origin): string {
+  return `${deployment}/${templateHash}/${replica}/${container}`;
+}
+
+/**
+ * Returns whether a record matches the query. The epoch distinguishes a deployment from a deleted one with
+ * the same name.
+ */
+function matches(origin: Origin, query: CrashOutputRequest): boolean {
+  const fields = ["deployment", "epoch", "templateHash", "replica", "container"] as const;
+  return fields.every((field) => query[field] === undefined || query[field] === origin[field]);
+}

@@ -1,0 +1,511 @@
+/**
+ * The driver of the supervisor. Persists the promise table, and executes the supervisor's steps through the
+ * container runtime, the image store and the fabric. Of cohorts, it knows only where to send reports.
+ */
+import type {
+  PromiseTableRecord,
+  HeldPromise,
+  SupervisorEffect,
+  SupervisorEvent,
+  SupervisorInput,
+  ProbeEffect,
+  StepEffect,
+} from "../../core/supervisor/protocol.ts";
+import { SupervisorMachine } from "../../core/supervisor/machine.ts";
+import type { SupervisorOptions } from "../../core/supervisor/options.ts";
+import {
+  type PromiseRow,
+  type PromiseTableSummary,
+  type TakenPort,
+} from "../../core/placement/promise-table.ts";
+import type { AddressFamily } from "../../model/network/endpoints.ts";
+import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
+import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
+import type { NodePolicy } from "../../model/fleet/node-policy.ts";
+import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
+import type { Resources } from "../../model/deployment/spec.ts";
+import type { ImageStore } from "../../ports/image-store.ts";
+import type { Prober } from "../../ports/prober.ts";
+import type { StoreWrite } from "../../ports/store.ts";
+import type { VolumeStore } from "../../ports/volume-store.ts";
+import { decodeAs, encode } from "../../wire/codec.ts";
+import { promiseTableRecordSchema } from "../../wire/book.ts";
+import { ApiSockets } from "./instances/api-sockets.ts";
+import { Inventory } from "./instances/inventory.ts";
+import { CrashOutput, type CrashOutputPorts } from "./output/crash-output.ts";
+import { RunOutputs } from "./output/run-outputs.ts";
+import { hasOutput, withOutput } from "./output/output-tails.ts";
+import { LimitWatch } from "./instances/limit-watch.ts";
+import { logSupervisor } from "./supervisor-log.ts";
+import { InstanceLeases, type InstanceLeasePorts } from "./leases/instance-leases.ts";
+import { InstanceProbes } from "./instances/probes.ts";
+import { failureOf, InstanceSteps } from "./instances/steps.ts";
+import { Awards, type AwardPorts } from "./admission/awards.ts";
+import { Reservations } from "./admission/reservations.ts";
+import { MachineLane } from "../turn/machine-lane.ts";
+import type { Turn, Work } from "../turn/turn.ts";
+import { withPins } from "./spec/pinned-images.ts";
+import { ProblemLeases, type ProblemLeasePorts } from "./leases/problem-leases.ts";
+import { Reloads } from "./instances/config-reloads.ts";
+
+export interface PromiseTableDriverPorts
+  extends AwardPorts, InstanceLeasePorts, CrashOutputPorts, ProblemLeasePorts {
+  readonly turn: Turn;
+  readonly images: ImageStore;
+  readonly volumes: VolumeStore;
+  readonly prober: Prober;
+  /**
+   * Resolves with the DNS server address for replicas, or undefined if they should not use this node's
+   * server.
+   */
+  readonly namesAt: () => Promise<string | undefined>;
+  readonly hasEditor: (namespace: string) => boolean;
+  /** Returns whether published ports are load-balanced across all replicas of a deployment. */
+  readonly sharesPorts: () => boolean;
+  /** Returns whether the node is cordoned. */
+  readonly isClosed: () => boolean;
+  /** Returns the node's labels and taints. */
+  readonly marks: () => NodeMarks;
+  /** Sends a report to the cohort's leader. */
+  readonly report: (report: InstanceReport, cohort: CohortRef) => void;
+  /** Called when the promises or the free capacity have changed. */
+  readonly changed: () => void;
+}
+
+export interface PromiseTableDriverOptions {
+  readonly node: NodeId;
+  /** The node's name. */
+  readonly name: string;
+  readonly zone?: string;
+  readonly architecture: string;
+  readonly policy?: NodePolicy;
+  readonly fleetPrefix: string;
+  readonly capacity: Resources;
+  readonly supervisor: SupervisorOptions;
+  readonly awaitsEdge?: true;
+}
+
+/** How long this node refuses a deployment that it failed to run, so that other nodes get to try. */
+const failureBackoffMs = 60_000;
+
+export class PromiseTableDriver {
+  readonly awards: Awards;
+  readonly crashOutput: CrashOutput;
+  readonly outputs: RunOutputs;
+  readonly sockets: ApiSockets;
+  readonly reloads: Reloads;
+  readonly problems: ProblemLeases;
+  readonly #ports: PromiseTableDriverPorts;
+  readonly #options: PromiseTableDriverOptions;
+  readonly #machine: SupervisorMachine;
+  readonly #lane: MachineLane<SupervisorInput, SupervisorEffect>;
+  readonly #steps: InstanceSteps;
+  readonly #inventory: Inventory;
+  readonly #limits: LimitWatch;
+  readonly #probes: InstanceProbes;
+  readonly #leases: InstanceLeases;
+  #unwatch: (() => void) | undefined;
+  /** The deployments that this node recently failed to run. */
+  readonly #unable = new Map<DeploymentId, { readonly until: number; readonly reason: string }>();
+  readonly #rooms: Reservations;
+  #isStopping = false;
+  #changeWaiters: (() => void)[] = [];
+  #emptyWaiters: (() => void)[] = [];
+
+  constructor(ports: PromiseTableDriverPorts, options: PromiseTableDriverOptions) {
+    this.#ports = ports;
+    this.#options = options;
+    this.#machine = new SupervisorMachine(options.supervisor);
+    this.crashOutput = new CrashOutput(ports);
+    this.outputs = new RunOutputs(ports);
+    const feed = (input: SupervisorInput): void => this.#lane.feed(input);
+    this.#inventory = new Inventory(ports, feed);
+    this.#limits = new LimitWatch({ ...ports, entries: () => this.entries(), feed });
+    this.problems = new ProblemLeases(ports, {
+      entries: () => this.entries(),
+      get: (id) => this.get(id),
+      feed,
+    });
+    this.reloads = new Reloads({
+      ...ports,
+      entries: () => this.entries(),
+      keep: (promise, copies) => {
+        feed({ kind: "reloaded", promise, copies });
+        return this.#lane.readDurable(() => undefined);
+      },
+    });
+    this.#probes = new InstanceProbes(ports);
+    this.sockets = new ApiSockets(
+      { all: () => this.#lane.readDurable(() => this.entries()), get: (promise) => this.get(promise) },
+      options.awaitsEdge === true,
+    );
+    this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets: this.sockets }, options);
+    this.#leases = new InstanceLeases(ports, (promise, askedAt) =>
+      this.#lane.feed({ kind: "leased", promise, askedAt }),
+    );
+    this.#lane = new MachineLane(ports, {
+      machine: this.#machine,
+      timeout: { kind: "timeout" },
+      work: (effect) => this.#work(effect),
+    });
+    this.#rooms = new Reservations({
+      clock: ports.clock,
+      withdraw: (promises, reason) => this.#lane.feed({ kind: "withdraw", promises, reason }),
+      giveBack: (promises, reason) => this.giveBack(promises, reason),
+      changed: ports.changed,
+    });
+    this.awards = new Awards(ports, {
+      node: options.node,
+      rooms: this.#rooms,
+      has: (promise) => this.get(promise) !== undefined,
+      summary: (taken) => this.summary(taken),
+      feedWith: (make) => this.#lane.feedWith(make),
+    });
+  }
+
+  /** Loads the promise table, lists the existing containers and endpoints, and starts the supervisor. */
+  async start(): Promise<void> {
+    const { store, runtime, clock } = this.#ports;
+    await this.crashOutput.start();
+    await this.outputs.start();
+    const stored = await store.scan("promises");
+    const decoded: PromiseTableRecord[] = stored.map(({ value }) =>
+      decodeAs(promiseTableRecordSchema, value),
+    );
+    const records = await Promise.all(decoded.map((record) => withPins(this.#ports.images, record)));
+    this.#unwatch = runtime.watch((status) => this.#lane.feed({ kind: "container-ended", status }));
+    const found = await this.#inventory.first();
+    this.#lane.feed({ kind: "start", records, ...found, wallMs: clock.wallMs() });
+  }
+
+  close(): void {
+    this.#rooms.close();
+    this.#limits.close();
+    this.problems.close();
+    this.crashOutput.close();
+    this.#lane.close();
+    this.#unwatch?.();
+    this.#steps.close();
+  }
+
+  /** Returns all promises that are not stopped. */
+  held(): readonly HeldPromise[] {
+    return this.#machine.summary();
+  }
+
+  /** Returns every promise in the table with its latest report. */
+  entries(): ReturnType<SupervisorMachine["entries"]> {
+    return this.#machine.entries();
+  }
+
+  /** Returns one entry, or undefined if the promise is not in the table. */
+  get(promise: PromiseId): ReturnType<SupervisorMachine["get"]> {
+    return this.#machine.get(promise);
+  }
+
+  summary(takenPorts: readonly TakenPort[] = []): PromiseTableSummary {
+    const { node, name, zone, architecture, capacity, policy } = this.#options;
+    const { marks } = this.#ports;
+    const lines = this.#machine
+      .summary()
+      .map(({ group: _group, replica: _replica, ...held }): PromiseRow => ({
+        ...held,
+        ...(this.#rooms.isGoing(held.promise) ? { isGoing: true } : {}),
+      }));
+    return {
+      node,
+      site: { name, marks: marks(), ...(zone === undefined ? {} : { zone }), architecture },
+      ...(policy === undefined ? {} : { policy }),
+      capacity,
+      lines,
+      kept: this.#rooms.all,
+      madeRoom: this.#rooms.preemptedBy(lines),
+      takenPorts,
+      sharesPorts: this.#ports.sharesPorts(),
+      isClosed: this.#ports.isClosed(),
+      hasDisk: this.#ports.store.hasRoom(),
+      unable: this.#stillUnable(),
+      isStopping: this.#isStopping,
+      released: this.#machine.released(),
+    };
+  }
+
+  #stillUnable(): ReadonlyMap<DeploymentId, string> {
+    const now = this.#ports.clock.now();
+    for (const [deployment, { until }] of this.#unable) if (until <= now) this.#unable.delete(deployment);
+    return new Map([...this.#unable].map(([deployment, { reason }]) => [deployment, reason]));
+  }
+
+  /** Resolves at the next change to the promise table, or when the signal aborts. */
+  async nextChange(signal: AbortSignal): Promise<void> {
+    await new Promise<void>((resolve) => {
+      this.#changeWaiters.push(resolve);
+      signal.addEventListener("abort", () => resolve(), { once: true });
+    });
+  }
+
+  /**
+   * Releases promises. `unknown` lists the ones that are not in the table; a delayed award for them is still
+   * refused from now on.
+   */
+  release(
+    promises: readonly PromiseId[],
+    reason: string,
+    cohort?: CohortRef,
+  ): { accepted: PromiseId[]; unknown: PromiseId[] } {
+    const known = new Set(promises.filter((id) => this.get(id) !== undefined));
+    for (const promise of promises) this.#rooms.end(promise);
+    this.#lane.feed({ kind: "release", promises, reason, ...(cohort === undefined ? {} : { cohort }) });
+    return {
+      accepted: promises.filter((id) => known.has(id)),
+      unknown: promises.filter((id) => !known.has(id)),
+    };
+  }
+
+  /**
+   * Returns whether the cohort's leader has authority over the promise. False for a stale leader, which does
+   * not know what its successor has awarded.
+   */
+  hasAuthority(cohort: CohortRef, promise: PromiseId): boolean {
+    const entry = this.get(promise);
+    return entry === undefined || entry.cohort.epoch !== cohort.epoch || entry.cohort.term <= cohort.term;
+  }
+
+  /** Releases all promises of a group that no longer exists. */
+  releaseGroup(group: GroupId, reason: string): void {
+    const entries = this.#machine.entries().filter(({ terms }) => terms.group === group);
+    const promises = entries.filter(({ report }) => report.phase !== "stopped").map(({ terms }) => terms.id);
+    if (promises.length > 0) this.#lane.feed({ kind: "release", promises, reason });
+    // No leader is left to acknowledge the stopped promises, so acknowledge them here.
+    const acks = entries
+      .filter(({ report }) => report.phase === "stopped")
+      .map(({ report }) => ({ promise: report.promise, seq: report.seq }));
+    if (acks.length > 0) this.#lane.feed({ kind: "acked", acks });
+  }
+
+  /**
+   * Restarts one or all containers of a promise in place. Returns false if the promise is not on this node.
+   */
+  restart(promise: PromiseId, container: string | undefined, cause: string): boolean {
+    if (this.#machine.get(promise) === undefined) return false;
+    this.#lane.feed({ kind: "restart", promise, cause, ...(container === undefined ? {} : { container }) });
+    return true;
+  }
+
+  /** Records that a client has attached to the container, which allows a one-off to start. */
+  attended(promise: PromiseId, containerId: string): void {
+    this.#lane.feed({ kind: "attended", promise, containerId });
+  }
+
+  /** Notifies the supervisor that the addresses of this node's replicas have changed. */
+  endpointsChanged(): void {
+    this.#lane.feed({ kind: "endpoints-changed" });
+  }
+
+  /** Records the address families that a replica listens on. */
+  familiesSeen(promise: PromiseId, families: readonly AddressFamily[]): void {
+    this.#lane.feed({ kind: "families-seen", promise, families });
+  }
+
+  cohortChanged(cohort: CohortRef): void {
+    this.#lane.feed({ kind: "cohort-changed", cohort });
+  }
+
+  /**
+   * Returns the latest report for each promise of a group, in response to a leader's inquiry. The supervisor
+   * also resends unacknowledged reports, with higher sequence numbers if `isAnew` is set.
+   */
+  async reportsOf(group: GroupId, isAnew: boolean): Promise<readonly InstanceReport[]> {
+    this.#lane.feed({ kind: "inquired", group, isAnew });
+    return (await this.#ofGroup(group)).map(({ report }) => report);
+  }
+
+  /**
+   * Waits for durability. Otherwise a sequence number could be reused after a power loss, and the second
+   * report with that number would be ignored.
+   */
+  async #ofGroup(group: GroupId): Promise<ReturnType<SupervisorMachine["entries"]>> {
+    return this.#lane.readDurable(() => this.#machine.entries().filter(({ terms }) => terms.group === group));
+  }
+
+  acknowledged(acks: readonly { readonly promise: PromiseId; readonly seq: number }[]): void {
+    this.#lane.feed({ kind: "acked", acks });
+  }
+
+  /**
+   * Reports everything again with higher sequence numbers, because another machine has reported under this
+   * node's identity.
+   */
+  renumberReports(): void {
+    this.#lane.feed({ kind: "number-anew" });
+  }
+
+  /** Resends a group's reports, because its leader may have lost them. */
+  async reportAgain(group: GroupId): Promise<void> {
+    for (const { report, cohort } of await this.#ofGroup(group)) this.#report(report, cohort);
+  }
+
+  /** Reports all replicas as not ready so that traffic moves away from them. They keep running. */
+  withdraw(reason: string): void {
+    this.#lane.feed({ kind: "withdraw", reason });
+  }
+
+  /** Releases all promises and stops admitting new ones. Resolves when nothing is running. */
+  async stopAll(reason: string): Promise<void> {
+    this.#isStopping = true;
+    this.#lane.feed({ kind: "stop-all", reason });
+    await new Promise<void>((resolve) => {
+      this.#emptyWaiters.push(resolve);
+      this.#lane.feedWith(() => {
+        this.#checkEmpty();
+        return undefined;
+      });
+    });
+  }
+
+  /** Stops all containers, and stops starting or admitting any. The promises are kept. */
+  halt(): void {
+    this.#isStopping = true;
+    this.#lane.feed({ kind: "halt" });
+  }
+
+  /** Resolves with whether everything has halted, once that state is durable. */
+  isHalted(): Promise<boolean> {
+    return this.#lane.readDurable(() => this.#machine.isHalted());
+  }
+
+  /** Halts the promises that match `isHeld`, and resumes the others that the previous call halted. */
+  hold(isHeld: (terms: PromiseTerms) => boolean): void {
+    this.#lane.feed({ kind: "hold", isHeld });
+  }
+
+  /**
+   * Resolves with whether the matching promises have quiesced and can no longer write, once that state is
+   * durable.
+   */
+  isStill(matches: (terms: PromiseTerms) => boolean): Promise<boolean> {
+    return this.#lane.readDurable(() => this.#machine.isQuiesced(matches));
+  }
+
+  /** Returns promises to their cohorts, which reschedule the replicas. */
+  giveBack(promises: readonly PromiseId[], reason: string): void {
+    this.#lane.feed({ kind: "give-back", promises, reason });
+  }
+
+  #work(effect: SupervisorEffect): Work {
+    if (effect.kind === "persist") {
+      const writes: StoreWrite[] = [
+        ...effect.records.map((record): StoreWrite => ({
+          kind: "put",
+          table: "promises",
+          key: record.kind === "promise" ? record.terms.id : record.promise,
+          value: encode(record),
+        })),
+        ...effect.removed.map((key): StoreWrite => ({ kind: "delete", table: "promises", key })),
+      ];
+      return { kind: "write", writes, done: () => this.#settled() };
+    }
+    return { kind: "do", run: () => this.#execute(effect) };
+  }
+
+  #execute(effect: Exclude<SupervisorEffect, { kind: "persist" }>): void {
+    switch (effect.kind) {
+      case "admission":
+        this.awards.admitted(effect.admitted);
+        return;
+      case "step":
+        void this.#step(effect);
+        return;
+      case "abort":
+        this.#steps.abort(effect.promise, effect.container);
+        return;
+      case "probe":
+        void this.#probe(effect);
+        return;
+      case "ask-lease":
+        return this.#leases.ask(effect);
+      case "sweep":
+        void this.#inventory.sweep(effect.target);
+        return;
+      case "observe":
+        void this.#inventory.observe(effect.observation);
+        return;
+      case "report":
+        this.#report(effect.report, effect.cohort);
+        this.#settled();
+        return;
+      case "event":
+        this.#handleEvent(effect.event);
+        return;
+    }
+  }
+
+  #handleEvent(event: SupervisorEvent): void {
+    const { clock, logger } = this.#ports;
+    if (event.name === "admitted" || event.name === "adopted") this.#limits.wake();
+    if (event.name === "adopted") this.problems.adopt(event.promise);
+    if (event.name === "gave-up")
+      this.#unable.set(event.deployment, { until: clock.now() + failureBackoffMs, reason: event.reason });
+    if (event.name === "forgotten") {
+      this.#leases.forget(event.promise, event.endpointId);
+      void this.crashOutput.sweep(event.deployment);
+    }
+    if (event.name === "run-failed") {
+      const view = this.get(event.promise);
+      if (view !== undefined) this.crashOutput.keep(view, { name: event.container, id: event.containerId });
+    }
+    logSupervisor(logger, event);
+  }
+
+  /** Attaches the tail of the output to a report of a finished job attempt. */
+  readonly withOutput = (report: InstanceReport): Promise<InstanceReport> =>
+    withOutput(this.#ports, report, this.get(report.promise));
+
+  #report(report: InstanceReport, cohort: CohortRef): void {
+    if (!hasOutput(report, this.get(report.promise))) return this.#ports.report(report, cohort);
+    void this.withOutput(report).then((complete) => this.#ports.report(complete, cohort));
+  }
+
+  #settled(): void {
+    this.sockets.promiseTableChanged();
+    this.#ports.changed();
+    const waiters = this.#changeWaiters;
+    this.#changeWaiters = [];
+    for (const resolve of waiters) resolve();
+    this.#checkEmpty();
+  }
+
+  #checkEmpty(): void {
+    if (this.#emptyWaiters.length === 0 || this.#machine.summary().length > 0) return;
+    for (const resolve of this.#emptyWaiters) resolve();
+    this.#emptyWaiters = [];
+  }
+
+  async #step(effect: StepEffect): Promise<void> {
+    const { promise, step, container } = effect;
+    const of =
+      container === undefined ? { promise, step } : { promise, step, container: container.template.name };
+    const reading = this.crashOutput.reading(promise);
+    if (reading !== undefined && (step === "create" || step === "remove")) await reading;
+    if (step === "remove" && container !== undefined && effect.terms.run !== undefined)
+      await this.outputs.keep(effect.terms, container.template.name, container.id);
+    try {
+      const perform = () => {
+        if ((step === "create" || step === "start") && !this.#leases.mayRun(effect.terms))
+          throw new Error("its lease is over");
+        return this.#steps.perform(effect);
+      };
+      const isStart = step === "start" && container !== undefined;
+      const result = await (isStart ? this.reloads.starting(effect.terms, container, perform) : perform());
+      this.#lane.feed({ kind: "step-done", ...of, ...result });
+    } catch (error) {
+      this.#lane.feed({ kind: "step-failed", ...of, error: failureOf(error) });
+    }
+  }
+
+  async #probe(effect: ProbeEffect): Promise<void> {
+    const { promise, container, containerId, purpose } = effect;
+    const answer = await this.#probes.probe(effect.action, effect);
+    this.#lane.feed({ kind: "probed", promise, container, containerId, purpose, ...answer });
+  }
+}

@@ -1,0 +1,144 @@
+/** Builds the runtime's container spec from a promise's terms and an image. Pure. */
+import { containerLabels, endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
+import type { ContainerRun } from "../../../core/supervisor/protocol.ts";
+import type { Image } from "../../../model/images/image.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { ContainerTemplate, RuntimeSettings } from "../../../model/deployment/spec.ts";
+import { machineNamespacesOf, sharedOf, type MachineNamespace } from "../../../model/deployment/template.ts";
+import type { ContainerMount, ContainerSpec } from "../../../ports/container-runtime.ts";
+import { searchDomainsOf } from "../../names/name-candidates.ts";
+import { placeOfVolume } from "./volume-locations.ts";
+import { assert } from "../../../model/assert.ts";
+
+/** The inputs for a container's run, in addition to the terms of its promise. */
+export interface ContainerStart {
+  readonly run: ContainerRun;
+  readonly networkNamespace?: string;
+  /** The replica's addresses, to which its own host name resolves. */
+  readonly addresses: readonly string[];
+  /** Undefined if this node runs no DNS server. */
+  readonly nameServer?: string;
+  /** Host directories, keyed by the keys from `placeOfVolume`. */
+  readonly volumes: ReadonlyMap<string, string>;
+  /** The node's name. */
+  readonly machineName: string;
+}
+
+const hostNameMax = 63;
+
+export function containerSpecOf(terms: PromiseTerms, image: Image, start: ContainerStart): ContainerSpec {
+  const { id, attempt, template } = start.run;
+  const { runtime, containers, initContainers } = terms.template;
+  const machineNamespaces = machineNamespacesOf(terms.template);
+  const isInMachine = (one: MachineNamespace): boolean => machineNamespaces.includes(one);
+  const hostname = hostnameOf(terms, isInMachine("network") ? start.machineName : undefined);
+  const isAlone = containers.length + initContainers.length === 1;
+  return {
+    id,
+    labels: containerLabels(terms, template.name, attempt),
+    layers: image.layers,
+    args: argumentsOf(template, image),
+    env: environmentOf(template, image, hostname),
+    workingDirectory: template.workingDirectory ?? (image.config.workingDirectory || "/"),
+    user: template.user ?? image.config.user,
+    hostname,
+    ...networkOf(terms, start),
+    ...(machineNamespaces.length === 0 ? {} : { machineNamespaces }),
+    ...(isAlone || isInMachine("ipc") ? {} : { sandbox: endpointIdOf(terms) }),
+    ...sharedOf(terms.template),
+    ...template.resources,
+    ...settingsOf(template),
+    mounts: template.mounts.map((mount): ContainerMount => {
+      if (mount.kind !== "volume") return mount;
+      const source = start.volumes.get(placeOfVolume(terms, mount).key) ?? "";
+      const { target, readOnly, subpath } = mount;
+      return {
+        kind: "bind",
+        source,
+        target,
+        readOnly,
+        isVolume: true,
+        ...(subpath === undefined ? {} : { subpath }),
+      };
+    }),
+    ...(image.config.volumes === undefined ? {} : { imageVolumes: image.config.volumes }),
+    ...(runtime === undefined ? {} : { runtime }),
+    ...(terms.template.oneOff === undefined ? {} : { hasOneCaller: true }),
+    ...(start.run.replaces === undefined ? {} : { replaces: start.run.replaces }),
+  };
+}
+
+/** Returns the container's network namespace, addresses and DNS settings. */
+function networkOf(
+  { namespace, template: { networkMode } }: PromiseTerms,
+  { networkNamespace, addresses, nameServer }: ContainerStart,
+): Pick<ContainerSpec, "networkNamespace" | "addresses" | "names"> {
+  if (networkMode === "none") return {};
+  // On the host network, the replica reaches the DNS server at the replica's own address, which lets the
+  // server identify the client.
+  const server = networkMode === "host" ? addresses.find((address) => !address.includes(":")) : nameServer;
+  return {
+    ...(nameServer === undefined || server === undefined
+      ? {}
+      : { names: { server, domains: searchDomainsOf(namespace) } }),
+    // Omitted on the host network, because processes bind to the address of their host name, and the host
+    // does not have the replica's addresses.
+    ...(networkMode === "host" ? {} : { addresses }),
+    ...(networkMode === "host" || networkNamespace === undefined ? {} : { networkNamespace }),
+  };
+}
+
+/** Returns the template fields that are passed to the runtime unchanged. */
+function settingsOf({
+  name: _name,
+  image: _image,
+  pull: _pull,
+  entrypoint: _entrypoint,
+  command: _command,
+  env: _env,
+  workingDirectory: _workingDirectory,
+  user: _user,
+  resources: _resources,
+  ports: _ports,
+  probes: _probes,
+  preStop: _preStop,
+  sidecar: _sidecar,
+  stopSignal: _stopSignal,
+  mounts: _mounts,
+  ...settings
+}: ContainerTemplate): RuntimeSettings {
+  return settings;
+}
+
+/** Returns the replica's host name, which all of its containers share. */
+function hostnameOf({ name, replica, template }: PromiseTerms, machineName: string | undefined): string {
+  return template.hostname ?? machineName ?? `${name}-${replica}`.slice(-hostNameMax).replace(/^-+/, "");
+}
+
+/**
+ * Follows Docker: overriding the entrypoint drops the image's command, overriding the command keeps the
+ * image's entrypoint, and an entrypoint of one empty string means none.
+ */
+function argumentsOf(given: ContainerTemplate, { config }: Image): readonly string[] {
+  const entrypoint = given.entrypoint ?? config.entrypoint;
+  const command = given.command ?? (given.entrypoint === undefined ? config.command : []);
+  const isNone = entrypoint.length === 1 && entrypoint[0] === "";
+  return isNone ? command : [...entrypoint, ...command];
+}
+
+const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+function environmentOf(given: ContainerTemplate, { config }: Image, hostname: string): readonly string[] {
+  const lines = new Map<string, string>();
+  for (const line of [defaultPath, `HOSTNAME=${hostname}`, ...config.env]) lines.set(nameOf(line), line);
+  for (const [key, value] of Object.entries(given.env)) {
+    assert(typeof value === "string", "config variables must be resolved before this point");
+    lines.set(key, `${key}=${value}`);
+  }
+  return [...lines.values()];
+}
+
+function nameOf(line: string): string {
+  const end = line.indexOf("=");
+  return end === -1 ? line : line.slice(0, end);
+}

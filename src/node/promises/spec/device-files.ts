@@ -1,0 +1,23 @@
+/**
+ * By default, a container may create device nodes, and its cgroup prevents it from opening them. A user with
+ * a shell on the host is outside that cgroup, and can reach the files of a process with the same UID through
+ * /proc/PID/root. A user with the editor role could open the raw disk this way.
+ */
+import { machineAccessOf } from "../../../model/permissions/machine-access.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import type { ContainerSpec } from "../../../ports/container-runtime.ts";
+
+const mknodCapability = "MKNOD";
+
+/**
+ * Drops the MKNOD capability, for a namespace that has an editor. A replica with host access is left
+ * unchanged, because editors can neither change it nor exec into it.
+ */
+export function withoutDeviceFiles(spec: ContainerSpec, template: ReplicaTemplate): ContainerSpec {
+  if (machineAccessOf(template).length > 0) return spec;
+  const { add = [], drop = [] } = spec.capabilities ?? {};
+  return {
+    ...spec,
+    capabilities: { add: add.filter((name) => name !== mknodCapability), drop: [...drop, mknodCapability] },
+  };
+}

@@ -1,0 +1,26 @@
+/**
+ * Passes the fencing token to a leased instance. Systems that the instance writes to can then reject writes
+ * with an older token.
+ */
+import { fencingToken } from "../../../model/cohort/lease.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import { needsImages } from "../../../model/deployment/template.ts";
+import type { ContainerSpec } from "../../../ports/container-runtime.ts";
+
+export const tokenVariable = "MUSTER_FENCING_TOKEN";
+const tokenPath = "/run/muster/fencing-token";
+
+/**
+ * Adds the token as a variable and a file. A host process has no file system of its own, so it gets only the
+ * variable.
+ */
+export function withFencingToken(spec: ContainerSpec, terms: PromiseTerms): ContainerSpec {
+  if (terms.guarantee === undefined) return spec;
+  const token = fencingToken(terms);
+  const file = { path: tokenPath, content: token, mode: 0o444 };
+  return {
+    ...spec,
+    env: [...spec.env.filter((line) => !line.startsWith(`${tokenVariable}=`)), `${tokenVariable}=${token}`],
+    ...(needsImages(terms.template) ? { files: [...(spec.files ?? []), file] } : {}),
+  };
+}

@@ -1,0 +1,113 @@
+/**
+ * Selects a container's image on this node. The digest that its version pinned is used, even if the tag has
+ * moved since.
+ */
+import type { PromiseTableRecord } from "../../../core/supervisor/protocol.ts";
+import { commandName } from "../../../model/problems/advice-text.ts";
+import type { Image } from "../../../model/images/image.ts";
+import { isTag, pinnedReference, shortDigest, type Pin } from "../../../model/images/pin.ts";
+import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
+import { needsImages } from "../../../model/deployment/template.ts";
+import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
+
+type Wanted = Pick<ContainerTemplate, "image" | "pull">;
+
+export interface PinnedImage {
+  readonly image: Image;
+  /** The pin that identifies the image. Undefined if the template itself specifies a digest. */
+  readonly pin?: Pin;
+}
+
+/** Returns a suitable local image, without contacting a registry. */
+export async function findPinned(
+  images: ImageStore,
+  wanted: Wanted,
+  pin: Pin | undefined,
+): Promise<PinnedImage | undefined> {
+  if (pin === undefined) return wanted.pull === "always" ? undefined : findNamed(images, wanted);
+  const image = await images.find(pinnedReference(pin));
+  if (image !== undefined) return withOrigin(images, image, pin);
+  const named = pin.origin === "registry" ? undefined : await findNamed(images, wanted);
+  return named?.pin?.origin === "node" ? named : undefined;
+}
+
+/** Returns the pinned image, pulling it if necessary. Rejects with ImageError. */
+export async function ensurePinned(
+  images: ImageStore,
+  wanted: Wanted,
+  pin: Pin | undefined,
+  signal: AbortSignal,
+): Promise<PinnedImage> {
+  const found = await findPinned(images, wanted, pin);
+  if (found !== undefined) return found;
+  const { image: reference, pull } = wanted;
+  if (pin !== undefined && pin.origin !== "node") {
+    try {
+      return await withOrigin(
+        images,
+        await images.ensure(reference, { signal, pull, digest: pin.digest }),
+        pin,
+      );
+    } catch (error) {
+      if (!(error instanceof ImageError) || signal.aborted) throw error;
+      // A node that cannot reach the registry runs the image that was loaded from an archive.
+      const named = await findNamed(images, wanted);
+      if (named !== undefined && (pin.origin === "unknown" || named.pin?.origin === "node")) return named;
+      if (error.info.code !== "not-found") throw error;
+      if (pin.origin === "registry") throw dropped(pin, error);
+    }
+  }
+  return withPin(images, wanted, await images.ensure(reference, { signal, pull }));
+}
+
+/**
+ * Adds pins to a record written by a release without pins. The record has the image digests, and the image
+ * store knows their origin.
+ */
+export async function withPins(images: ImageStore, record: PromiseTableRecord): Promise<PromiseTableRecord> {
+  if (record.kind !== "promise" || !needsImages(record.terms.template)) return record;
+  const { initContainers, containers } = record.terms.template;
+  const all = [...initContainers, ...containers];
+  const entries = record.containers.map(async (entry, at) => {
+    const wanted = all[at];
+    if (wanted === undefined || entry.imageDigest === undefined || entry.pin !== undefined) return entry;
+    // Running containers must be adopted even if the image store is unreadable.
+    const pin = await pinOf(images, wanted, entry.imageDigest).catch(() => undefined);
+    return pin === undefined ? entry : { ...entry, pin };
+  });
+  return { ...record, containers: await Promise.all(entries) };
+}
+
+/** Returns the local image that has the wanted name. */
+export async function findNamed(images: ImageStore, wanted: Wanted): Promise<PinnedImage | undefined> {
+  const image = await images.find(wanted.image);
+  return image === undefined ? undefined : withPin(images, wanted, image);
+}
+
+/** Changes an `unknown` origin to `registry` if this node pulled the image from a registry. */
+async function withOrigin(images: ImageStore, image: Image, pin: Pin): Promise<PinnedImage> {
+  const own = pin.origin === "unknown" ? await images.pinOf(pin.image, image.digest) : undefined;
+  return { image, pin: own?.origin === "registry" ? { ...pin, origin: "registry" } : pin };
+}
+
+async function withPin(images: ImageStore, wanted: Wanted, image: Image): Promise<PinnedImage> {
+  const pin = await pinOf(images, wanted, image.digest);
+  return pin === undefined ? { image } : { image, pin };
+}
+
+async function pinOf(images: ImageStore, { image, pull }: Wanted, digest: string): Promise<Pin | undefined> {
+  const pin = isTag(image) ? await images.pinOf(image, digest) : undefined;
+  return pin !== undefined && pull === "never" ? { ...pin, origin: "node" } : pin;
+}
+
+/**
+ * Returns the error for a pinned image that the registry has deleted. The code `not-here` blames the node
+ * instead of the spec, because another node may still have the image.
+ */
+function dropped(pin: Pin, cause: ImageError): ImageError {
+  return new ImageError(
+    `the registry no longer has the ${pin.image} of this version (${shortDigest(pin.digest)}); ${commandName("restart")} --pull always takes what the tag means now`,
+    { code: "not-here", reference: pinnedReference(pin) },
+    { cause },
+  );
+}

@@ -1,0 +1,90 @@
+/**
+ * Reads a deployment's state from its leader, or else from the local member. Without either, the state is
+ * unknown.
+ */
+import type { Charter } from "../../../model/cohort/charter.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import { requestView } from "../../cohorts/routing/view-request.ts";
+import type { Groups } from "../../cohorts/groups.ts";
+import { memberFreshness, unknownDeployment } from "../../cohorts/routing/no-steward.ts";
+import { callSteward, callStewardForUser } from "../../cohorts/routing/steward-route.ts";
+import { deploymentView, mayRespond, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import type { Peers } from "../../peers/peers.ts";
+
+export interface DeploymentReadsPorts {
+  readonly clock: Clock;
+  readonly peers: Peers;
+  readonly groups: Pick<Groups, "get">;
+  readonly view: FleetView;
+}
+
+type Subject = "deployment" | "cohort";
+
+const readDeadlineMs = 400;
+
+export class DeploymentReads {
+  readonly #ports: DeploymentReadsPorts;
+
+  constructor(ports: DeploymentReadsPorts) {
+    this.#ports = ports;
+  }
+
+  /** Returns the leader's view, or undefined if no leader responds within the read deadline. */
+  async fromLeader<What extends Subject>(charter: Charter, what: What) {
+    const deadline = this.#ports.clock.now() + readDeadlineMs;
+    const answer = await callSteward(this.#ports, charter, deadline, this.#query(charter, what));
+    return answer.ok ? answer.value : undefined;
+  }
+
+  /** Waits for the leader's view as long as a write waits for the leader. */
+  awaitLeader(charter: Charter) {
+    return callStewardForUser(this.#ports, charter, this.#query(charter, "deployment"));
+  }
+
+  async read(charter: Charter): Promise<ListedDeployment> {
+    return (await this.fromLeader(charter, "deployment")) ?? this.#withoutLeader(charter);
+  }
+
+  /** Like `read`, but waits through an election or a short stall of the leader. */
+  async readAwaitingLeader(charter: Charter): Promise<ListedDeployment> {
+    const answer = await this.awaitLeader(charter);
+    return answer.ok ? answer.value : this.#withoutLeader(charter);
+  }
+
+  /**
+   * Reads a deployment that has a tombstone. The tombstone is written before the containers stop, so an
+   * unresponsive leader does not mean that they are gone. Returns undefined once no live voter has the
+   * cohort.
+   */
+  async readDeleted(charter: Charter): Promise<ListedDeployment | undefined> {
+    const { peers, view } = this.#ports;
+    const known = (await this.fromLeader(charter, "deployment")) ?? this.#fromMember(charter);
+    if (known !== undefined) return known;
+    const query = this.#query(charter, "deployment");
+    const live = charter.voters.filter((node) => mayRespond(view, node));
+    const answers = await Promise.all(live.map((node) => query(node, readDeadlineMs + peers.leewayMs)));
+    if (answers.every(({ kind }) => kind === "unknown-group")) return undefined;
+    return answers.find((answer) => answer.kind === "done")?.value ?? this.#withoutLeader(charter);
+  }
+
+  #withoutLeader(charter: Charter): ListedDeployment {
+    return this.#fromMember(charter) ?? unknownDeployment(charter, this.#ports.peers.self, this.#ports.view);
+  }
+
+  #fromMember({ group }: Charter): DeploymentView | undefined {
+    const { groups, peers, view } = this.#ports;
+    const state = groups.get(group)?.state;
+    return state && deploymentView(state, view, undefined, memberFreshness(peers.self, state.index));
+  }
+
+  #query<What extends Subject>({ group }: Charter, what: What) {
+    return (node: NodeId, timeoutMs: number) =>
+      requestView(this.#ports.peers, node, { group, what }, timeoutMs).catch((error: unknown) => ({
+        kind: "failed" as const,
+        reason: String(error),
+      }));
+  }
+}

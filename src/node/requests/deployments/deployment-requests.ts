@@ -1,0 +1,476 @@
+/**
+ * Routes users' reads and writes of deployments from any node to the cohort's leader, and bootstraps a cohort
+ * if none exists yet.
+ */
+import type {
+  DeclareOptions,
+  DeploymentKey,
+  DeploymentsApi,
+  HistoryQuery,
+  RolloutChange,
+  VersionOptions,
+} from "../../../api/deployments.ts";
+import type { WriteResponse, WriteOptions } from "../../../api/writes.ts";
+import type { RunsView, RunChange } from "../../../model/jobs/job.ts";
+import type { UserChange } from "../../../core/cohort/log/commands.ts";
+import { spreadOver } from "../../../core/cohort/scheduling/everywhere.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import {
+  declarationProblem,
+  specProblem,
+  unknownReachProblem,
+  type Confinement,
+} from "../../../model/permissions/confinement.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import { byField, type HistoryEvent } from "../../../model/cohort/event.ts";
+import { refused, ok, type Outcome } from "../../../model/outcome.ts";
+import type { ResolvedTag } from "../../../model/images/pin.ts";
+import { givenUpProblem, type Problem } from "../../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { isSameVersion } from "../../../model/deployment/spec-version.ts";
+import type { CohortView, DeploymentView } from "../../../model/views.ts";
+import { deploymentIdOf, templateHashOf } from "../../../wire/digest.ts";
+import { requestChange, attemptId } from "../../cohorts/routing/change-request.ts";
+import { bootstrapCohort, type BootstrapPorts } from "../../bootstrap/bootstrap-node.ts";
+import { omitsContent, unmatchableVersion, sealedSpec, versionOf } from "../../cohorts/specs/sealed-spec.ts";
+import { openHistory } from "../../cohorts/history/history-stream.ts";
+import { Admission, type AdmissionPorts } from "../admission/admission.ts";
+import { specAcceptanceProblem } from "./spec-acceptance.ts";
+import { livingCharters } from "./list-charters.ts";
+import { DeploymentReads } from "./deployment-reads.ts";
+import { restoreRequestOf } from "./restore-request.ts";
+import { runsOf } from "./job-runs.ts";
+import { DataAbandonment } from "../volumes/abandon-data.ts";
+import { absenceProblem, livingCharter, lookUp, notFound } from "./look-up.ts";
+import { memberFreshness, noSteward } from "../../cohorts/routing/no-steward.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
+import type { SavedDeployment } from "../../identity/pending-restore.ts";
+import { keepingRestart } from "../../cohorts/specs/restart-label.ts";
+import type { Recovery } from "../../bootstrap/recovery.ts";
+import { KeyedMutex } from "../keyed-mutex.ts";
+import { QuotaGate } from "../quotas/quota-gate.ts";
+import { shareData } from "../volumes/shared-data.ts";
+import { callStewardForUser } from "../../cohorts/routing/steward-route.ts";
+import { pause } from "../../../ports/clock.ts";
+import { asDeclared } from "./as-declared.ts";
+import { resolveTags, firstPins, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
+import { cohortView, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import { requestOffers } from "../../bootstrap/request-offers.ts";
+import { orderOf } from "../../../model/deployment/update-order.ts";
+import {
+  isKnown,
+  unknownProblem,
+  type ListedDeployment,
+} from "../../../model/deployment/listed-deployment.ts";
+import { withSource } from "./one-offs.ts";
+
+interface OwnPorts extends BootstrapPorts, TagsPorts {
+  /** Adds the current copies of the configs and secrets that the spec names. */
+  readonly withFirstCopies: (
+    deployments: Pick<DeploymentsApi, "inspect">,
+    spec: DeploymentSpec,
+  ) => Promise<Outcome<DeploymentSpec, Problem>>;
+  readonly recover: Recovery["recoverManually"];
+  readonly view: FleetView;
+  readonly seal: FileSeal;
+}
+
+export type DeploymentRequestsPorts = OwnPorts & Omit<AdmissionPorts, "viewOf">;
+
+const conflictPauseMs = 100;
+const conflictsMax = 15;
+/**
+ * Maximum number of attempts when racing with other declarations. More conflicts in a row indicate a client
+ * in a loop.
+ */
+const attemptsMax = 10;
+
+export class DeploymentRequests implements DeploymentsApi {
+  readonly givingUp: DataAbandonment;
+  readonly gate: QuotaGate;
+  readonly #admission: Admission;
+  readonly #ports: DeploymentRequestsPorts;
+  readonly #reads: DeploymentReads;
+  /**
+   * Serializes the directory lookup and bootstrap per deployment. Two concurrent runs would create two
+   * cohorts.
+   */
+  readonly #bootstraps = new KeyedMutex();
+
+  constructor(ports: DeploymentRequestsPorts) {
+    this.#ports = ports;
+    this.#reads = new DeploymentReads(ports);
+    this.givingUp = new DataAbandonment({
+      ...ports,
+      charters: (namespace) => livingCharters(this.#ports, namespace),
+      livingCharterOf: (key) => this.#livingCharterOf(key),
+      specOf: async (charter) => {
+        const held = await this.#declaredIn(charter);
+        return held.ok ? held.value.spec : undefined;
+      },
+      change: (...asked) => this.#change(...asked),
+    });
+    const viewOf = (charter: Charter) => this.#reads.read(charter);
+    this.gate = new QuotaGate({ ...ports, viewOf });
+    this.#admission = new Admission({ ...ports, viewOf }, this.gate);
+  }
+
+  async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
+    const spec = spreadOver(declared, this.#ports.fleet().alive);
+    const unfit = specAcceptanceProblem(spec, this.#ports.membership.allKnownMembers());
+    if (unfit !== undefined) return refused(unfit);
+    const sourced = await withSource(this.#ports, this, spec, options);
+    const whole = sourced.ok ? await this.#ports.withFirstCopies(this, sourced.value) : sourced;
+    if (!whole.ok) return whole;
+    const change = { kind: "declare", spec, createOnly: options.createOnly } as const;
+    return this.#admission.pass(spec, change, options, () => this.#declare(whole.value, options));
+  }
+
+  async #declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
+    const deployment = deploymentIdOf(spec.namespace, spec.name);
+    const { createOnly, basis } = options;
+    for (let attempt = 0; ; attempt++) {
+      const charter = await this.#bootstraps.run(deployment, async () => {
+        const lookup = lookUp(this.#ports, deployment);
+        // Yield, so that the lookup is sent before this node works on the request for offers.
+        await Promise.resolve();
+        // A create-only request usually is for a new deployment, so request offers in parallel with the
+        // directory lookup.
+        const volunteers =
+          createOnly && !this.#ports.isSearching() ? requestOffers(this.#ports, deployment, spec) : undefined;
+        const lookedUp = await lookup;
+        const known = lookedUp.charter;
+        if (known !== undefined && !known.deleted) return { known };
+        if (basis !== undefined) return { answer: refused(absenceProblem(this.#ports, spec, lookedUp)) };
+        const barred = declarationProblem(options, spec, undefined);
+        if (barred !== undefined) return { answer: refused(barred) };
+        const { requestId } = options;
+        const epoch = (known?.epoch ?? 0) + 1;
+        const sealed = sealedSpec(spec, undefined, this.#ports.seal, options);
+        if (!sealed.ok) return { answer: sealed };
+        await shareData(this.#ports, { deployment, spec });
+        const templateHash = templateHashOf(sealed.value.template);
+        const founding = { deployment, spec: sealed.value, templateHash, requestId, epoch, volunteers };
+        if (options.isGivenUp !== undefined && (await options.isGivenUp()))
+          return { answer: refused(givenUpProblem) };
+        return {
+          answer: await bootstrapCohort(this.#ports, {
+            ...founding,
+            ...firstPins(spec, options),
+            ...orderOf(options),
+            ...byField(options.by),
+          }),
+        };
+      });
+      const outcome =
+        charter.known === undefined
+          ? charter.answer
+          : await this.#declareExisting(charter.known, spec, options);
+      // Retry a conflict: either the deployment was just deleted and its tombstone is in flight, or another
+      // node created it concurrently.
+      const isRetryable = !outcome.ok && outcome.error.code === "conflict" && attempt < conflictsMax;
+      if (!isRetryable) return outcome;
+      await pause(this.#ports.clock, conflictPauseMs);
+    }
+  }
+
+  /** Sends a declaration to an existing cohort. */
+  async #declareExisting(
+    charter: Charter,
+    declared: DeploymentSpec,
+    options: DeclareOptions,
+  ): Promise<Outcome<WriteResponse, Problem>> {
+    const { createOnly, basis } = options;
+    if (!createOnly && omitsContent(declared)) return this.#declareKeepingContent(charter, declared, options);
+    const known = createOnly ? ok(undefined) : await this.#declaredIn(charter);
+    if (!known.ok) return known;
+    const held = known.value;
+    // Check permissions before any data is shared. The cohort checks again when it applies the entry.
+    const barred = held && declarationProblem(options, declared, held.spec);
+    if (barred !== undefined) return refused(barred);
+    const sealed = sealedSpec(declared, undefined, this.#ports.seal, options);
+    if (!sealed.ok) return sealed;
+    const spec = held === undefined ? sealed.value : keepingRestart(sealed.value, held);
+    const problem =
+      held === undefined
+        ? undefined
+        : await shareData(this.#ports, { ...charter, spec, before: held.spec.template });
+    if (problem !== undefined) return refused(problem);
+    return this.#change(charter, options, {
+      kind: "declare",
+      spec,
+      templateHash: templateHashOf(spec.template),
+      ...(await nextPins(this.#ports, spec, held, options)),
+      ...orderOf(options),
+      createOnly,
+      ...(basis === undefined ? {} : { basis }),
+    });
+  }
+
+  /**
+   * Declares a spec that keeps some file contents. The write is conditional, so the contents come from
+   * exactly the version that it replaces.
+   */
+  async #declareKeepingContent(
+    charter: Charter,
+    declared: DeploymentSpec,
+    options: DeclareOptions,
+  ): Promise<Outcome<WriteResponse, Problem>> {
+    const { basis, requestId } = options;
+    for (let attempt = 1; ; attempt += 1) {
+      const response = await this.#reads.awaitLeader(charter);
+      if (!response.ok) return refused(noSteward(charter, this.#ports.view, response.error.tried));
+      const held = response.value;
+      const barred = declarationProblem(options, declared, held.spec);
+      if (barred !== undefined) return refused(barred);
+      const sealed = sealedSpec(declared, held.spec, this.#ports.seal, options);
+      if (!sealed.ok) return sealed;
+      const spec = keepingRestart(sealed.value, held);
+      const problem = await shareData(this.#ports, { ...charter, spec, before: held.spec.template });
+      if (problem !== undefined) return refused(problem);
+      const version = versionOf(held);
+      const outcome = await this.#change(
+        charter,
+        { ...options, requestId: attemptId(requestId, attempt) },
+        {
+          kind: "declare",
+          spec,
+          templateHash: templateHashOf(spec.template),
+          ...(await nextPins(this.#ports, spec, held, options)),
+          ...orderOf(options),
+          createOnly: false,
+          basis: basis === undefined || isSameVersion(basis, version) ? version : unmatchableVersion,
+        },
+      );
+      const isOvertaken = !outcome.ok && outcome.error.code === "changed" && basis === undefined;
+      if (!isOvertaken || attempt === attemptsMax) return outcome;
+    }
+  }
+
+  async sealed(
+    spec: DeploymentSpec,
+    confinement: Confinement = {},
+  ): Promise<Outcome<DeploymentSpec, Problem>> {
+    const found =
+      omitsContent(spec) || confinement.isConfined === true ? await this.inspect(spec) : undefined;
+    if (found?.ok === false && found.error.code === "no-steward") return found;
+    const held = found?.ok === true ? found.value.spec : undefined;
+    const barred =
+      declarationProblem(confinement, spec, held) ?? (await this.#admission.plan(spec, confinement));
+    if (barred !== undefined) return refused(barred);
+    const copied = await this.#ports.withFirstCopies(this, spec);
+    return copied.ok ? sealedSpec(spec, held, this.#ports.seal, confinement) : copied;
+  }
+
+  /**
+   * Like `#currentSpecOf`, for a write that depends on the current spec. Waits for the leader, and fails without
+   * one.
+   */
+  async #declaredIn(charter: Charter): Promise<Outcome<CurrentDeployment, Problem>> {
+    const state = this.#ports.groups.get(charter.group)?.state;
+    if (state !== undefined) return ok(state);
+    const answer = await this.#reads.awaitLeader(charter);
+    return answer.ok
+      ? answer
+      : refused(noSteward(charter, this.#ports.view, answer.error.tried, answer.error));
+  }
+
+  /** Returns the current spec from the local member, or else from the leader. */
+  async #currentSpecOf(charter: Charter): Promise<CurrentDeployment | undefined> {
+    return (
+      this.#ports.groups.get(charter.group)?.state ?? (await this.#reads.fromLeader(charter, "deployment"))
+    );
+  }
+
+  tags(references: readonly string[]): Promise<Outcome<readonly ResolvedTag[], Problem>> {
+    return resolveTags(this.#ports, references);
+  }
+
+  async restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteResponse, Problem>> {
+    const living = await livingCharter(this.#ports, key);
+    if (!living.ok) return living;
+    const charter = living.value;
+    const held = await this.#declaredIn(charter);
+    if (!held.ok) return held;
+    const pins = await nextPins(this.#ports, undefined, held.value, options);
+    const write = () => this.#change(charter, options, { kind: "restart", ...pins });
+    return this.#admission.passRestart(held.value.spec, options, write);
+  }
+
+  /**
+   * Recreates a deployment from a backup in the epoch after its saved one, so that it wins over survivors of
+   * that epoch. Returns undefined if the fleet already has a later epoch.
+   */
+  async restore(saved: SavedDeployment): Promise<Outcome<WriteResponse, Problem> | undefined> {
+    const { spec, epoch } = saved;
+    const deployment = deploymentIdOf(spec.namespace, spec.name);
+    return this.#bootstraps.run(deployment, async () => {
+      const { charter: known } = await lookUp(this.#ports, deployment);
+      if (known !== undefined && known.epoch > epoch) return undefined;
+      return bootstrapCohort(this.#ports, restoreRequestOf(saved));
+    });
+  }
+
+  async recover(
+    key: DeploymentKey,
+    mayRunTwice: boolean,
+    { isConfined }: Confinement = {},
+  ): Promise<Outcome<WriteResponse, Problem>> {
+    const living = await livingCharter(this.#ports, key);
+    if (!living.ok) return living;
+    const charter = living.value;
+    if (isConfined === true) {
+      const spec = (await this.#currentSpecOf(charter))?.spec ?? charter.declaration?.spec;
+      const barred = spec === undefined ? unknownReachProblem(deploymentName(key)) : specProblem(spec);
+      if (barred !== undefined) return refused(barred);
+    }
+    return this.#bootstraps.run(charter.deployment, async () => this.#ports.recover(charter, mayRunTwice));
+  }
+
+  async scale(
+    key: DeploymentKey,
+    replicas: number,
+    options: WriteOptions,
+  ): Promise<Outcome<WriteResponse, Problem>> {
+    const living = await livingCharter(this.#ports, key);
+    if (!living.ok) return living;
+    const change = { kind: "scale", replicas } as const;
+    return this.#admission.pass(key, change, options, () => this.#change(living.value, options, change));
+  }
+
+  async steer(
+    key: DeploymentKey,
+    change: RolloutChange,
+    options: WriteOptions,
+  ): Promise<Outcome<WriteResponse, Problem>> {
+    const living = await livingCharter(this.#ports, key);
+    if (!living.ok) return living;
+    const write = () => this.#change(living.value, options, change);
+    return change.kind === "undo" ? this.#admission.pass(key, change, options, write) : write();
+  }
+
+  async runs(key: DeploymentKey): Promise<Outcome<RunsView, Problem>> {
+    const living = await livingCharter(this.#ports, key);
+    return living.ok ? runsOf(this.#ports, living.value, await this.#reads.read(living.value)) : living;
+  }
+
+  async steerRun(
+    key: DeploymentKey,
+    change: RunChange,
+    options: WriteOptions,
+  ): Promise<Outcome<WriteResponse, Problem>> {
+    const write = () => this.change(key, options, change);
+    return change.kind === "begin-run" ? this.#admission.pass(key, { kind: "run" }, options, write) : write();
+  }
+
+  /** Deletes a deployment. If a deletion is already in progress, the cohort reports that nothing changed. */
+  async delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>> {
+    const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
+    const { charter } = lookedUp;
+    const isThere =
+      charter !== undefined &&
+      (!charter.deleted || (await this.#reads.readDeleted(charter))?.status === "deleting");
+    return isThere
+      ? this.#change(charter, options, { kind: "delete" })
+      : refused(absenceProblem(this.#ports, key, lookedUp));
+  }
+
+  forgetData(key: DeploymentKey, node: string, options: WriteOptions): Promise<Outcome<undefined, Problem>> {
+    return this.givingUp.forgetData(key, node, options);
+  }
+
+  /** Sends a change that is not subject to quotas. */
+  async change(key: DeploymentKey, options: WriteOptions, change: UserChange) {
+    const living = await livingCharter(this.#ports, key);
+    return living.ok ? this.#change(living.value, options, change) : living;
+  }
+
+  giveUpNode(node: NodeId, options: WriteOptions): Promise<readonly string[]> {
+    return this.givingUp.giveUpNode(node, options);
+  }
+
+  list(namespace: string | undefined): Promise<readonly ListedDeployment[]> {
+    return this.#list(namespace, (charter) => this.#reads.read(charter));
+  }
+
+  /** Like `list`, for a request that acts on the result. Waits for each leader as long as a write does. */
+  listAwaitingLeaders(namespace: string): Promise<readonly ListedDeployment[]> {
+    return this.#list(namespace, (charter) => this.#reads.readAwaitingLeader(charter));
+  }
+
+  async #list(
+    namespace: string | undefined,
+    read: (charter: Charter) => Promise<ListedDeployment>,
+  ): Promise<readonly ListedDeployment[]> {
+    const views = await Promise.all((await livingCharters(this.#ports, namespace)).map(read));
+    return views.filter(({ status }) => status !== "deleted").map(asDeclared);
+  }
+
+  async find(key: DeploymentKey): Promise<Outcome<ListedDeployment, Problem>> {
+    const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
+    const { charter } = lookedUp;
+    if (charter === undefined) return refused(absenceProblem(this.#ports, key, lookedUp));
+    const view = await (charter.deleted ? this.#reads.readDeleted(charter) : this.#reads.read(charter));
+    // A member may outlive the deletion, but users must see the deployment as gone.
+    return view === undefined || view.status === "deleted" ? refused(notFound(key)) : ok(asDeclared(view));
+  }
+
+  async inspect(key: DeploymentKey): Promise<Outcome<DeploymentView, Problem>> {
+    const found = await this.find(key);
+    if (!found.ok) return found;
+    return isKnown(found.value) ? ok(found.value) : refused(unknownProblem(key));
+  }
+
+  async cohort(key: DeploymentKey): Promise<Outcome<CohortView, Problem>> {
+    const living = await livingCharter(this.#ports, key);
+    if (!living.ok) return living;
+    const charter = living.value;
+    const view = await this.#reads.fromLeader(charter, "cohort");
+    if (view !== undefined) return ok(view);
+    const group = this.#ports.groups.get(charter.group);
+    if (group?.state === undefined) return refused(noSteward(charter, this.#ports.view, new Map()));
+    return ok(
+      cohortView(
+        group.state,
+        group.status(),
+        this.#ports.view,
+        memberFreshness(this.#ports.peers.self, group.state.index),
+      ),
+    );
+  }
+
+  async events(
+    key: DeploymentKey,
+    query: HistoryQuery,
+  ): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>> {
+    const ports = { ...this.#ports, charter: () => this.#livingCharterOf(key) };
+    const history = await openHistory(ports, query);
+    return (
+      history ??
+      refused(
+        absenceProblem(this.#ports, key, await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name))),
+      )
+    );
+  }
+
+  async #livingCharterOf(key: DeploymentKey): Promise<Charter | undefined> {
+    const { charter } = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
+    return charter === undefined || charter.deleted ? undefined : charter;
+  }
+
+  async #change(
+    charter: Charter,
+    options: WriteOptions,
+    asked: UserChange,
+  ): Promise<Outcome<WriteResponse, Problem>> {
+    const { requestId, isGivenUp, isConfined } = options;
+    const change = isConfined === true ? { ...asked, isConfined } : asked;
+    if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);
+    const request = { group: charter.group, requestId, change, ...byField(options.by) };
+    const answer = await callStewardForUser(this.#ports, charter, (node, timeoutMs) =>
+      requestChange(this.#ports.peers, node, request, timeoutMs),
+    );
+    if (answer.ok) return answer.value;
+    return refused(noSteward(charter, this.#ports.view, answer.error.tried, answer.error));
+  }
+}

@@ -1,0 +1,107 @@
+/**
+ * Resolves image tags to digests, using the registries and the images that a user has pulled or loaded on
+ * this node.
+ */
+import type { CohortState } from "../../../core/cohort/state.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import { ok, type Outcome } from "../../../model/outcome.ts";
+import { distinctPins, pinsField, taggedOf, type Pin, type ResolvedTag } from "../../../model/images/pin.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
+import { templateHashOf } from "../../../wire/digest.ts";
+import type { NodeImages } from "../../containers/node-images.ts";
+import { findNamed } from "../../promises/spec/pinned-images.ts";
+
+export interface TagsPorts {
+  readonly clock: Clock;
+  readonly images: ImageStore;
+  readonly nodeImages: Pick<NodeImages, "broughtAtMs">;
+}
+
+/** The current deployment, from the local member or from the leader. */
+export type CurrentDeployment = CohortState | DeploymentView;
+
+interface WithPins {
+  readonly pins?: readonly Pin[];
+}
+
+/**
+ * Registry timeout. It is short, because a user is waiting and the lookup is usually incidental to the
+ * request.
+ */
+const registryTimeoutMs = 2_000;
+
+/** Resolves all tags concurrently. */
+export async function resolveTags(
+  ports: TagsPorts,
+  tags: readonly string[],
+): Promise<Outcome<readonly ResolvedTag[], Problem>> {
+  const { clock, images } = ports;
+  const abort = new AbortController();
+  const late = Promise.withResolvers<Omit<ResolvedTag, "image">>();
+  const cancel = clock.at(clock.now() + registryTimeoutMs, () =>
+    late.resolve({ message: `its registry did not respond within ${registryTimeoutMs / 1_000} s` }),
+  );
+  const resolveTag = async (image: string): Promise<ResolvedTag> => {
+    const asked = images.digestOf(image, abort.signal).then(
+      (digest) => ({ digest }),
+      (error: unknown) => ({ message: errorMessage(error) }),
+    );
+    return { image, ...(await Promise.race([asked, late.promise])) };
+  };
+  try {
+    return ok(await Promise.all([...new Set(tags)].map(resolveTag)));
+  } finally {
+    cancel();
+    abort.abort();
+  }
+}
+
+/** Returns the pins for a new deployment. */
+export function firstPins({ template }: DeploymentSpec, { pins = [] }: WithPins): WithPins {
+  const own = pins.filter(({ image }) => taggedOf(template).some((one) => one.image === image));
+  return pinsField(distinctPins(own));
+}
+
+/**
+ * Returns the pins for a change, or for a restart if `declared` is undefined. Locally pulled or loaded images
+ * are pinned only if the change creates a new version anyway.
+ */
+export async function nextPins(
+  ports: TagsPorts,
+  declared: DeploymentSpec | undefined,
+  held: CurrentDeployment | undefined,
+  { pins = [] }: WithPins,
+): Promise<WithPins> {
+  if (held === undefined) return pinsField(pins);
+  if (declared !== undefined && templateHashOf(declared.template) === hashAlone(held.templateHash))
+    return pinsField(pins);
+  const sinceMs = held.rollout?.declaredMs ?? ("declaredMs" in held ? held.declaredMs : 0);
+  const brought = await localImagePins(ports, (declared ?? held.spec).template, sinceMs);
+  return pinsField(distinctPins([...pins, ...brought]));
+}
+
+/**
+ * Returns pins for images that a user pulled or loaded here since the current version was declared, because
+ * the user means those images by their tags.
+ */
+async function localImagePins(
+  { images, nodeImages }: TagsPorts,
+  template: ReplicaTemplate,
+  sinceMs: number,
+): Promise<readonly Pin[]> {
+  const pins: Pin[] = [];
+  for (const container of taggedOf(template).filter(({ pull }) => pull !== "always")) {
+    const named = await findNamed(images, container).catch((error: unknown) => {
+      if (error instanceof ImageError) return undefined;
+      throw error;
+    });
+    if (named?.pin !== undefined && (nodeImages.broughtAtMs(named.image.digest) ?? 0) > sinceMs)
+      pins.push(named.pin);
+  }
+  return pins;
+}

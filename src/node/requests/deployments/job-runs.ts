@@ -1,0 +1,51 @@
+/** Reads the runs of a job from its leader, or else from the local member. */
+import { noJobProblem } from "../../../core/cohort/jobs/apply-job.ts";
+import type { RunsView } from "../../../model/jobs/job.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { methods } from "../../../wire/calls.ts";
+import type { Groups } from "../../cohorts/groups.ts";
+import { noSteward } from "../../cohorts/routing/no-steward.ts";
+import { runsView } from "../../cohorts/views/run-views.ts";
+import { callSteward } from "../../cohorts/routing/steward-route.ts";
+import { nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
+import type { Peers } from "../../peers/peers.ts";
+
+type Ports = Omit<Parameters<typeof callSteward>[0], "groups"> & {
+  readonly peers: Peers;
+  readonly groups: Pick<Groups, "get">;
+  readonly view: FleetView;
+  readonly seal: FileSeal;
+};
+
+const deadlineMs = 2_000;
+
+/** Returns the runs of a job. `known` is the deployment's view, which says whether it is a job. */
+export async function runsOf(
+  ports: Ports,
+  charter: Charter,
+  known: ListedDeployment,
+): Promise<Outcome<RunsView, Problem>> {
+  const { peers, groups, view, seal, clock } = ports;
+  if (!isKnown(known)) return refused(noSteward(charter, view, new Map()));
+  if (known.spec.job === undefined) return refused(noJobProblem(deploymentName(charter)));
+  const answer = await callSteward(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
+    peers.call(node, methods.runs, { group: charter.group }, timeoutMs).then(
+      (told) => (told.kind === "runs" ? { kind: "done" as const, value: told.job } : told),
+      (error: unknown) => ({ kind: "failed" as const, reason: String(error) }),
+    ),
+  );
+  const job = answer.ok ? answer.value : groups.get(charter.group)?.state?.job;
+  if (job === undefined) return refused(noSteward(charter, view, new Map()));
+  return ok(
+    runsView(
+      job,
+      (node) => nodeNameOf(view, node),
+      (sealed) => seal.open(sealed),
+    ),
+  );
+}

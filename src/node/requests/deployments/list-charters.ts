@@ -1,0 +1,25 @@
+/** Lists the deployments that exist. */
+import type { Charter } from "../../../model/cohort/charter.ts";
+import type { Groups } from "../../cohorts/groups.ts";
+import type { Directory } from "../../fleet/directory/directory.ts";
+import { lookUp } from "./look-up.ts";
+import { isStore } from "../../../model/storage/store.ts";
+
+type Ports = Parameters<typeof lookUp>[0] & {
+  readonly directory: Pick<Directory, "deploymentsOf">;
+  readonly groups: Pick<Groups, "allCreated">;
+};
+
+/** Returns the directory records of a namespace's deployments, without deleted ones. */
+export async function livingCharters(
+  ports: Ports,
+  namespace: string | undefined,
+): Promise<readonly Charter[]> {
+  const ids = new Set(await ports.directory.deploymentsOf(namespace));
+  for (const { charter } of await ports.groups.allCreated())
+    if (namespace === undefined || charter.namespace === namespace) ids.add(charter.deployment);
+  const charters = await Promise.all([...ids].map(async (id) => (await lookUp(ports, id)).charter));
+  return charters
+    .filter((charter): charter is Charter => charter !== undefined && !charter.deleted && !isStore(charter))
+    .sort((a, b) => (`${a.namespace}/${a.name}` < `${b.namespace}/${b.name}` ? -1 : 1));
+}

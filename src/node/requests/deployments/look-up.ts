@@ -1,0 +1,101 @@
+/**
+ * Finds the directory record for a user's request, and builds the error if there is none. Scripts interpret
+ * "there is no deployment" as deleted, so a node reports it only when it is certain.
+ */
+import type { DeploymentKey } from "../../../api/deployments.ts";
+import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
+import { directoryDefaults } from "../../../core/directory/protocol.ts";
+import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
+import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { deploymentIdOf } from "../../../wire/digest.ts";
+import type { Directory, LookedUp } from "../../fleet/directory/directory.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
+import type { Group } from "../../cohorts/group.ts";
+import type { Groups } from "../../cohorts/groups.ts";
+
+export interface LookUpPorts {
+  readonly groups: Pick<Groups, "of" | "createdOf">;
+  readonly directory: Pick<Directory, "lookUp">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
+}
+
+/**
+ * Returns a deployment's record. The local member's copy avoids a directory lookup, unless it shows a
+ * deletion, which a newer epoch may have followed.
+ */
+export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
+  const group = ports.groups.of(deployment);
+  // A follower's copy of the record may be older than the state that it has applied.
+  if (group?.steward !== undefined && isLiving(group)) return { charter: group.charter, heard: [] };
+  const published = await ports.directory.lookUp(deployment);
+  const { charter, heard } = published;
+  if (charter !== undefined && !charter.deleted) return published;
+  // The directory nodes may be unreachable or not updated yet. A local member takes precedence over a missing
+  // record, and over a predecessor's tombstone.
+  const own = await ports.groups.createdOf(deployment);
+  if (own?.state === undefined) return published;
+  if (charter !== undefined && compareCharters(own.charter, charter) <= 0) return published;
+  return { charter: isLiving(own) ? own.charter : { ...own.charter, deleted: true }, heard };
+}
+
+function isLiving({ charter, state }: Group): boolean {
+  return !charter.deleted && state?.status === "active";
+}
+
+export async function livingCharter(
+  ports: LookUpPorts,
+  key: DeploymentKey,
+): Promise<Outcome<Charter, Problem>> {
+  const lookedUp = await lookUp(ports, deploymentIdOf(key.namespace, key.name));
+  const { charter } = lookedUp;
+  return charter === undefined || charter.deleted
+    ? refused(absenceProblem(ports, key, lookedUp))
+    : ok(charter);
+}
+
+/**
+ * Returns the names of the unresponsive directory nodes if too few responded to prove that a record is
+ * absent. Half of the nodes that would store the record with all machines up must respond. Requiring a
+ * majority would make a two-node fleet unusable while one machine is off.
+ */
+export function missingDirectoryNodes(
+  membership: LookUpPorts["membership"],
+  recordKey: string,
+  heard: LookedUp["heard"],
+): readonly string[] {
+  const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
+  const ids = members.map(({ id }) => id).toSorted();
+  const witnesses = nearestIds(recordKey, ids, directoryDefaults.guardians);
+  const silent = members.filter(({ id }) => witnesses.includes(id) && !heard.includes(id));
+  return 2 * silent.length <= witnesses.length ? [] : silent.map(({ name }) => name).toSorted();
+}
+
+/**
+ * Returns the error for a missing deployment. Without a tombstone, it is `not-found` only if enough directory
+ * nodes responded.
+ */
+export function absenceProblem(
+  { membership }: LookUpPorts,
+  key: DeploymentKey,
+  { charter, heard }: LookedUp,
+): Problem {
+  if (charter !== undefined) return notFound(key);
+  const names = missingDirectoryNodes(membership, deploymentIdOf(key.namespace, key.name), heard);
+  if (names.length === 0) return notFound(key);
+  return {
+    code: "no-quorum",
+    message: `${key.namespace}/${key.name} is not known here, and ${names.join(", ")}, which would know it, cannot be reached`,
+    ...advise`try another machine, or run the command again when these respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
+  };
+}
+
+export function notFound({ namespace, name }: DeploymentKey): Problem {
+  return {
+    code: "not-found",
+    message: `there is no deployment ${namespace}/${name}`,
+    ...advise`${{ kind: "find-deployment", name }} lists all of them`,
+  };
+}

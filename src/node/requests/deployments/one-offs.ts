@@ -1,0 +1,55 @@
+/** Validation of a one-off, and the data that it inherits from its source deployment. */
+import type { DeploymentsApi } from "../../../api/deployments.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import type { Confinement } from "../../../model/permissions/confinement.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { keepsOwnData } from "../../../model/deployment/template.ts";
+import { sealedSpec } from "../../cohorts/specs/sealed-spec.ts";
+import { sourceProblem } from "../../containers/chosen-container.ts";
+import type { DataLocations } from "../../fleet/directory/data-locations.ts";
+import { sourceDataNode } from "../../bootstrap/one-off-data.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
+
+export interface OneOffPorts {
+  readonly dataPlaces: Pick<DataLocations, "of">;
+  readonly seal: FileSeal;
+}
+
+/**
+ * Returns the spec with omitted secret files filled in from the source deployment. A spec that is not a
+ * one-off is unchanged.
+ */
+export async function withSource(
+  { dataPlaces, seal }: OneOffPorts,
+  deployments: Pick<DeploymentsApi, "inspect">,
+  spec: DeploymentSpec,
+  confinement: Confinement,
+): Promise<Outcome<DeploymentSpec, Problem>> {
+  const { namespace, template } = spec;
+  const { from, replica = 0 } = template.oneOff ?? {};
+  if (
+    template.oneOff !== undefined &&
+    (spec.replicas > 1 || (spec.place?.everywhere ?? spec.job ?? spec.scale) !== undefined)
+  )
+    return refused({
+      code: "invalid-spec",
+      message: `${deploymentName(spec)} is a one-off, so it can have only one replica and cannot be a job`,
+    });
+  if (from === undefined) return ok(spec);
+  const source = await deployments.inspect({ namespace, name: from });
+  if (!source.ok) return source;
+  const barred = confinement.isConfined === true ? sourceProblem(source.value) : undefined;
+  if (barred !== undefined) return refused(barred);
+  // If the one-off created the volume, the replica might later be scheduled on another node.
+  if (
+    keepsOwnData(template) &&
+    (await sourceDataNode(dataPlaces, { namespace, from, replica })) === undefined
+  )
+    return refused({
+      code: "conflict",
+      message: `no machine has data of replica ${replica} of ${namespace}/${from}, so its volumes cannot be mounted`,
+      next: "start that replica once, or make the volume shared",
+    });
+  return sealedSpec(spec, source.value.spec, seal, confinement);
+}

@@ -1,0 +1,16 @@
+/** Returns why the fleet cannot accept this spec, regardless of existing deployments. */
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { behindProblem, protocolOfSpec } from "../../../model/fleet/protocol.ts";
+import { replicasMax, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { membersBehind } from "../../fleet/membership/fleet-state.ts";
+
+export function specAcceptanceProblem(
+  spec: DeploymentSpec,
+  members: readonly MemberRecord[],
+): Problem | undefined {
+  if (!Number.isSafeInteger(spec.replicas) || spec.replicas < 0 || spec.replicas > replicasMax)
+    return { code: "invalid-spec", message: `replicas: expected 0 to ${replicasMax}, got ${spec.replicas}` };
+  const behind = membersBehind(members, protocolOfSpec(spec));
+  return behind.length > 0 ? behindProblem(behind) : undefined;
+}

@@ -1,0 +1,194 @@
+/** API requests about the network between machines. */
+import type { TraceRequest, NetworkApi } from "../../../api/network.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
+import { helpsField } from "../../../model/problems/advice.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type {
+  AbsentPortView,
+  HeldPortView,
+  NameView,
+  NetworkView,
+  NodeNetworkView,
+  UnresponsivePeerView,
+  TraceView,
+} from "../../../model/network/network-views.ts";
+import { refused, type Outcome } from "../../../model/outcome.ts";
+import { absentPlaces } from "../../../model/network/host-port.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import type { Fabric } from "../../../ports/fabric.ts";
+import type { OverlayPath } from "../../../ports/overlay.ts";
+import { methods } from "../../../wire/calls.ts";
+import { jsonAs } from "../../../wire/codec.ts";
+import { nodeNetworkViewSchema } from "../../../wire/network-views.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
+import type { Following } from "../../endpoints/endpoints.ts";
+import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { resolveName } from "./resolve-name.ts";
+import type { Network } from "../../network/network.ts";
+import { serveTraceRequests } from "../../network/trace/trace-handler.ts";
+import { Traces, type TracesPorts } from "../../network/trace/traces.ts";
+
+export interface NetworkRequestsPorts extends TracesPorts {
+  /** Undefined if this machine is not part of the fleet network. */
+  readonly network: Network | undefined;
+  readonly fabric: Pick<Fabric, "portHolder" | "list">;
+  readonly membership: Pick<Membership, "allKnownMembers" | "remembered" | "through">;
+  readonly following: Pick<Following, "current">;
+  readonly peers: Peers;
+}
+
+export interface NetworkRequestsOptions {
+  readonly id: NodeId;
+  readonly name: string;
+  readonly fleetPrefix: string;
+}
+
+const localOnlyReason = "its agent connects the replicas of its own machine only";
+
+export class NetworkRequests implements NetworkApi {
+  readonly #ports: NetworkRequestsPorts;
+  readonly #self: NetworkRequestsOptions;
+  readonly #traces: Traces;
+
+  constructor(ports: NetworkRequestsPorts, self: NetworkRequestsOptions) {
+    this.#ports = ports;
+    this.#self = self;
+    this.#traces = new Traces(ports, self);
+    serveTraceRequests(ports);
+    ports.peers.handle(methods.network, async () => ({ json: JSON.stringify(await this.#own()) }));
+  }
+
+  async view(scope: "fleet" | "node"): Promise<NetworkView> {
+    // Only this node measures. The others report their last results, because all-to-all probing would be
+    // costly in a large fleet.
+    await this.#ports.network?.measure();
+    const { membership, peers, namespaces } = this.#ports;
+    const open = namespaces.open === undefined ? {} : { openNamespaces: namespaces.open };
+    if (scope === "node") return { nodes: [await this.#own()], unreachable: [], ...open };
+    const { answers, unreachable } = await queryMembers(
+      membership.allKnownMembers(),
+      async ({ id, name, addresses }) => {
+        const address = addresses[0] === undefined ? {} : { address: addresses[0] };
+        if (id === this.#self.id) return { ...(await this.#own()), nodeName: name, ...address };
+        const { json } = await peers.call(id, methods.network, {}, queryTimeoutMs);
+        return { ...jsonAs(nodeNetworkViewSchema, json), nodeName: name, ...address };
+      },
+    );
+    const ways = (await this.#ports.network?.overlayView())?.ways ?? [];
+    const trips = new Map(ways.map(({ node, roundTripMs }) => [node, roundTripMs]));
+    const nodes = answers.map((one) => {
+      const roundTripMs = trips.get(one.node);
+      if (roundTripMs === undefined) return one;
+      // The round trip just measured is newer than the other node's report that this node is unresponsive.
+      const unresponsivePeers = one.silent?.filter(({ node }) => node !== this.#self.id) ?? [];
+      return { ...one, roundTripMs, silent: unresponsivePeers };
+    });
+    const absentPorts = this.#absentPorts(nodes);
+    return {
+      nodes: nodes.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)),
+      unreachable,
+      ...(absentPorts.length === 0 ? {} : { absentPorts }),
+      ...open,
+    };
+  }
+
+  #absentPorts(nodes: readonly NodeNetworkView[]): readonly AbsentPortView[] {
+    return absentPlaces(this.#ports.network?.publishedPorts() ?? [], nodes).map(
+      ({ address, port, protocol, namespace, name }) => ({ port, protocol, address, namespace, name }),
+    );
+  }
+
+  async resolve(query: string, from: string): Promise<Outcome<NameView, Problem>> {
+    const { network } = this.#ports;
+    if (network?.block === undefined)
+      return refused({
+        code: "unsupported",
+        message: `replicas on ${this.#self.name} cannot resolve fleet names: ${network === undefined ? localOnlyReason : network.problem}`,
+        ...advise`${{ kind: "look-at-network" }} shows the network status of each machine`,
+      });
+    return resolveName({ ...this.#ports, names: network.names }, query, from);
+  }
+
+  trace(request: TraceRequest): Promise<Outcome<TraceView, Problem>> {
+    return this.#traces.trace(request);
+  }
+
+  async #own(): Promise<NodeNetworkView> {
+    const { network } = this.#ports;
+    const { id, name } = this.#self;
+    if (network === undefined) return localOnlyView(id, name, localOnlyReason);
+    const view = await network.overlayView();
+    const {
+      problem,
+      encryption,
+      plain = [],
+      mtuBytes,
+      repairs,
+      problems = [],
+      ways = [],
+      firewall = [],
+    } = view;
+    const { block } = network;
+    const why = problem ?? network.problem;
+    const overlaps = network.overlaps();
+    return {
+      node: id,
+      nodeName: name,
+      ...(block === undefined ? {} : { block }),
+      encryption,
+      plain,
+      mtuBytes,
+      silent: this.#unresponsivePeers(ways),
+      problems: [
+        ...(why === undefined ? [] : [why]),
+        ...problems,
+        ...overlaps.map(({ next }) => next),
+        ...this.#relayProblems(),
+      ],
+      ...helpsField(overlaps.flatMap(({ helps = [] }) => helps)),
+      repairs,
+      heldPorts: await this.#heldPorts(network),
+      ...(firewall.length === 0 ? {} : { firewall }),
+      addresses: network.machineAddresses(),
+    };
+  }
+
+  #unresponsivePeers(ways: readonly OverlayPath[]): readonly UnresponsivePeerView[] {
+    const unresponsivePeers = ways.filter(({ roundTripMs }) => roundTripMs === undefined);
+    if (unresponsivePeers.length === 0) return [];
+    const { membership } = this.#ports;
+    return unresponsivePeers.map(({ node, address, port, isHeard }) => {
+      return { node, nodeName: membership.remembered(node)?.name ?? node, address, port, isHeard };
+    });
+  }
+
+  /** Returns a problem message for each machine that this agent reaches only through a relay. */
+  #relayProblems(): readonly string[] {
+    const { membership } = this.#ports;
+    return membership.allKnownMembers().flatMap(({ id, name }) => {
+      const way = membership.through(id);
+      return way === undefined
+        ? []
+        : [`no direct connection to ${name}: its agent is reached through another machine`];
+    });
+  }
+
+  async #heldPorts(network: Network): Promise<readonly HeldPortView[]> {
+    const held: HeldPortView[] = [];
+    for (const published of network.publishedPorts()) {
+      const { holder, local: _, ...view } = published;
+      const { namespace, name } = view;
+      // Even if no other deployment has the port, a host process may be using it.
+      const other = holder ?? (await this.#ports.fabric.portHolder(published));
+      if (other !== undefined && other.split(",")[0] !== `${namespace}/${name}`)
+        held.push({ ...view, holder: other });
+    }
+    return held;
+  }
+}
+
+function localOnlyView(node: NodeId, nodeName: string, problem: string): NodeNetworkView {
+  const nothing = { encryption: "none", mtuBytes: 0, repairs: [], heldPorts: [] } as const;
+  return { node, nodeName, ...nothing, problems: [problem] };
+}

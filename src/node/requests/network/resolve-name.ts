@@ -1,0 +1,179 @@
+/** Resolves a DNS name as a replica would, for `muster resolve`. */
+import { isIP } from "node:net";
+import { advise } from "../../../model/problems/advice-text.ts";
+import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { NameView } from "../../../model/network/network-views.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { deploymentIdOf } from "../../../wire/digest.ts";
+import type { DnsRecord } from "../../../wire/dns-message.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
+import type { Namespaces } from "../../fleet/namespaces.ts";
+import type { Following } from "../../endpoints/endpoints.ts";
+import { FleetNames } from "../../names/fleet-names.ts";
+import type { NamedDeployment } from "../../names/name-directory.ts";
+import { addressOfReverse, reverseNameOf } from "../../names/reverse-names.ts";
+import type { FollowedNames } from "../../network/dns/followed-names.ts";
+import { areMutuallyOpen } from "../../network/services/open-namespaces.ts";
+
+export interface NameRequestsPorts {
+  readonly names: FollowedNames;
+  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly following: Pick<Following, "current">;
+  readonly namespaces: Pick<Namespaces, "open">;
+}
+
+interface Resolution {
+  /** True if no node could provide the answer. */
+  readonly isUnavailable: boolean;
+  /** The namespace that shadows the name, so that the query is not forwarded upstream. */
+  readonly hiddenBy: string | undefined;
+  readonly records: readonly DnsRecord[];
+}
+
+export async function resolveName(
+  ports: NameRequestsPorts,
+  query: string,
+  from: string,
+): Promise<Outcome<NameView, Problem>> {
+  const asked = query.replace(/\.$/, "");
+  const name = isIP(asked) === 0 ? asked : reverseNameOf(asked);
+  const resolution = await lookUpName(ports.names, name, from);
+  const { isUnavailable, records } = resolution;
+  if (isUnavailable)
+    return refused({
+      code: "unreachable",
+      message: `cannot resolve ${query}: the nodes that would know it do not respond`,
+      ...advise`${{ kind: "list-nodes" }} shows which machines are missing`,
+    });
+  const [owner, ...others] = ownersOf(ports.names, name, records);
+  const known = owner && ports.following.current(deploymentIdOf(owner.namespace, owner.name));
+  if (owner === undefined || known?.endpoints === undefined)
+    return refused(
+      (await portProblem(ports.names, name, from)) ?? unknownProblem(query, name, from, resolution),
+    );
+  const { endpoints, isFresh } = known;
+  const nodes = new Map<NodeId, string>(ports.membership.allKnownMembers().map((one) => [one.id, one.name]));
+  const nodeOf = new Map(endpoints.replicas.map(({ replica, node }) => [replica, nodes.get(node) ?? node]));
+  return ok({
+    query,
+    from,
+    records: records.map((record) => ({ type: record.type, value: valueOf(record) })),
+    namespace: owner.namespace,
+    name: owner.name,
+    deployment: endpoints.deployment,
+    ...(others.length === 0 ? {} : { others: others.map(deploymentName) }),
+    ...callersFrom(from, endpoints, ports.namespaces.open),
+    replicas: owner.replicas.map(({ replica, ipv4, ipv6 }) => ({
+      replica,
+      nodeName: nodeOf.get(replica) ?? "",
+      ipv4,
+      ipv6,
+    })),
+    group: endpoints.group,
+    index: endpoints.index,
+    isFresh,
+  });
+}
+
+/** Returns the callers that may connect, using the same logic as the kernel's network policy rules. */
+function callersFrom(
+  from: string,
+  { namespace, allow = [], private: isPrivate }: DeploymentEndpoints,
+  open: readonly string[] | undefined,
+): Pick<NameView, "callers"> {
+  if ((isPrivate !== true && areMutuallyOpen(from, namespace, open)) || allow.includes(`${from}/*`))
+    return {};
+  return { callers: allow.filter((caller) => caller.startsWith(`${from}/`)) };
+}
+
+/** Resolves a name. The result includes additional records, such as the addresses of an SRV target. */
+async function lookUpName(directory: FollowedNames, name: string, home: string): Promise<Resolution> {
+  const names = new FleetNames({ directory });
+  const found = await Promise.all(typesOf(name).map((type) => names.find({ name, type, home })));
+  return {
+    isUnavailable: found.some(({ kind }) => kind === "unavailable"),
+    hiddenBy: found.find((one) => one.kind === "no-such-name")?.namespace,
+    records: found.flatMap((one) =>
+      one.kind === "found" ? [...one.answers, ...(one.additionals ?? [])] : [],
+    ),
+  };
+}
+
+/** Returns the record types that clients query for this kind of name. */
+function typesOf(name: string): readonly string[] {
+  if (addressOfReverse(name.toLowerCase()) !== undefined) return ["PTR"];
+  return name.startsWith("_") ? ["SRV"] : ["A", "AAAA"];
+}
+
+/** Returns the deployments that own the addresses, without duplicates. */
+function ownersOf(
+  names: FollowedNames,
+  name: string,
+  records: readonly DnsRecord[],
+): readonly NamedDeployment[] {
+  const reverse = addressOfReverse(name.toLowerCase());
+  const ofRecords = records.filter(({ type }) => type === "A" || type === "AAAA").map(valueOf);
+  const addresses = reverse === undefined ? ofRecords : [reverse];
+  return [...new Set(addresses.flatMap((address) => names.ownerOf(address) ?? []))];
+}
+
+/** Formats a record's value as `dig` does. */
+function valueOf(record: DnsRecord): string {
+  if (record.type !== "SRV") return "data" in record ? String(record.data) : "";
+  const { priority = 0, weight = 0, port, target } = record.data;
+  return `${priority} ${weight} ${port} ${target}`;
+}
+
+/** Returns an error if an SRV name refers to an existing deployment that does not declare the port. */
+async function portProblem(names: FollowedNames, name: string, from: string): Promise<Problem | undefined> {
+  const [, label = "", protocol = "", rest] = /^_([^.]+)\._(tcp|udp)\.(.+)$/i.exec(name) ?? [];
+  if (rest === undefined) return undefined;
+  const [owner] = ownersOf(names, rest, (await lookUpName(names, rest, from)).records);
+  if (owner === undefined) return undefined;
+  const declared = [...new Set(owner.ports.map((port) => `${port.container}/${port.protocol}`))];
+  const isNumber = /^\d+$/.test(label);
+  const lacking = isNumber ? `no port ${label}/${protocol}` : `no single ${protocol} port`;
+  return {
+    code: "not-found",
+    message: `${owner.namespace}/${owner.name} declares ${lacking}, so ${name} does not resolve`,
+    next:
+      declared.length === 0
+        ? `declare it: ports: [${isNumber ? label : "5432"}] in its manifest`
+        : `it declares ${declared.join(", ")}`,
+  };
+}
+
+function unknownProblem(
+  query: string,
+  name: string,
+  from: string,
+  { hiddenBy, records }: Resolution,
+): Problem {
+  const answerNote = records.length === 0 ? "" : `; replicas get ${records.map(valueOf).join(", ")}`;
+  if (addressOfReverse(name.toLowerCase()) !== undefined)
+    return {
+      code: "not-found",
+      message: `no deployment that this machine routes to has the address ${query}${answerNote}`,
+      ...advise`${{ kind: "resolve" }} NAME shows a deployment's addresses, and makes them known to this machine`,
+    };
+  if (hiddenBy !== undefined)
+    return {
+      code: "not-found",
+      message: `the fleet has no name ${query}, and does not forward the query upstream because ${hiddenBy} is a namespace`,
+      ...advise`${{ kind: "list-deployments", namespace: hiddenBy }} lists its deployments; to reach an external host with that name, add it to extraHosts`,
+    };
+  if (records.length > 0)
+    return {
+      code: "not-found",
+      message: `${query} is not the name of a deployment${answerNote}`,
+      ...advise`${{ kind: "list-deployments" }} lists the deployments`,
+    };
+  return {
+    code: "not-found",
+    message: `the fleet has no name ${query} for replicas of the namespace ${from}`,
+    ...advise`their query is forwarded to the machine's resolvers; ${{ kind: "list-deployments" }} lists the deployments`,
+  };
+}

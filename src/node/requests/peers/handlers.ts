@@ -1,0 +1,321 @@
+/** The handlers of RPCs from other nodes. */
+import type * as v from "valibot";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import { isFromLeader, type Message } from "../../../core/consensus/message.ts";
+import { deploymentOf, epochOf, type GroupId, type NodeId } from "../../../model/ids.ts";
+import type { PromiseView } from "../../../model/views.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { methods } from "../../../wire/calls.ts";
+import { eventsHeaderSchema, eventsMethod } from "../../../wire/stream-headers.ts";
+import { decodeAs } from "../../../wire/codec.ts";
+import { groupMessagesSchema } from "../../../wire/consensus.ts";
+import type { Duplex } from "../../../ports/transport.ts";
+import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
+import { Offers, type OffersPorts } from "../../promises/admission/offers.ts";
+import { snapshotDataOf } from "../../cohorts/raft/log-encoding.ts";
+import { heirOf, heldOf, isForeign, runsForOthers } from "../../promises/lineage-handover.ts";
+import { waitForSecondCopy } from "../../cohorts/raft/second-copy.ts";
+import { followHistory } from "../../cohorts/history/history-stream.ts";
+import type { Directory } from "../../fleet/directory/directory.ts";
+import type { Group } from "../../cohorts/group.ts";
+import type { Groups } from "../../cohorts/groups.ts";
+import { MessageStream } from "../../peers/message-stream.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { Recovery } from "../../bootstrap/recovery.ts";
+import type { Reporter } from "../../promises/reporter.ts";
+import type { Turn } from "../../turn/turn.ts";
+import { cohortView, deploymentView, type FleetView } from "../../cohorts/views/deployment-views.ts";
+
+export interface HandlerPorts extends Omit<OffersPorts, "book"> {
+  readonly peers: Peers;
+  readonly turn: Turn;
+  readonly book: PromiseTableDriver;
+  readonly groups: Groups;
+  readonly directory: Pick<Directory, "held">;
+  readonly reporter: Reporter;
+  readonly view: FleetView;
+  readonly logger: Logger;
+  readonly ownPromises: () => Promise<readonly PromiseView[]>;
+  readonly charterOf: (deployment: string) => Promise<Charter | undefined>;
+  readonly membership: { readonly isNew: boolean };
+  readonly recovery: Pick<Recovery, "outranked">;
+}
+
+/** Registers every call and stream. */
+export function installHandlers(ports: HandlerPorts): void {
+  installTableHandlers(ports);
+  installCohortHandlers(ports);
+  installViewHandlers(ports);
+}
+
+function installTableHandlers(ports: HandlerPorts): void {
+  const { peers, book: promiseTable, reporter } = ports;
+  const offers = new Offers(ports);
+  peers.handle(methods.call, async (_from, request) => offers.quote(request));
+  peers.handle(methods.prepare, (_from, request) => offers.prepare(request));
+  peers.handle(methods.award, async (from, { cohort, promises, makesRoom }) => {
+    reporter.learnSteward(cohort.group, from);
+    return promiseTable.awards.take(promises, cohort, makesRoom);
+  });
+  peers.handle(methods.release, async (from, { cohort: sent, promises, reason }) => {
+    const cohort = await heirOf(ports, sent);
+    reporter.learnSteward(cohort.group, from);
+    const own = promises.filter((promise) => !isForeign(promiseTable, cohort, promise));
+    return promiseTable.release(own, reason, cohort);
+  });
+  peers.handle(methods.inquire, async (from, { cohort: sent, isAnew = false, copies }) => {
+    const cohort = await heirOf(ports, sent);
+    reporter.learnSteward(cohort.group, from);
+    promiseTable.cohortChanged(cohort);
+    // A partial response keeps the inquiry open, so the leader sends the config copies again.
+    const isBehind = copies !== undefined && !(await promiseTable.reloads.take(cohort.group, copies));
+    const reports = await Promise.all(
+      (await promiseTable.reportsOf(cohort.group, isAnew)).map(promiseTable.withOutput),
+    );
+    return isBehind || runsForOthers(promiseTable, cohort)
+      ? ({ reports, isPartial: true } as const)
+      : { reports };
+  });
+  peers.handle(methods.acknowledge, async (from, { cohort: sent, acked, unknown }) => {
+    const cohort = await heirOf(ports, sent);
+    reporter.learnSteward(cohort.group, from);
+    promiseTable.cohortChanged(cohort);
+    const accepted = acked.filter(({ promise }) => promiseTable.hasAuthority(cohort, promise));
+    if (accepted.length > 0) promiseTable.acknowledged(accepted);
+    const unwanted = unknown.filter((promise) => promiseTable.hasAuthority(cohort, promise));
+    if (unwanted.length > 0) promiseTable.release(unwanted, "its cohort does not want it any more", cohort);
+    if (unwanted.length < unknown.length) ports.recovery.outranked(from, cohort);
+    return {};
+  });
+}
+
+function installCohortHandlers(ports: HandlerPorts): void {
+  const { peers, groups, turn, directory } = ports;
+  peers.handle(methods.clock, () => ({ wallMs: Math.max(0, Math.round(ports.clock.wallMs())) }));
+  peers.handle(methods.cohortOf, (_from, { deployment }) => {
+    const charter = directory.held(deployment);
+    const isNew = ports.membership.isNew ? ({ isNew: true } as const) : {};
+    return charter === undefined || charter.deleted ? isNew : { group: charter.group };
+  });
+  peers.handle(methods.report, async (from, { group, reports }) => {
+    const member = await groups.joined(group);
+    if (member === undefined) return { kind: "unknown-group" } as const;
+    if (!member.isSteward) return notSteward(member);
+    member.reported(from, reports);
+    return { kind: "taken" } as const;
+  });
+  peers.handle(methods.lease, async (from, { group, promises }) => {
+    const member = await groups.joined(group);
+    if (member === undefined) return { kind: "unknown-group" } as const;
+    if (!member.isCurrentSteward) return notSteward(member);
+    return { kind: "granted", promises: [...(await member.leases.ask(from, promises))] } as const;
+  });
+  peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
+    const member = await groups.joined(group);
+    if (member === undefined) return { kind: "unknown-group" } as const;
+    if (!member.isCurrentSteward) return notSteward(member);
+    return (await member.locks.ask(claim, isWaiting)) ?? notSteward(member);
+  });
+  peers.handle(methods.leaveLock, async (_from, { group, leaving }) => {
+    const member = await groups.joined(group);
+    if (member === undefined) return { kind: "unknown-group" } as const;
+    if (!member.isCurrentSteward) return notSteward(member);
+    member.feed({ kind: "lock-left", leaving });
+    return { kind: "left" } as const;
+  });
+  peers.handle(methods.change, async (_from, request) => {
+    const { group, requestId, change, by } = request;
+    const member = await groups.joined(group);
+    // Refuse changes while the lineage yields, because they would be lost with it.
+    if (member === undefined || member.standing.kind === "yielding")
+      return { kind: "unknown-group" } as const;
+    if (!member.isSteward) return relayed(ports, member, request);
+    const outcome = await turn.unlessStoreFails(() => member.change(requestId, change, by));
+    if (outcome.ok) {
+      const isUp = (node: NodeId): boolean => ports.view.member(node)?.status === "alive";
+      await waitForSecondCopy({ clock: ports.clock, isUp }, member, outcome.value.index);
+      return { kind: "receipt", receipt: outcome.value } as const;
+    }
+    if (outcome.error.code === "no-steward") return notSteward(member);
+    return { kind: "problem", problem: outcome.error } as const;
+  });
+  peers.handle(methods.found, async (_from, { charter, snapshot, lead }) => {
+    await turn.unlessStoreFails(() => groups.bootstrap(charter, snapshot, lead));
+    return {};
+  });
+  peers.handle(methods.abandon, async (from, { group }) => {
+    // Keep the group if another node has published it in the meantime, because a user may have been told that
+    // it exists.
+    const isPublished = ports.directory.held(deploymentOf(group))?.group === group;
+    if (!isPublished || from === peers.self) await groups.abandon(group, from);
+    return {};
+  });
+  peers.handle(methods.remains, async (_from, { deployment }) => {
+    const member = await groups.createdOf(deployment);
+    const left = member?.remains();
+    const held = [...heldOf(ports.book, deployment)];
+    if (member === undefined || left === undefined) return { held };
+    const { term, index, decided, state } = left;
+    return { held, newest: { group: member.id, term, index, decided, state: snapshotDataOf(state) } };
+  });
+  peers.handle(methods.lead, async (_from, { group }) => {
+    await (await groups.joined(group))?.lead();
+    return {};
+  });
+}
+
+const reportPollIntervalMs = 5;
+
+async function waitForReports(clock: Clock, member: Group): Promise<void> {
+  while (member.isAwaitingReports) await pause(clock, reportPollIntervalMs);
+}
+
+function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }: HandlerPorts): void {
+  peers.handle(methods.view, async (_from, { group, what }) => {
+    const member = await groups.joined(group);
+    if (what === "deployment" && member !== undefined) await waitForReports(clock, member);
+    const state = member?.state;
+    // A member that is still waiting for its first snapshot also reports the group as unknown.
+    if (member === undefined || state === undefined) return { kind: "unknown-group" } as const;
+    if (!member.isCurrentSteward) return notSteward(member);
+    const freshness = { source: "steward", node: peers.self, index: state.index } as const;
+    const answer =
+      what === "deployment"
+        ? deploymentView(state, view, member.steward, freshness, member.loadPercent)
+        : cohortView(state, member.status(), view, freshness);
+    return { kind: "view", json: JSON.stringify(answer) } as const;
+  });
+  peers.handle(methods.runs, async (_from, { group }) => {
+    const member = await groups.joined(group);
+    const job = member?.state?.job;
+    if (member === undefined || job === undefined) return { kind: "unknown-group" } as const;
+    return member.isCurrentSteward ? ({ kind: "runs", job } as const) : notSteward(member);
+  });
+  peers.handle(methods.promises, async () => ({ json: JSON.stringify(await ownPromises()) }));
+  peers.handleStream(
+    eventsMethod,
+    (_from, header, stream) => void serveEvents(groups, logger, header, stream),
+  );
+}
+
+async function serveEvents(
+  groups: Groups,
+  logger: Logger,
+  header: Uint8Array,
+  duplex: Duplex,
+): Promise<void> {
+  const abort = new AbortController();
+  try {
+    const { group, ...query } = decodeAs(eventsHeaderSchema, header);
+    const member = await groups.joined(group);
+    if (member === undefined) {
+      duplex.abort();
+      return;
+    }
+    const stream = new MessageStream(duplex);
+    for await (const event of followHistory(member, { ...query, signal: abort.signal }))
+      await stream.send(event);
+    await stream.finish();
+  } catch (error) {
+    logger.debug("event stream ended", { error: String(error) });
+    abort.abort();
+    duplex.abort();
+  }
+}
+
+/** Shorter than the caller's timeout for one node, so that a relayed response still arrives in time. */
+const relayTimeoutMs = 400;
+
+type ChangeAnswer = v.InferOutput<typeof methods.change.response>;
+
+/**
+ * Forwards a change to the leader, for at most one hop. The caller may be partitioned from the leader while
+ * this member is not.
+ */
+async function relayed(
+  { peers, logger }: HandlerPorts,
+  member: Group,
+  request: v.InferOutput<typeof methods.change.request>,
+): Promise<ChangeAnswer> {
+  const { steward } = member;
+  if (request.isRelayed || steward === undefined || steward === peers.self) return notSteward(member);
+  try {
+    return await peers.call(steward, methods.change, { ...request, isRelayed: true }, relayTimeoutMs);
+  } catch (error) {
+    logger.debug("failed to forward a change to the leader", { steward, error: String(error) });
+    return notSteward(member);
+  }
+}
+
+function notSteward(group: Group): { kind: "not-steward"; steward?: NodeId } {
+  return { kind: "not-steward", ...(group.steward === undefined ? {} : { steward: group.steward }) };
+}
+
+/**
+ * Minimum interval between directory lookups for an unknown group. `endedGroupPauseMs` applies if the group is
+ * known to have ended.
+ */
+const unknownGroupPauseMs = 1_000;
+const endedGroupPauseMs = 10_000;
+
+/**
+ * Receives Raft messages. A leader's message for an unknown group means that the group has added this node.
+ * The node joins if the directory confirms that this group is the current one.
+ */
+export class ConsensusInbox {
+  readonly #ports: HandlerPorts & { readonly now: () => number };
+  /**
+   * The earliest time of the next lookup for each unknown group. `isOver` is true if the last lookup found
+   * that another lineage had won.
+   */
+  readonly #unknownGroups = new Map<GroupId, { readonly at: number; readonly isOver: boolean }>();
+
+  constructor(ports: HandlerPorts & { readonly now: () => number }) {
+    this.#ports = ports;
+  }
+
+  receive(from: NodeId, payload: Uint8Array): void {
+    const { group, messages } = decodeAs(groupMessagesSchema, payload);
+    this.deliver(from, group, messages);
+  }
+
+  deliver(from: NodeId, group: GroupId, messages: readonly Message[]): void {
+    const { groups } = this.#ports;
+    const member = groups.get(group);
+    if (member !== undefined) member.receive(from, messages);
+    else if (groups.isCreating(group))
+      void groups.joined(group).then(
+        (made) => made?.receive(from, messages),
+        () => undefined,
+      );
+    else if (messages.some(isFromLeader))
+      this.#joinIfCurrent(group, from).catch((error: unknown) =>
+        this.#ports.logger.debug("failed to join a group", { group, error: String(error) }),
+      );
+  }
+
+  async #joinIfCurrent(group: GroupId, leader: NodeId): Promise<void> {
+    const now = this.#ports.now();
+    const known = this.#unknownGroups.get(group);
+    const deployment = deploymentOf(group);
+    // A group that others replaced in a recovery may still win against that replacement.
+    const held = this.#ports.directory.held(deployment);
+    const isBack = known?.isOver === true && held?.group === group && !held.deleted;
+    if (known !== undefined && now < known.at && !isBack) return;
+    if (this.#unknownGroups.size > 1_000) this.#unknownGroups.clear();
+    this.#unknownGroups.set(group, { at: now + unknownGroupPauseMs, isOver: false });
+    const charter = await this.#ports.charterOf(deployment);
+    if (charter === undefined) return;
+    if (charter.group !== group || charter.deleted) {
+      if (charter.epoch >= epochOf(group))
+        this.#unknownGroups.set(group, { at: now + endedGroupPauseMs, isOver: true });
+      return;
+    }
+    // L4: ignore a leader that is not a current voter, because former voters may have elected one among
+    // themselves.
+    if (!charter.voters.includes(leader)) return;
+    await this.#ports.groups.addLearner(charter);
+    this.#unknownGroups.delete(group);
+  }
+}

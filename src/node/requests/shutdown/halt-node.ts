@@ -1,0 +1,56 @@
+/**
+ * Preparation for a machine shutdown. The node stays a member and keeps its promises, and its containers are
+ * stopped gracefully.
+ */
+import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
+import { supervisorDefaults } from "../../../core/supervisor/options.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { haltCause } from "../../../model/cohort/promise.ts";
+import { pause } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { withdrawAllReplicas, type WithdrawPorts } from "./withdraw-replicas.ts";
+import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
+
+export interface HaltPorts extends WithdrawPorts {
+  readonly logger: Logger;
+  readonly book: PromiseTableDriver;
+}
+
+const pollIntervalMs = 50;
+const marginMs = 10_000;
+
+export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
+  const { book: promiseTable, clock, logger } = ports;
+  logger.info("stopping all containers: the machine is shutting down");
+  await withdrawAllReplicas(ports, self, haltCause);
+  promiseTable.halt();
+  const over = new AbortController();
+  const halted = async (): Promise<boolean> => {
+    while (!over.signal.aborted && !(await promiseTable.isHalted()))
+      await pause(clock, pollIntervalMs, over.signal);
+    return true;
+  };
+  // Use a timeout, because a failing store or an unkillable process must not block the shutdown.
+  const isHalted = await Promise.race([
+    halted(),
+    pause(clock, longestMs(promiseTable.entries()), over.signal),
+  ]);
+  over.abort();
+  if (isHalted !== true) logger.warn("some containers did not stop in time");
+}
+
+/**
+ * Returns an upper bound for stopping all replicas. A replica's containers stop sequentially, and the number
+ * of concurrent hooks is limited.
+ */
+function longestMs(entries: readonly PromiseEntryView[]): number {
+  const { stopGraceMs, killGraceMs, stepsMax } = supervisorDefaults;
+  const templates = entries.map(({ terms }) => terms.template);
+  const durations = templates.map(
+    ({ containers, stopTimeoutMs }) => containers.length * (stopTimeoutMs + stopGraceMs + killGraceMs),
+  );
+  const hooked = templates.filter(({ containers }) =>
+    containers.some(({ preStop }) => preStop !== undefined),
+  );
+  return Math.max(0, ...durations) * Math.max(1, Math.ceil(hooked.length / stepsMax)) + marginMs;
+}

@@ -1,0 +1,66 @@
+/** The steps before the agent exits: none, halting the containers, or leaving the fleet. */
+import type { FleetApi } from "../../../api/fleet.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
+import type { OwnCondition } from "../../fleet/node-settings/own-condition.ts";
+import type { Following } from "../../endpoints/endpoints.ts";
+import { withdrawAllReplicas } from "./withdraw-replicas.ts";
+import type { Network } from "../../network/network.ts";
+import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
+import { waitForDrain } from "./wait-for-drain.ts";
+import { haltNode } from "./halt-node.ts";
+import { handOver, neededProblem, type HandoverPorts } from "../../cohorts/handover.ts";
+
+export interface LeavingPorts extends Omit<HandoverPorts, "fleet"> {
+  readonly membership: Membership;
+  readonly condition: OwnCondition;
+  readonly book: PromiseTableDriver;
+  readonly following: Following;
+  readonly network: Pick<Network, "leave"> | undefined;
+}
+
+export type ShutdownOptions = Parameters<FleetApi["down"]>[0];
+
+/** Rejects with ProblemError if the node should leave but is needed for a quorum. The node then stays. */
+export async function prepareShutdown(
+  ports: LeavingPorts,
+  name: string,
+  { keep, force, halt }: ShutdownOptions,
+): Promise<void> {
+  if (halt === true) await haltNode(ports, ports.peers.self);
+  else if (!keep) await leaveFleet(ports, { name, isForced: force });
+}
+
+async function leaveFleet(
+  ports: LeavingPorts,
+  who: { readonly name: string; readonly isForced: boolean },
+): Promise<void> {
+  ports.logger.info("leaving the fleet");
+  await handWorkOver(ports, who);
+  // This node's published ports forward to other nodes only while those know this node, so stop them before
+  // leaving.
+  await ports.book.stopAll("the node leaves the fleet");
+  await ports.network?.leave();
+  await ports.membership.leave();
+}
+
+/**
+ * Moves replicas and votes to other nodes, if there are any. Rejects with ProblemError if the node is needed
+ * for a quorum. The node then stays.
+ */
+async function handWorkOver(
+  ports: LeavingPorts,
+  { name, isForced }: { readonly name: string; readonly isForced: boolean },
+): Promise<void> {
+  const { membership, condition, peers } = ports;
+  condition.leaving(true);
+  const isOther = membership.members().some(({ id, status }) => status === "alive" && id !== peers.self);
+  if (!isOther) return;
+  if (!isForced) await waitForDrain(ports);
+  const stuck = await handOver({ ...ports, fleet: membership });
+  if (stuck.length > 0 && !isForced) {
+    condition.leaving(false);
+    throw new ProblemError(neededProblem(name, stuck));
+  }
+  await withdrawAllReplicas(ports, peers.self, "its node leaves the fleet");
+}

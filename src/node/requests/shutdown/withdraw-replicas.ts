@@ -1,0 +1,41 @@
+/**
+ * Withdraws all of this node's replicas from routing before they stop, so that they get no new connections.
+ */
+import type { DeploymentId, NodeId } from "../../../model/ids.ts";
+import { type Clock, pause } from "../../../ports/clock.ts";
+import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
+import type { Following } from "../../endpoints/endpoints.ts";
+
+export interface WithdrawPorts {
+  readonly clock: Clock;
+  readonly book: Pick<PromiseTableDriver, "entries" | "withdraw">;
+  readonly following: Pick<Following, "current" | "follow">;
+}
+
+/** The same timeout that a leader uses when it waits for nodes to update their routes. */
+const withdrawTimeoutMs = 2_000;
+const pollIntervalMs = 20;
+/** Short, because other nodes get the update at the same time as this one. */
+const propagationMs = 100;
+
+export async function withdrawAllReplicas(
+  { clock, book: promiseTable, following }: WithdrawPorts,
+  self: NodeId,
+  reason: string,
+): Promise<void> {
+  const deployments = new Set(promiseTable.entries().map(({ terms }) => terms.deployment));
+  if (deployments.size === 0) return;
+  for (const deployment of deployments) following.follow(deployment);
+  promiseTable.withdraw(reason);
+  const isOut = (deployment: DeploymentId): boolean => {
+    const followed = following.current(deployment);
+    const replicas = followed?.endpoints?.replicas ?? [];
+    return followed?.isFresh === true && !replicas.some(({ node }) => node === self);
+  };
+  const end = clock.now() + withdrawTimeoutMs;
+  while (![...deployments].every(isOut) && clock.now() < end) await pause(clock, pollIntervalMs);
+  // Only leaders receive route acks from programs, so wait a fixed time that suits most programs and is
+  // acceptable for a shutdown.
+  const isRouted = [...deployments].some((one) => following.current(one)?.endpoints?.programs !== undefined);
+  await pause(clock, isRouted ? withdrawTimeoutMs : propagationMs);
+}

@@ -1,0 +1,134 @@
+/** Abandoning lost or removed data: tells the cohort that no slot should wait for that data any longer. */
+import type { DeploymentKey } from "../../../api/deployments.ts";
+import type { WriteOptions } from "../../../api/writes.ts";
+import type { UserChange } from "../../../core/cohort/log/commands.ts";
+import { advise, commandName } from "../../../model/problems/advice-text.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import { byField } from "../../../model/cohort/event.ts";
+import { shortId, type NodeId } from "../../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { keepsData } from "../../../model/deployment/template.ts";
+import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { requestIdLengthMax } from "../../../wire/cohort.ts";
+import { sha256Hex } from "../../../wire/digest.ts";
+import { hasDataAmong, hasOnly, lostData, type LostDataPorts, type NamedVolume } from "./lost-data.ts";
+
+export interface DataAbandonmentPorts extends LostDataPorts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly charters: (namespace: string | undefined) => Promise<readonly Charter[]>;
+  readonly livingCharterOf: (key: DeploymentKey) => Promise<Charter | undefined>;
+  /** Resolves to undefined if no member of the cohort responds. */
+  readonly specOf: (charter: Charter) => Promise<DeploymentSpec | undefined>;
+  readonly change: (
+    charter: Charter,
+    options: WriteOptions,
+    change: UserChange,
+  ) => Promise<Outcome<unknown, Problem>>;
+}
+
+export class DataAbandonment {
+  readonly #ports: DataAbandonmentPorts;
+
+  constructor(ports: DataAbandonmentPorts) {
+    this.#ports = ports;
+  }
+
+  async forgetData(
+    key: DeploymentKey,
+    node: string,
+    options: WriteOptions,
+  ): Promise<Outcome<undefined, Problem>> {
+    const charter = await this.#ports.livingCharterOf(key);
+    const spec = charter === undefined ? undefined : await this.#ports.specOf(charter);
+    if (charter !== undefined && spec === undefined)
+      return refused(unknownProblem(key, "no data was abandoned"));
+    const lost = await lostData(this.#ports, key, node, spec);
+    if (!lost.ok) return lost;
+    const change = { kind: "forget-data", node: lost.value.node } as const;
+    if (charter !== undefined) {
+      const outcome = await this.#ports.change(charter, options, change);
+      if (!outcome.ok) return outcome;
+    }
+    await lost.value.giveUp();
+    // Deployments that share the volumes must move together, so notify them too.
+    const sharers = lost.value.volumes.length === 0 ? [] : await this.#ports.charters(key.namespace);
+    const missed = await Promise.all(
+      sharers.map(async (other) => {
+        if (!hasOnly((await this.#ports.specOf(other)) ?? other.declaration?.spec, lost.value.volumes))
+          return [];
+        const outcome = await this.#ports.change(other, partOf(options, other), change);
+        return outcome.ok || outcome.error.code === "not-found" ? [] : [deploymentName(other)];
+      }),
+    );
+    const [deployment] = missed.flat();
+    if (deployment === undefined) return ok(undefined);
+    return refused({
+      code: "no-steward",
+      message: `the data of ${deploymentName(key)} is abandoned, but ${missed.flat().join(", ")} shared it and still waits for ${node}, because its leader does not respond`,
+      ...advise`when it responds: ${{ kind: "forget-data", deployment, nodeName: node }}`,
+    });
+  }
+
+  /**
+   * Stops slots from waiting for this node, in each deployment that has no data among the volumes `left`
+   * here.
+   */
+  async volumeRemoved(removed: NamedVolume, left: readonly NamedVolume[]): Promise<void> {
+    const { namespace, name } = removed;
+    const { peers, clock, logger } = this.#ports;
+    const charters =
+      name === undefined
+        ? await this.#ports.charters(namespace)
+        : [await this.#ports.livingCharterOf({ namespace, name })];
+    for (const charter of charters.filter((one) => one !== undefined)) {
+      const spec = await this.#ports.specOf(charter);
+      if (spec === undefined || !hasDataAmong(spec, [removed]) || hasDataAmong(spec, left)) continue;
+      const requestId = `removed/${shortId(peers.self)}/${clock.wallMs()}`;
+      const outcome = await this.#ports.change(
+        charter,
+        { requestId },
+        { kind: "forget-data", node: peers.self },
+      );
+      if (!outcome.ok)
+        logger.warn(
+          `failed to notify a deployment that its data was removed: run ${commandName("forget-data")}`,
+          {
+            deployment: deploymentName(charter),
+            reason: outcome.error.message,
+          },
+        );
+    }
+  }
+
+  /**
+   * Stops all slots from waiting for data on a machine that is permanently gone. Resolves with the names of
+   * the deployments that could not be notified.
+   */
+  async giveUpNode(node: NodeId, options: WriteOptions): Promise<readonly string[]> {
+    const results = (await this.#ports.charters(undefined)).map(async (charter) => {
+      const spec = await this.#ports.specOf(charter);
+      if (spec !== undefined && !keepsData(spec.template)) return [];
+      const outcome = await this.#ports.change(charter, partOf(options, charter), {
+        kind: "forget-data",
+        node,
+      });
+      return outcome.ok || outcome.error.code === "not-found" ? [] : [deploymentName(charter)];
+    });
+    return (await Promise.all(results)).flat().toSorted();
+  }
+}
+
+/**
+ * Returns the write options for one deployment's part of a request. The part runs to completion even if the
+ * caller stops waiting.
+ */
+function partOf({ requestId, by }: WriteOptions, { deployment }: Charter): WriteOptions {
+  const id = `${requestId}/${shortId(deployment)}`;
+  // Keep the ID format of 0.2.0 if it fits, because a request may be retried at a machine of either release.
+  return { requestId: id.length <= requestIdLengthMax ? id : sha256Hex(id), ...byField(by) };
+}

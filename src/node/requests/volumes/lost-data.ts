@@ -1,0 +1,122 @@
+/**
+ * Finds a deployment's data on a machine that is permanently gone or has lost that data, according to the
+ * directory.
+ */
+import type { DeploymentKey } from "../../../api/deployments.ts";
+import { advise, briefly, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
+import { nodesNamed } from "../../../model/fleet/member.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import {
+  allVolumeMountsOf,
+  keepsData,
+  keepsOwnData,
+  sharedVolumesOf,
+  type SharedVolume,
+} from "../../../model/deployment/template.ts";
+import type { VolumeView } from "../../../model/views.ts";
+import type { Advised } from "../../../model/problems/advice.ts";
+import { removeDataAdvice } from "../../../model/scheduling/unschedulable.ts";
+import { deploymentIdOf } from "../../../wire/digest.ts";
+import { volumesOn } from "../../containers/volumes-on.ts";
+import type { DataLocations } from "../../fleet/directory/data-locations.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
+import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
+import type { Peers } from "../../peers/peers.ts";
+
+export type NamedVolume = Pick<VolumeView, "namespace" | "name" | "volume">;
+
+export interface LostDataPorts {
+  readonly peers: Peers;
+  readonly dataPlaces: Pick<DataLocations, "of" | "unregister">;
+  readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
+}
+
+export interface LostData {
+  readonly node: NodeId;
+  /** The shared volumes that were on the node. */
+  readonly volumes: readonly SharedVolume[];
+  /** Removes the directory entries, so that no replica is scheduled there for the data. */
+  readonly giveUp: () => Promise<void>;
+}
+
+/** `spec` is the deployment's current spec, if it exists. */
+export async function lostData(
+  { dataPlaces, volumeHomes, membership, peers }: LostDataPorts,
+  key: DeploymentKey,
+  node: string,
+  spec: DeploymentSpec | undefined,
+): Promise<Outcome<LostData, Problem>> {
+  const deployment = deploymentIdOf(key.namespace, key.name);
+  const volumes = spec === undefined ? [] : sharedVolumesOf(spec);
+  const homes = await Promise.all(volumes.map((volume) => volumeHomes.of(volume)));
+  const entered = await dataPlaces.of(deployment);
+  const members = membership.allKnownMembers();
+  const known = nodesNamed(members, node)[0] ?? members.find(({ id }) => id === node);
+  const named = [...entered, ...homes].find(
+    (place) => node.length >= 8 && place?.node.startsWith(node) === true,
+  );
+  const id = known?.id ?? named?.node;
+  const places = entered.filter((place) => place.node === id);
+  const isThere = known?.status === "alive" || known?.status === "suspect";
+  const held =
+    isThere && spec !== undefined ? await volumesOn(peers, known.id).catch(() => undefined) : undefined;
+  // The cohort may not have been notified that the volumes were removed.
+  const isRemoved =
+    spec !== undefined && held !== undefined && keepsData(spec.template) && !hasDataAmong(spec, held);
+  if (id === undefined || (places.length === 0 && volumes.length === 0 && !isRemoved))
+    return refused({
+      code: "not-found",
+      message: `${deploymentName(key)} has no known data on ${node}`,
+      ...advise`${briefly({ kind: "inspect", deployment: deploymentName(key) })} shows which machine a replica is waiting for`,
+    });
+  // Another deployment may have abandoned the shared volume, which was then created elsewhere.
+  const isMoved = homes.some((home) => home !== undefined && home.node !== id);
+  if (isThere && !isMoved && !isRemoved)
+    return refused({
+      code: "conflict",
+      message: `${known.name} is up and still has the data`,
+      ...removalAdvice(
+        key,
+        known.name,
+        spec === undefined ? [] : (held ?? []).filter((one) => hasDataAmong(spec, [one])),
+      ),
+    });
+  const giveUp = async (): Promise<void> => {
+    await Promise.all([
+      ...places.map((place) => dataPlaces.unregister(deployment, place)),
+      ...volumes.map((volume) => volumeHomes.abandon(volume, id)),
+    ]);
+  };
+  return ok({ node: id, giveUp, volumes: volumes.filter((_, at) => homes[at]?.node === id) });
+}
+
+/** Returns the commands that discard a deployment's volumes on a machine that is up. */
+function removalAdvice(key: DeploymentKey, nodeName: string, volumes: readonly NamedVolume[]): Advised {
+  if (volumes.length === 0) return removeDataAdvice(nodeName);
+  const next = volumes.map((one) => removeVolumeCommand(one, one.volume)).join(" && ");
+  const remove: Advised = { next, helps: [{ kind: "remove-data", nodeName }] };
+  return advise`to discard the data, run ${{ kind: "stop", deployment: deploymentName(key) }} --wait, and then on ${nodeName}: ${remove}`;
+}
+
+/** Returns true if all of the deployment's data is in these shared volumes. */
+export function hasOnly(spec: DeploymentSpec | undefined, volumes: readonly SharedVolume[]): boolean {
+  if (spec === undefined || keepsOwnData(spec.template)) return false;
+  const shared = sharedVolumesOf(spec);
+  return shared.length > 0 && shared.every((volume) => volumes.includes(volume));
+}
+
+/** Returns true if one of a machine's volumes holds data of the deployment. */
+export function hasDataAmong(spec: DeploymentSpec, volumes: readonly NamedVolume[]): boolean {
+  const mounts = allVolumeMountsOf(spec.template);
+  return volumes.some(({ namespace, name, volume }) => {
+    if (namespace !== spec.namespace) return false;
+    if (name === undefined) return sharedVolumesOf(spec).includes(`${namespace}/${volume}`);
+    // A volume that is not mounted still counts, because a rollback may mount it again.
+    const isCache = mounts.some((mount) => mount.cache === true && mount.volume === volume.split(".")[0]);
+    return name === spec.name && !isCache;
+  });
+}

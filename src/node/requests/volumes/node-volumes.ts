@@ -1,0 +1,194 @@
+/** API requests and RPCs for this node's volumes. */
+import type { VolumesApi, VolumeKey } from "../../../api/volumes.ts";
+import { advise, commandName } from "../../../model/problems/advice-text.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import {
+  allVolumeMountsOf,
+  type SharedVolume,
+  type VolumeMount,
+} from "../../../model/deployment/template.ts";
+import type { VolumesView, VolumeView } from "../../../model/views.ts";
+import type { VolumeCopier } from "../../../ports/volume-copier.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { VolumeError, type VolumeStore } from "../../../ports/volume-store.ts";
+import { methods } from "../../../wire/calls.ts";
+import { deploymentIdOf, volumeIdOf } from "../../../wire/digest.ts";
+import type { DataAbandonment } from "./abandon-data.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
+import { queryMembers } from "../../peers/query-members.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { placeOfVolume, sharedOwner } from "../../promises/spec/volume-locations.ts";
+import { oldCopiesOn, volumesOn } from "../../containers/volumes-on.ts";
+import type { MoveSetVolume, OldCopyView } from "../../../model/storage/volume-move.ts";
+
+export interface NodeVolumesPorts {
+  readonly volumes: VolumeStore;
+  readonly copier: Pick<VolumeCopier, "oldCopies" | "sizeOfOld" | "removeOld">;
+  readonly book: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
+  readonly peers: Peers;
+  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Throws ProblemError while the volume is being moved to or from this node. */
+  readonly refuseMoving: (volume: MoveSetVolume) => void;
+  readonly givingUp: Pick<DataAbandonment, "volumeRemoved">;
+}
+
+const findVolumeHint = advise`${{ kind: "list-volumes" }} lists the volumes of all nodes; run ${commandName("remove-data")} on the machine that has the volume`;
+
+export class NodeVolumes implements VolumesApi {
+  readonly #ports: NodeVolumesPorts;
+
+  constructor(ports: NodeVolumesPorts) {
+    this.#ports = ports;
+    ports.peers.handle(methods.volumes, async () => ({ json: JSON.stringify(await this.list()) }));
+    ports.peers.handle(methods.oldCopies, async () => ({ copies: await this.#oldCopies() }));
+    ports.peers.handle(methods.keepsVolume, async (_from, { volume }) => ({
+      isKept: await this.#keeps(volume),
+    }));
+    ports.peers.handle(methods.shareVolume, async (_from, { deployment, volume }) => ({
+      isShared: await this.#share(deployment, volume),
+    }));
+  }
+
+  async listAll(): Promise<VolumesView> {
+    const { peers, membership } = this.#ports;
+    const members = membership.allKnownMembers();
+    const { answers, unreachable } = await queryMembers(members, async ({ id, name }) => {
+      const [volumes, oldCopies] = await Promise.all(
+        id === peers.self ? [this.list(), this.#oldCopies()] : [volumesOn(peers, id), oldCopiesOn(peers, id)],
+      );
+      return { node: id, nodeName: name, volumes, ...(oldCopies.length === 0 ? {} : { oldCopies }) };
+    });
+    return { nodes: answers.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), unreachable };
+  }
+
+  async list(): Promise<readonly VolumeView[]> {
+    const stored = await withProblemErrors(this.#ports.volumes.list());
+    return stored.map(({ owner: { deployment, namespace, name }, volume, bytes, usedAtMs }) => {
+      const isInUse = this.#userOf(deployment, volume) !== undefined;
+      return {
+        namespace,
+        ...(name === undefined ? {} : { name }),
+        volume,
+        isInUse,
+        ...(bytes === undefined ? {} : { bytes }),
+        usedAtMs: isInUse ? Math.round(this.#ports.clock.wallMs()) : usedAtMs,
+      };
+    });
+  }
+
+  async #oldCopies(): Promise<readonly OldCopyView[]> {
+    const { copier } = this.#ports;
+    const views: OldCopyView[] = [];
+    for (const old of await withProblemErrors(copier.oldCopies())) {
+      const {
+        owner: { namespace, name },
+        volume,
+        movedTo,
+        atMs,
+      } = old;
+      const bytes = await withProblemErrors(copier.sizeOfOld(old));
+      views.push({
+        namespace,
+        ...(name === undefined ? {} : { name }),
+        volume,
+        ...(movedTo === undefined ? {} : { movedTo }),
+        ...(bytes === undefined ? {} : { bytes }),
+        atMs,
+      });
+    }
+    return views;
+  }
+
+  async removeOld(key: VolumeKey, volume: string): Promise<void> {
+    const { owner, of } = ownerOf(key, volume);
+    if (await withProblemErrors(this.#ports.copier.removeOld(owner, volume))) return;
+    throw new ProblemError({
+      code: "not-found",
+      message: `this node has no old copy of volume ${volume} ${of}`,
+      ...findVolumeHint,
+    });
+  }
+
+  async remove(key: VolumeKey, volume: string): Promise<void> {
+    const { namespace, name } = key;
+    const { owner, of } = ownerOf(key, volume);
+    this.#ports.refuseMoving({ owner: { deployment: owner, namespace }, volume });
+    const user = this.#userOf(owner, volume);
+    if (user !== undefined)
+      throw new ProblemError({
+        code: "conflict",
+        message: `volume ${volume} ${of} is in use by replica ${user.replica}${name === undefined ? ` of ${deploymentName(user)}` : ""}`,
+        ...advise`remove the volume from the deployment, or stop the deployment first: ${{ kind: "stop", deployment: deploymentName(user) }} --wait`,
+      });
+    if (!(await withProblemErrors(this.#ports.volumes.remove(owner, volume))))
+      throw new ProblemError({
+        code: "not-found",
+        message: `this node has no volume ${volume} ${of}`,
+        ...findVolumeHint,
+      });
+    const left = (await withProblemErrors(this.#ports.volumes.owners())).flatMap((one) =>
+      one.volumes.map((kept) => ({ ...one.owner, volume: kept })),
+    );
+    // The volume is already gone, so a failed notification does not fail the request.
+    await this.#ports.givingUp.volumeRemoved({ ...key, volume }, left).catch((error: unknown) => {
+      this.#ports.logger.warn("failed to notify deployments that a volume was removed", {
+        volume,
+        error: String(error),
+      });
+    });
+  }
+
+  /** Returns true if this node has the shared volume, or a promise that mounts it. */
+  async #keeps(volume: SharedVolume): Promise<boolean> {
+    const owner = volumeIdOf(volume);
+    const name = volume.slice(volume.indexOf("/") + 1);
+    if (this.#userOf(owner, name) !== undefined) return true;
+    return (await withProblemErrors(this.#ports.volumes.owners())).some(
+      (one) => one.owner.deployment === owner,
+    );
+  }
+
+  /**
+   * Converts a deployment's private volume into a shared volume of the namespace. Returns false if this node
+   * has no such volume.
+   */
+  async #share(deployment: DeploymentId, volume: SharedVolume): Promise<boolean> {
+    const [namespace = "", name = ""] = volume.split("/");
+    this.#ports.refuseMoving({ owner: { deployment, namespace }, volume: name });
+    return withProblemErrors(this.#ports.volumes.share(deployment, name, sharedOwner(namespace, name)));
+  }
+
+  /** Returns a promise that mounts the volume. A promise counts until it has been removed completely. */
+  #userOf(owner: DeploymentId, volume: string): PromiseTerms | undefined {
+    const mountsVolume = (terms: PromiseTerms, mount: VolumeMount): boolean => {
+      const place = placeOfVolume(terms, mount);
+      return place.owner.deployment === owner && place.volume === volume;
+    };
+    for (const { terms } of this.#ports.book.entries())
+      if (allVolumeMountsOf(terms.template).some((mount) => mountsVolume(terms, mount))) return terms;
+    return undefined;
+  }
+}
+
+/** `of` follows the volume's name in a message. */
+function ownerOf({ namespace, name }: VolumeKey, volume: string): { owner: DeploymentId; of: string } {
+  return name === undefined
+    ? { owner: volumeIdOf(`${namespace}/${volume}`), of: `shared in ${namespace}` }
+    : { owner: deploymentIdOf(namespace, name), of: `of ${namespace}/${name}` };
+}
+
+async function withProblemErrors<T>(work: Promise<T>): Promise<T> {
+  try {
+    return await work;
+  } catch (error) {
+    if (!(error instanceof VolumeError)) throw error;
+    const code = error.info.code === "bad-volume" ? "invalid-request" : "internal";
+    throw new ProblemError({ code, message: error.message }, { cause: error });
+  }
+}

@@ -1,0 +1,70 @@
+/**
+ * Converts a deployment's private volume into a shared one. This happens before any replica mounts the shared
+ * volume, because the first replica would otherwise create an empty one.
+ */
+import type { DeploymentId } from "../../../model/ids.ts";
+import { awayDataAdvice } from "../../../model/scheduling/unschedulable.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { allVolumeMountsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
+import { methods } from "../../../wire/calls.ts";
+import type { DataLocations } from "../../fleet/directory/data-locations.ts";
+import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { FleetView } from "../../cohorts/views/deployment-views.ts";
+
+export interface SharedDataPorts {
+  readonly peers: Peers;
+  readonly dataPlaces: Pick<DataLocations, "of">;
+  readonly volumeHomes: Pick<VolumeHomes, "of">;
+  readonly view: FleetView;
+}
+
+const shareTimeoutMs = 1_000;
+
+/**
+ * `before` is the current template, if the deployment exists. Its private volumes must then be converted
+ * successfully, or the change is refused.
+ */
+export async function shareData(
+  { peers, dataPlaces, volumeHomes, view }: SharedDataPorts,
+  {
+    deployment,
+    spec,
+    before,
+  }: {
+    readonly deployment: DeploymentId;
+    readonly spec: DeploymentSpec;
+    readonly before?: ReplicaTemplate;
+  },
+): Promise<Problem | undefined> {
+  const volumes = sharedVolumesOf(spec).filter(
+    (volume) => before === undefined || hasPrivateVolume(before, volume),
+  );
+  if (volumes.length === 0) return undefined;
+  // The nodes are ordered by their data, newest first.
+  const nodes = new Set((await dataPlaces.of(deployment)).map(({ node }) => node));
+  for (const volume of volumes) {
+    if (nodes.size === 0 || (await volumeHomes.of(volume)) !== undefined) continue;
+    for (const node of nodes)
+      try {
+        if ((await peers.call(node, methods.shareVolume, { deployment, volume }, shareTimeoutMs)).isShared)
+          break;
+      } catch (error) {
+        if (before === undefined) continue;
+        const [name, where] = [deploymentName(spec), view.member(node)?.name ?? node];
+        return {
+          code: "unreachable",
+          message: `${name} cannot share ${volume}: the request to ${where}, which has its data, failed: ${String(error)}`,
+          ...awayDataAdvice(name, where),
+        };
+      }
+  }
+  return undefined;
+}
+
+function hasPrivateVolume(template: ReplicaTemplate, volume: string): boolean {
+  return allVolumeMountsOf(template).some(
+    (mount) => mount.shared !== true && volume.endsWith(`/${mount.volume}`),
+  );
+}

@@ -1,0 +1,100 @@
+/** User-facing errors of stores. */
+import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import {
+  recoveryLoss,
+  storeKeyOf,
+  storeName,
+  storesMax,
+  writeBurstMax,
+  writesPerSecond,
+  type StoreKey,
+} from "../../model/storage/store.ts";
+import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+
+export function noStore(store: StoreKey): Problem {
+  return {
+    code: "not-found",
+    message: `there is no store ${storeName(store)}`,
+    ...advise`${{ kind: "list-stores" }} lists the stores; the first write creates one`,
+  };
+}
+
+export function noValue(store: StoreKey, key: string): Problem {
+  return { code: "not-found", message: `the store ${storeName(store)} has no value ${key}` };
+}
+
+export function unknownStore(store: StoreKey, silent: readonly string[]): Problem {
+  return {
+    code: "no-quorum",
+    message: `the store ${storeName(store)} is not known here, and ${silent.join(", ")}, which would know it, cannot be reached`,
+    ...advise`try another machine, or try again when these respond; if one is gone permanently: ${brieflyForEach("forget-node", silent)}`,
+  };
+}
+
+export function tooManyWrites(store: StoreKey): Problem {
+  return {
+    code: "too-many-requests",
+    message: `the store ${storeName(store)} accepts ${writesPerSecond} writes per second, in bursts of ${writeBurstMax}; nothing was changed`,
+    next: "try again in a moment",
+  };
+}
+
+export function tooManyStores(store: StoreKey): Problem {
+  return {
+    code: "over-quota",
+    message: `the store ${storeName(store)} was not created: the namespace has reached its limit of ${storesMax} stores`,
+    next: "use an existing store, or delete one",
+  };
+}
+
+export function unsealable(store: StoreKey, key: string): Problem {
+  return {
+    code: "internal",
+    message: `the secret value ${storeName(store)}/${key} was sealed by another fleet, or is damaged`,
+    next: "set it again",
+  };
+}
+
+export function noCopy(charter: Charter, view: FleetView): Problem {
+  const voters = charter.voters.map((id) => nodeNameOf(view, id)).join(", ");
+  return {
+    code: "conflict",
+    message: `the store ${storeName(storeKeyOf(charter))} was not recovered: no responding machine has a copy, so all its values would be lost`,
+    next: `bring back a voter (${voters}), or discard the values with --even-empty`,
+  };
+}
+
+export function hasMajority({ voters }: Charter, view: FleetView): boolean {
+  return 2 * voters.filter((id) => view.member(id)?.status === "alive").length > voters.length;
+}
+
+/**
+ * Returns the error for a store whose leader did not respond. `mayBeDone` is true if a write may have reached
+ * it.
+ */
+export function noResponseProblem(
+  charter: Charter,
+  view: FleetView,
+  what: "read" | "write",
+  mayBeDone = false,
+): Problem {
+  const store = storeName(storeKeyOf(charter));
+  const unsure = mayBeDone ? "; the write may still take effect" : "";
+  if (hasMajority(charter, view))
+    return {
+      code: "no-steward",
+      message: `the machines of the store ${store} did not respond in time${unsure}`,
+      next: "try again in a moment",
+    };
+  const voters = charter.voters.map(
+    (id) => `${nodeNameOf(view, id)} is ${view.member(id)?.status ?? "unknown"}`,
+  );
+  const stale = what === "read" ? "use a stale read to get a member's last known state; or " : "";
+  return {
+    code: "no-quorum",
+    message: `the store ${store} has no majority of its voters (${voters.join(", ")})${unsure}`,
+    ...advise`${stale}bring a voter back; or make sure that these machines are off, then give up ${recoveryLoss(charter)}: ${{ kind: "recover-store", store }}`,
+  };
+}

@@ -1,0 +1,45 @@
+/** Converts a cohort's state into the status updates and history that watchers receive. Pure functions. */
+import type { CohortState } from "../../core/cohort/state.ts";
+import type { KeptHistory } from "../../core/watch/bookmark.ts";
+import { lineageIn, originOf } from "../../core/watch/position.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { StatusUpdate } from "../../model/watch/status-update.ts";
+import { outlineOf } from "../../model/problems/template-outline.ts";
+import type { WatchedDeployment } from "../../model/watch/stream.ts";
+import { canonicalJson, sha256Hex } from "../../wire/digest.ts";
+import { withoutRestart } from "../cohorts/specs/restart-label.ts";
+import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
+
+/** Returns a short hash that is the same on all nodes for equal values. */
+export function digestOf(value: object): string {
+  return sha256Hex(canonicalJson(value)).slice(0, 12);
+}
+
+export function statusUpdateOf(
+  state: CohortState,
+  fleet: FleetView,
+  { node, isSteward }: { readonly node: NodeId; readonly isSteward: boolean },
+): StatusUpdate {
+  const { group, index, historyCount } = state;
+  const source = isSteward ? "steward" : "member";
+  const whole = deploymentView(state, fleet, isSteward ? node : undefined, { source, node, index });
+  const { spec, epoch: _epoch, freshness: _freshness, ...view } = whole;
+  const { containers, labels } = withoutRestart(spec).template;
+  const is: WatchedDeployment = {
+    ...view,
+    images: containers.map(({ image }) => image),
+    ports: containers.flatMap(({ ports }) => ports),
+    labels,
+    ...(spec.programs === undefined ? {} : { programs: spec.programs }),
+    outline: outlineOf(spec.template),
+  };
+  const { epoch, firstEpoch } = originOf(state, state.relations?.first);
+  return { group, epoch, firstEpoch, index, historyCount, isSteward, digest: digestOf(is), is };
+}
+
+export function keptHistoryOf(state: CohortState): KeptHistory {
+  const { group, relations, history, historyCount, declaredMs, status } = state;
+  const ancestors = relations?.line.map((ancestor) => ancestor.group) ?? [];
+  const lineages = [...ancestors, group].map(lineageIn);
+  return { lineages, lines: history, count: historyCount, declaredMs, isEnded: status === "deleted" };
+}

@@ -1,0 +1,48 @@
+/**
+ * Discovery of leaderless deployments that name a program. Leaders announce such deployments to every node.
+ * Without a leader there is no announcement, but the replicas keep running, so a node that started later must
+ * search for them.
+ */
+import type { DeploymentName } from "../../model/ids.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { idOfName } from "../../wire/digest.ts";
+import type { Groups } from "../cohorts/groups.ts";
+import type { Directory } from "../fleet/directory/directory.ts";
+import type { Membership } from "../fleet/membership/membership.ts";
+import type { Following } from "../endpoints/endpoints.ts";
+import { listDeploymentNames } from "./queries.ts";
+
+export interface StewardlessPorts {
+  readonly groups: Pick<Groups, "all">;
+  readonly directory: Pick<Directory, "get" | "lookUp">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly following: Pick<Following, "current">;
+}
+
+const lookupConcurrency = 32;
+
+/** Yields the deployments that may name the program and that this node does not follow yet. Never rejects. */
+export async function* unannouncedDeployments(
+  ports: StewardlessPorts,
+  program: DeploymentName,
+): AsyncGenerator<DeploymentName> {
+  const { groups, directory, membership, following } = ports;
+  const isUnannounced = (name: DeploymentName): boolean =>
+    following.current(idOfName(name))?.endpoints === undefined;
+  const isNamed = ({ programs }: DeploymentSpec): boolean => programs?.[program] !== undefined;
+  for (const { state } of groups.all())
+    if (state?.status === "active" && isNamed(state.spec) && isUnannounced(deploymentName(state.spec)))
+      yield deploymentName(state.spec);
+  // A lookup per deployment is expensive, and every cohort has a leader while all machines are up.
+  if (!membership.allKnownMembers().some(({ status }) => status === "dead" || status === "suspect")) return;
+  const names = (await listDeploymentNames(directory).catch(() => [])).filter(isUnannounced);
+  for (let at = 0; at < names.length; at += lookupConcurrency) {
+    const found = names.slice(at, at + lookupConcurrency).map(async (name) => {
+      const { charter } = await directory.lookUp(idOfName(name)).catch(() => ({ charter: undefined }));
+      // The directory record omits a large spec.
+      const spec = charter?.declaration?.spec;
+      return charter?.deleted === false && (spec === undefined || isNamed(spec)) ? [name] : [];
+    });
+    yield* (await Promise.all(found)).flat();
+  }
+}

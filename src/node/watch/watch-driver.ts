@@ -1,0 +1,221 @@
+/**
+ * The driver of the watch state machine. An instance lives from the first reader on this node until the last
+ * one leaves, and keeps no state afterwards.
+ */
+import { WatchMachine } from "../../core/watch/machine.ts";
+import type {
+  Listing,
+  ReaderId,
+  WatchEffect,
+  WatchInput,
+  WatchSubscription,
+} from "../../core/watch/protocol.ts";
+import type { NamespaceView } from "../../model/network/network-views.ts";
+import type { UsageView } from "../../model/usage/usage.ts";
+import type { NodeView } from "../../model/views.ts";
+import type { WatchKind, WatchLine } from "../../model/watch/stream.ts";
+import type { Membership } from "../fleet/membership/membership.ts";
+import { digestOf } from "./cohort-status.ts";
+import { WatchQueries, type WatchQueriesPorts } from "./queries.ts";
+import { Poller } from "./poller.ts";
+import { StatusSubscriber, type StatusSubscriberPorts } from "./status-subscriber.ts";
+
+const usageIntervalMs = 2_000;
+/**
+ * Poll interval for changes that are not pushed to this node: namespaces, and deployments that no member
+ * reports.
+ */
+const pollIntervalMs = 10_000;
+
+export type WatchDriverPorts = WatchQueriesPorts &
+  Omit<StatusSubscriberPorts, "feed"> & {
+    readonly membership: Pick<Membership, "members">;
+    readonly nodes: () => readonly NodeView[];
+    readonly namespaceViews: () => Promise<readonly NamespaceView[]>;
+    readonly usage: () => Promise<UsageView>;
+  };
+
+interface ReaderEntry {
+  readonly kinds: readonly WatchKind[];
+  /** Delivers lines to the reader. Undefined ends the stream. */
+  deliver: (lines: readonly WatchLine[] | undefined) => void;
+}
+
+export class WatchDriver {
+  readonly #ports: WatchDriverPorts;
+  readonly #machine: WatchMachine;
+  readonly #sources: StatusSubscriber;
+  readonly #queries: WatchQueries;
+  readonly #pollers: Readonly<Record<"census" | "node" | "namespace" | "usage", Poller>>;
+  readonly #readers = new Map<ReaderId, ReaderEntry>();
+  #nextReader = 1;
+  #timer: { readonly at: number; readonly cancel: () => void } | undefined;
+
+  constructor(ports: WatchDriverPorts) {
+    this.#ports = ports;
+    this.#machine = new WatchMachine(ports.clock.now());
+    this.#sources = new StatusSubscriber({ ...ports, feed: (input) => this.#feed(input) });
+    this.#queries = new WatchQueries(ports);
+    const poller = (
+      intervalMs: number,
+      minPauseMs: number,
+      poll: () => Promise<WatchInput> | WatchInput,
+    ): Poller =>
+      new Poller(ports, {
+        intervalMs,
+        minPauseMs,
+        poll: async (signal) => {
+          const input = await poll();
+          if (!signal.aborted) this.#feed(input);
+        },
+      });
+    this.#pollers = {
+      census: poller(pollIntervalMs, 1_000, async () => ({
+        kind: "census",
+        names: await this.#queries.listDeployments(),
+      })),
+      node: poller(pollIntervalMs, 50, () => ({ kind: "nodes", listing: this.#nodes() })),
+      namespace: poller(pollIntervalMs, 500, async () => ({
+        kind: "namespaces",
+        listing: await this.#namespaces(),
+      })),
+      usage: poller(usageIntervalMs, 0, async () => ({ kind: "usage", usage: await ports.usage() })),
+    };
+  }
+
+  get size(): number {
+    return this.#readers.size;
+  }
+
+  join(wish: WatchSubscription): ReaderId {
+    const reader = this.#nextReader++;
+    this.#readers.set(reader, { kinds: wish.kinds, deliver: () => {} });
+    this.#feed({ kind: "open", reader, wish });
+    this.#updatePollers();
+    return reader;
+  }
+
+  /** Resolves with the reader's next lines, or with undefined once the reader has left. */
+  async next(reader: ReaderId): Promise<readonly WatchLine[] | undefined> {
+    const seat = this.#readers.get(reader);
+    if (seat === undefined) return undefined;
+    return new Promise((resolve) => {
+      seat.deliver = resolve;
+      this.#feed({ kind: "ready", reader });
+    });
+  }
+
+  leave(reader: ReaderId): void {
+    this.#readers.get(reader)?.deliver(undefined);
+    if (!this.#readers.delete(reader)) return;
+    this.#feed({ kind: "close", reader });
+    this.#updatePollers();
+  }
+
+  close(): void {
+    for (const reader of this.#readers.keys()) this.leave(reader);
+  }
+
+  /** `isOfWork` is true if only the free capacity of a machine has changed. */
+  fleetChanged(isOfWork: boolean): void {
+    this.#pollers.node.trigger();
+    if (isOfWork) return;
+    this.#updatePollers();
+    this.#pollers.census.trigger();
+  }
+
+  namespacesChanged(): void {
+    this.#pollers.namespace.trigger();
+  }
+
+  /** Starts and stops the pollers, so that only the kinds that some reader wants are polled. */
+  #updatePollers(): void {
+    const kinds = new Set([...this.#readers.values()].flatMap((seat) => seat.kinds));
+    const wantsDeployments = kinds.has("deployment") || kinds.has("event");
+    if (wantsDeployments) this.#sources.reconcile();
+    else this.#sources.close();
+    this.#pollers.census.setEnabled(wantsDeployments);
+    for (const kind of ["node", "namespace", "usage"] as const)
+      this.#pollers[kind].setEnabled(kinds.has(kind));
+  }
+
+  #nodes(): Listing<NodeView> {
+    const { nodes, peers, membership } = this.#ports;
+    // A new machine may reuse the name of a dead one. Sort live nodes last, because the last entry for a name
+    // wins.
+    const views = nodes().toSorted((a, b) => Number(a.status === "alive") - Number(b.status === "alive"));
+    return listingOf(views, peers.self, membership.isSettled);
+  }
+
+  async #namespaces(): Promise<Listing<NamespaceView>> {
+    const { namespaceViews, membership } = this.#ports;
+    const reachesHalf = (): boolean => {
+      const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
+      return (
+        membership.isSettled &&
+        2 * members.filter(({ status }) => status === "alive").length >= members.length
+      );
+    };
+    const reachedHalf = reachesHalf();
+    return listingOf(await namespaceViews(), "", reachedHalf && reachesHalf());
+  }
+
+  #feed(input: WatchInput): void {
+    const { clock } = this.#ports;
+    const effects = this.#step(input);
+    const at = this.#machine.deadline();
+    if (at !== this.#timer?.at) {
+      this.#timer?.cancel();
+      this.#timer = at === undefined ? undefined : { at, cancel: clock.at(at, () => this.#timeout()) };
+    }
+    for (const effect of effects) this.#runEffect(effect);
+  }
+
+  /**
+   * Bulkhead: an exception here closes the readers' streams and affects nothing else. The readers resume with
+   * a new state machine.
+   */
+  #step(input: WatchInput): readonly WatchEffect[] {
+    try {
+      return this.#machine.step(input, this.#ports.clock.now());
+    } catch (error) {
+      const stack = error instanceof Error ? error.stack : undefined;
+      this.#ports.logger.error("watch failed; closing its streams so that readers reconnect", {
+        error: stack ?? String(error),
+      });
+      queueMicrotask(() => this.close());
+      return [];
+    }
+  }
+
+  #timeout(): void {
+    this.#timer = undefined;
+    this.#feed({ kind: "timeout", wallMs: Math.round(this.#ports.clock.wallMs()) });
+  }
+
+  #runEffect(effect: WatchEffect): void {
+    switch (effect.kind) {
+      case "tell":
+        return this.#readers.get(effect.reader)?.deliver(effect.lines);
+      case "ask":
+        return void this.#queries
+          .find(effect.name)
+          .then((finding) => this.#feed({ ...effect, kind: "found", finding }));
+      case "read":
+        return void this.#queries
+          .read(effect.read)
+          .then((excerpt) => this.#feed({ ...effect, kind: "excerpt", excerpt }));
+      case "names-changed":
+        return this.namespacesChanged();
+    }
+  }
+}
+
+/** `viewer` is the node whose view this is. It is part of the version where views differ between nodes. */
+function listingOf<View extends { readonly name: string }>(
+  views: readonly View[],
+  viewer: string,
+  isWhole: boolean,
+): Listing<View> {
+  return { items: new Map(views.map((is) => [is.name, { version: digestOf({ viewer, is }), is }])), isWhole };
+}
