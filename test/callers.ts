@@ -1,7 +1,7 @@
 /** Test users of an in-memory node. Each has a socket that attributes requests to that user. */
 import { join } from "node:path";
-import type { ExecSocket } from "../src/server/exec-socket.ts";
-import { RequestMeter } from "../src/server/request-meter.ts";
+import type { ExecSocket } from "../src/server/http/exec-socket.ts";
+import { RequestMeter } from "../src/server/http/request-meter.ts";
 import { createRoutes, endpoints } from "../src/server/routes.ts";
 import { handlers } from "../src/server/server.ts";
 import { runAgainst, type CliResult } from "../src/cli/testing/cli-harness.ts";

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Doubles } from "../../sim/world/world.ts";
-import { metricsText } from "../../src/server/metrics-text.ts";
+import { metricsText } from "../../src/server/http/metrics-text.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { addonTable } from "../../src/addons/table.ts";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";

@@ -13,7 +13,7 @@ import { usersSchema, quotasSchema, type SavedDeployment } from "../node/identit
 import { sha256Hex } from "../wire/digest.ts";
 import { keyChainSchema } from "../wire/key-chain.ts";
 import { pinsSchema } from "../wire/nouns.ts";
-import { specSchema } from "../server/bodies.ts";
+import { specSchema } from "../server/requests/request-schemas.ts";
 import { closedObject } from "../manifest/validation/check.ts";
 import { checkDocument } from "../manifest/validation/errors.ts";
 import { formatPath, type PathKey } from "../manifest/field-path.ts";

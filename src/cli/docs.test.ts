@@ -18,7 +18,7 @@ import { replicasMax } from "../model/deployment/spec.ts";
 import * as stores from "../model/storage/store.ts";
 import { pidsDefault, userIdMax } from "../model/deployment/template.ts";
 import { inviteTtlMsMax } from "../node/identity/invite.ts";
-import { bodyBytesMax } from "../server/bodies.ts";
+import { bodyBytesMax } from "../server/requests/request-schemas.ts";
 import { endpoints } from "../server/routes.ts";
 import { backupBytesMax } from "../backup/backup-file.ts";
 import { settingNames, variableOf } from "./machine/agent/up-config.ts";

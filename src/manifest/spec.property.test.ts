@@ -32,7 +32,7 @@ import { decode, encode } from "../wire/codec.ts";
 import { templateHashOf } from "../wire/digest.ts";
 import { specSchema as peerSpecSchema } from "../wire/nouns.ts";
 import { templateSchema } from "../wire/template.ts";
-import { specSchema } from "../server/bodies.ts";
+import { specSchema } from "../server/requests/request-schemas.ts";
 import { differences } from "./differences.ts";
 import { withoutConflicts, withScale } from "./testing/fitting-harness.ts";
 import type { Json } from "../model/deployment/programs.ts";

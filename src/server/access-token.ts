@@ -6,7 +6,7 @@ import { timingSafeEqual } from "node:crypto";
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { rootCaller } from "../model/permissions/caller.ts";
 import { ProblemError } from "../model/problems/problem.ts";
-import type { Authenticator } from "./requests.ts";
+import type { Authenticator } from "./http/requests.ts";
 
 const tokenPattern = /^[\w-]{43}$/;
 

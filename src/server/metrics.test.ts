@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 import { waitFor } from "../../test/wait-for.ts";
-import { metricsText } from "./metrics-text.ts";
+import { metricsText } from "./http/metrics-text.ts";
 
 let node: MemoryNode;
 

@@ -9,16 +9,16 @@ import { ProblemError } from "../model/problems/problem.ts";
 import type { NodeApi } from "../node/node-api.ts";
 import { bearerAuthenticator } from "./access-token.ts";
 import { frameBytesMax } from "../api/exec-frames.ts";
-import type { ExecSocket } from "./exec-socket.ts";
+import type { ExecSocket } from "./http/exec-socket.ts";
 import { scrapeEndpoints } from "./endpoints/fleet-endpoints.ts";
-import { serveUserSockets, type UserSocketsOptions } from "./users/people-sockets.ts";
+import { serveUserSockets, type UserSocketsOptions } from "./users/user-sockets.ts";
 import { ProgramSockets, type ProgramsOptions } from "./programs/program-sockets.ts";
-import { problemResponse } from "./problem-status.ts";
-import { RequestMeter, type Routes } from "./request-meter.ts";
-import type { Authenticator } from "./requests.ts";
+import { problemResponse } from "./http/problem-status.ts";
+import { RequestMeter, type Routes } from "./http/request-meter.ts";
+import type { Authenticator } from "./http/requests.ts";
 import { createRoutes, endpoints } from "./routes.ts";
 import { clearSocketFile } from "./socket-file.ts";
-import type { RequestObserverFactory } from "./witness.ts";
+import type { RequestObserverFactory } from "./http/request-observer.ts";
 
 export interface ApiOptions {
   readonly socketPath: string;

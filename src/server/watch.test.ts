@@ -5,7 +5,7 @@ import * as v from "valibot";
 import { rootCaller } from "../model/permissions/caller.ts";
 import { singleContainer } from "../model/deployment/template.ts";
 import type { WatchLine } from "../model/watch/stream.ts";
-import { responses } from "./answers.ts";
+import { responses } from "./responses/response-schemas.ts";
 
 const node = await createMemoryNode({ images: ["app"] });
 const root = userAt(node, rootCaller);

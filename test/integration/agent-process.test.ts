@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { ResponseValidator, operationOf, schemaErrors } from "../../src/server/testing/response-harness.ts";
-import type { ApiDocument } from "../../src/server/openapi.ts";
+import type { ApiDocument } from "../../src/server/openapi/document.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";

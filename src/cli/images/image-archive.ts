@@ -4,7 +4,7 @@ import { resolve } from "node:path";
 import type { ImageEvent } from "../../api/images.ts";
 import { defined } from "../../model/assert.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { spool } from "../../server/spooled-archive.ts";
+import { spool } from "../../server/http/spooled-archive.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { CommandFailure } from "../../client/failures.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { checked, spool } from "../../server/spooled-archive.ts";
+import { checked, spool } from "../../server/http/spooled-archive.ts";
 import { runCli } from "../run-cli.ts";
 import type { Console } from "./console.ts";
 

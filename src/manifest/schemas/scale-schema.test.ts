@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { demandOf } from "../../model/quota/quota.ts";
-import { specSchema } from "../../server/bodies.ts";
+import { specSchema } from "../../server/requests/request-schemas.ts";
 import { shortManifest } from "../manifest-text.ts";
 import { specOf } from "../manifest.ts";
 

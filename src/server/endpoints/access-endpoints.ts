@@ -4,10 +4,10 @@ import { roles } from "../../model/permissions/caller.ts";
 import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/permissions/token.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
-import { nameSchema } from "../bodies.ts";
-import { text, integerInRange } from "../body-values.ts";
-import { body, endpoint, json, noInput, query } from "../endpoint.ts";
-import { valueOf } from "../requests.ts";
+import { nameSchema } from "../requests/request-schemas.ts";
+import { text, integerInRange } from "../requests/body-values.ts";
+import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
+import { valueOf } from "../http/requests.ts";
 
 export const accessEndpoints = [
   endpoint({

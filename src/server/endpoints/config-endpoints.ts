@@ -6,10 +6,10 @@ import * as v from "valibot";
 import type { ConfigKind } from "../../model/storage/config.ts";
 import { configNameSchema } from "../../wire/template.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
-import { integerInRange } from "../body-values.ts";
-import { body, endpoint, json, noInput, query } from "../endpoint.ts";
-import { writeOptions } from "../idempotent.ts";
-import { valueOf } from "../requests.ts";
+import { integerInRange } from "../requests/body-values.ts";
+import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
+import { writeOptions } from "../requests/idempotency-key.ts";
+import { valueOf } from "../http/requests.ts";
 
 const named = { name: configNameSchema };
 const discarding = { discardUnnamed: v.exactOptional(v.boolean("expected true or false")) };

@@ -8,10 +8,10 @@ import {
   forwardQuery,
   forwardSchema,
   logsQuery,
-} from "../bodies.ts";
-import { archive, archiveResponse, endpoint, json, lines, query, session } from "../endpoint.ts";
-import { ExecSocket } from "../exec-socket.ts";
-import { valueOf } from "../requests.ts";
+} from "../requests/request-schemas.ts";
+import { archive, archiveResponse, endpoint, json, lines, query, session } from "../http/endpoint.ts";
+import { ExecSocket } from "../http/exec-socket.ts";
+import { valueOf } from "../http/requests.ts";
 
 export const containerEndpoints = [
   endpoint({

@@ -16,12 +16,12 @@ import {
   rolloutSchema,
   scaleSchema,
   specSchema,
-} from "../bodies.ts";
-import { body, endpoint, events, json, noInput, query, type HeaderDoc } from "../endpoint.ts";
-import { idempotent, writeOptions } from "../idempotent.ts";
-import { pinsHeader, pinsOf } from "../pins-header.ts";
-import { valueOf } from "../requests.ts";
-import { orderHeader, orderIn } from "../order-header.ts";
+} from "../requests/request-schemas.ts";
+import { body, endpoint, events, json, noInput, query, type HeaderDoc } from "../http/endpoint.ts";
+import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
+import { pinsHeader, pinsOf } from "../requests/pins-header.ts";
+import { valueOf } from "../http/requests.ts";
+import { orderHeader, orderIn } from "../requests/order-header.ts";
 
 const createOnly: HeaderDoc = {
   name: "If-None-Match",

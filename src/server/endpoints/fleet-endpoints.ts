@@ -9,12 +9,12 @@ import {
   marksBody,
   pastUsageQuery,
   scopeQuery,
-} from "../bodies.ts";
-import { body, endpoint, json, noInput, query, text } from "../endpoint.ts";
-import { idempotent, writeOptions } from "../idempotent.ts";
-import { valueOf } from "../requests.ts";
-import { openApiDocument } from "../openapi.ts";
-import { metricsContentType, metricsText } from "../metrics-text.ts";
+} from "../requests/request-schemas.ts";
+import { body, endpoint, json, noInput, query, text } from "../http/endpoint.ts";
+import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
+import { valueOf } from "../http/requests.ts";
+import { openApiDocument } from "../openapi/document.ts";
+import { metricsContentType, metricsText } from "../http/metrics-text.ts";
 
 /** The endpoint that Prometheus scrapes. */
 const metricsEndpoint = endpoint({

@@ -4,9 +4,9 @@ import { lockHolderPattern, lockNamePattern, lockNameRule } from "../../model/st
 import { ProblemError } from "../../model/problems/problem.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
-import { queryFlag } from "../bodies.ts";
-import { endpoint, json, lines, query } from "../endpoint.ts";
-import { valueOf } from "../requests.ts";
+import { queryFlag } from "../requests/request-schemas.ts";
+import { endpoint, json, lines, query } from "../http/endpoint.ts";
+import { valueOf } from "../http/requests.ts";
 
 const path = "/v1/stores/:namespace/:name/locks/:lock";
 const fence = v.pipe(

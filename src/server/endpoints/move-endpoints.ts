@@ -5,11 +5,11 @@ import * as v from "valibot";
 import { byField } from "../../model/cohort/event.ts";
 import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
 import { replicasMax } from "../../model/deployment/spec.ts";
-import { nameSchema, nodeText } from "../bodies.ts";
+import { nameSchema, nodeText } from "../requests/request-schemas.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
-import { integerInRange } from "../body-values.ts";
-import { body, endpoint, json, query } from "../endpoint.ts";
-import { valueOf } from "../requests.ts";
+import { integerInRange } from "../requests/body-values.ts";
+import { body, endpoint, json, query } from "../http/endpoint.ts";
+import { valueOf } from "../http/requests.ts";
 
 const nodeId = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected a node's id"));
 

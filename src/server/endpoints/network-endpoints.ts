@@ -1,7 +1,13 @@
 /** Endpoints for the overlay network, namespaces and DNS names. */
-import { intentSchema, nameQuery, namespaceSchema, scopeQuery, traceQuery } from "../bodies.ts";
-import { body, endpoint, json, noInput, query } from "../endpoint.ts";
-import { valueOf } from "../requests.ts";
+import {
+  intentSchema,
+  nameQuery,
+  namespaceSchema,
+  scopeQuery,
+  traceQuery,
+} from "../requests/request-schemas.ts";
+import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
+import { valueOf } from "../http/requests.ts";
 
 export const networkEndpoints = [
   endpoint({

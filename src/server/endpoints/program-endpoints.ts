@@ -13,8 +13,8 @@ import {
 } from "../../model/usage/program-gauge.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
-import { integerInRange } from "../body-values.ts";
-import { body, endpoint, json } from "../endpoint.ts";
+import { integerInRange } from "../requests/body-values.ts";
+import { body, endpoint, json } from "../http/endpoint.ts";
 
 function line(lengthMax: number) {
   return v.pipe(

@@ -12,10 +12,10 @@ import {
   tagsSchema,
   uploadQuery,
   volumeQuery,
-} from "../bodies.ts";
-import { archive, archiveResponse, body, endpoint, json, lines, noInput, query } from "../endpoint.ts";
-import { valueOf } from "../requests.ts";
-import { spool } from "../spooled-archive.ts";
+} from "../requests/request-schemas.ts";
+import { archive, archiveResponse, body, endpoint, json, lines, noInput, query } from "../http/endpoint.ts";
+import { valueOf } from "../http/requests.ts";
+import { spool } from "../http/spooled-archive.ts";
 
 export const storageEndpoints = [
   endpoint({

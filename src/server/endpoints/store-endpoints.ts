@@ -14,7 +14,7 @@ import {
 } from "../../model/storage/store.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
-import { checked, queryFlag, nameSchema } from "../bodies.ts";
+import { checked, queryFlag, nameSchema } from "../requests/request-schemas.ts";
 import {
   body,
   endpoint,
@@ -24,9 +24,9 @@ import {
   type Responder,
   type HeaderDoc,
   type RequestInput,
-} from "../endpoint.ts";
-import { idempotent, writeOptions } from "../idempotent.ts";
-import { bytesOfBody, queryOf, valueOf } from "../requests.ts";
+} from "../http/endpoint.ts";
+import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
+import { bytesOfBody, queryOf, valueOf } from "../http/requests.ts";
 
 const bytesType = "application/octet-stream";
 const keySchema = v.pipe(v.string(), v.regex(valueKeyPattern, expected(valueKeyRule)));

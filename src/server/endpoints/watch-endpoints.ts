@@ -9,10 +9,10 @@ import type { Checked, FieldsOf } from "../../wire/template.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { fullNamePattern } from "../../manifest/schemas/after-schema.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
-import { nameSchema, queryCount } from "../bodies.ts";
-import { integerInRange } from "../body-values.ts";
-import { body, endpoint, json, lines, query } from "../endpoint.ts";
-import { valueOf } from "../requests.ts";
+import { nameSchema, queryCount } from "../requests/request-schemas.ts";
+import { integerInRange } from "../requests/body-values.ts";
+import { body, endpoint, json, lines, query } from "../http/endpoint.ts";
+import { valueOf } from "../http/requests.ts";
 
 /**
  * Maximum number of names per kind in `have`. The node keeps each name in memory, and queries the directory

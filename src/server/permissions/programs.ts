@@ -7,8 +7,8 @@ import { formatCaller } from "../../model/permissions/access.ts";
 import { hasRole, type Caller } from "../../model/permissions/caller.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
-import type { ObservedRoute } from "../witness.ts";
-import { programRefusal, requirePermission } from "./refusals.ts";
+import type { ObservedRoute } from "../http/request-observer.ts";
+import { programRefusal, requirePermission } from "./forbidden-errors.ts";
 
 const ofDeployment = "/v1/deployments/:namespace/:name";
 const ownChanges = [`POST ${ofDeployment}/restart`, `PUT ${ofDeployment}/scale`];

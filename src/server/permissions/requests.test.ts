@@ -18,8 +18,8 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
 import { pause } from "../../ports/clock.ts";
 import { waitUntilReady } from "../../client/waiting/wait.ts";
-import type { Endpoint } from "../endpoint.ts";
-import { openApiDocument } from "../openapi.ts";
+import type { Endpoint } from "../http/endpoint.ts";
+import { openApiDocument } from "../openapi/document.ts";
 import { endpoints } from "../routes.ts";
 
 const password = "hunter2";

@@ -9,7 +9,7 @@ import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { pauseKey, removalMarkerKey, type StoreKey } from "../../model/storage/store.ts";
 import type { NodeApi } from "../../node/node-api.ts";
-import { refusalFor, requirePermission } from "./refusals.ts";
+import { refusalFor, requirePermission } from "./forbidden-errors.ts";
 
 export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller): NodeApi["stores"] {
   const refuse = (message: string): never => {

@@ -13,7 +13,7 @@ import { apiScopes } from "../../model/permissions/program.ts";
 import { needsOf, singleContainer } from "../../model/deployment/template.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { runAgainst } from "../../cli/testing/cli-harness.ts";
-import { connectionsMax } from "../users/person-socket.ts";
+import { connectionsMax } from "../users/user-socket.ts";
 import { createApi } from "../server.ts";
 import { watchesMax } from "./replica-socket.ts";
 

@@ -5,13 +5,13 @@
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { AuditLog } from "../users/call-log.ts";
-import { connectionsMax, type UserSocketParts } from "../users/person-socket.ts";
+import { AuditLog } from "../users/audit-log.ts";
+import { connectionsMax, type UserSocketParts } from "../users/user-socket.ts";
 import { Relay } from "../users/relay.ts";
-import { problemOf } from "../problem-status.ts";
-import type { ApiServer } from "../requests.ts";
-import type { RequestObserverFactory } from "../witness.ts";
-import { Impersonation, type KnownAccess } from "./stand-ins.ts";
+import { problemOf } from "../http/problem-status.ts";
+import type { ApiServer } from "../http/requests.ts";
+import type { RequestObserverFactory } from "../http/request-observer.ts";
+import { Impersonation, type KnownAccess } from "./impersonation.ts";
 
 /** Connection limit for all replicas on a machine together. Each replica has the same limit as a user. */
 const allConnectionsMax = 3_000;

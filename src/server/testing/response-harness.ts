@@ -1,6 +1,6 @@
 /** Validates the API's responses against its own OpenAPI document. */
 import { Ajv2020, type ValidateFunction } from "ajv/dist/2020.js";
-import type { ApiDocument, Operation } from "../openapi.ts";
+import type { ApiDocument, Operation } from "../openapi/document.ts";
 
 type Compile = (schema: unknown) => ValidateFunction;
 const compilers = new WeakMap<ApiDocument, Compile>();

@@ -1,0 +1,34 @@
+/** Hooks that observe the lifecycle of one caller's requests, for auditing and limits. */
+import type { Caller, Need } from "../../model/permissions/caller.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+
+/** The observer of one request. */
+export interface RequestObserver {
+  /**
+   * Aborts with a ProblemError when the caller loses the permissions that authorized the request. If
+   * undefined, the connection is closed instead.
+   */
+  readonly withdrawn?: AbortSignal | undefined;
+  /**
+   * Called with the request's query or body, unless the request is rejected first. `over` aborts when a
+   * streaming response has ended.
+   */
+  read(given: unknown, over: AbortSignal): void;
+  /** Called when the response, stream or session starts, or with the problem if the request failed. */
+  ended(problem?: Problem): void;
+}
+
+export interface ObservedRoute {
+  readonly method: string;
+  readonly path: string;
+  readonly needs: Need;
+}
+
+/** Returns the observer for a request. May reject the request by throwing ProblemError. */
+export type RequestObserverFactory = (
+  route: ObservedRoute,
+  request: Request,
+  caller: Caller,
+) => RequestObserver;
+
+export const noObserver: RequestObserverFactory = () => ({ read() {}, ended() {} });

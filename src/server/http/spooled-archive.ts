@@ -1,0 +1,87 @@
+/**
+ * Spools an image archive from a pipe or connection to a temporary file, because the agent needs random
+ * access to it.
+ */
+import { mkdtemp, open, rm, statfs } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { formatBytes } from "../../format/bytes.ts";
+import { compressionOf } from "../../model/images/compression.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+
+const spoolBytesMax = 64_000_000_000;
+/** Maximum fraction of the free disk space to use, because other processes write there too. */
+const shareMax = 0.9;
+const tarHeaderBytes = 512;
+const diskSpaceHint =
+  "give the path of the archive on the agent's machine instead, or set TMPDIR to a directory with more free space";
+
+/** A temporary file, which is deleted on disposal. */
+export interface Spooled extends AsyncDisposable {
+  readonly path: string;
+}
+
+/**
+ * Writes the chunks to a temporary file. `label` is the archive's name in error messages. Errors from
+ * `chunks` are rethrown unchanged.
+ */
+export async function spool(chunks: AsyncIterable<Uint8Array>, label: string): Promise<Spooled> {
+  const notWritten = (error: unknown): never => {
+    if (!(error instanceof Error && "syscall" in error)) throw error;
+    const message = `${label} could not be written to ${tmpdir()}: ${error.message}`;
+    throw new ProblemError({ code: "internal", message, next: diskSpaceHint }, { cause: error });
+  };
+  const directory = await mkdtemp(join(tmpdir(), "muster-load-")).catch(notWritten);
+  const remove = (): Promise<void> => rm(directory, { recursive: true, force: true });
+  const path = join(directory, "archive.tar");
+  try {
+    const { bavail, bsize } = await statfs(directory);
+    const bytesMax = Math.min(spoolBytesMax, bavail * bsize * shareMax);
+    await using file = await open(path, "wx", 0o600);
+    for await (const piece of checked(chunks, bytesMax, label)) await file.appendFile(piece);
+  } catch (error) {
+    await remove();
+    notWritten(error);
+  }
+  return { path, [Symbol.asyncDispose]: remove };
+}
+
+/**
+ * Passes the chunks through, and throws ProblemError as soon as the data is too long or not an archive. Input
+ * shorter than a tar header is left for the agent to reject.
+ */
+export async function* checked(
+  chunks: AsyncIterable<Uint8Array>,
+  bytesMax: number,
+  label: string,
+): AsyncGenerator<Uint8Array> {
+  let first = Buffer.alloc(0);
+  let bytes = 0;
+  for await (const piece of chunks) {
+    if (first.length < tarHeaderBytes) {
+      first = Buffer.concat([first, piece.subarray(0, tarHeaderBytes)]);
+      if (first.length >= tarHeaderBytes && !beginsArchive(first))
+        throw new ProblemError({
+          code: "invalid-request",
+          message: `${label} is not an image archive: it is neither a tar file nor a compressed file`,
+          next: "pipe in the output of docker save or muster image save",
+        });
+    }
+    bytes += piece.length;
+    if (bytes > bytesMax)
+      throw new ProblemError({
+        code: "invalid-request",
+        message: `${label} exceeds the ${formatBytes(Math.floor(bytesMax))} that it may use in ${tmpdir()}`,
+        next: diskSpaceHint,
+      });
+    yield piece;
+  }
+}
+
+/** Every kind of tar header has its checksum in octal digits at byte 148. */
+function beginsArchive(first: Buffer): boolean {
+  return (
+    compressionOf(first) !== undefined ||
+    /^ *[0-7]+ +$/.test(first.toString("latin1", 148, 156).replaceAll("\0", " "))
+  );
+}

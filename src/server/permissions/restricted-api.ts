@@ -1,0 +1,370 @@
+/**
+ * Wraps the node API with one caller's permissions. An endpoint's `needs` checks the caller's role and the
+ * namespace in the path, and this file makes all other authorization decisions. Every method is listed
+ * explicitly, so that a new method does not compile until its access is decided.
+ * Afterwards, `redact.ts` removes passwords and the names of other namespaces from all responses.
+ */
+import type { ContainersApi } from "../../api/containers.ts";
+import type { DeploymentKey, DeploymentsApi } from "../../api/deployments.ts";
+import type { FleetApi } from "../../api/fleet.ts";
+import type { WatchApi } from "../../api/watch.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import { hasNamespace, hasRole, isAllowed, type Caller, type Need } from "../../model/permissions/caller.ts";
+import { unknownReachProblem, viewProblem, type Confinement } from "../../model/permissions/confinement.ts";
+import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { constraintParts } from "../../model/scheduling/constraints.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import type { WatchLine } from "../../model/watch/stream.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { namespacesOfTrace } from "../../node/network/trace/traces.ts";
+import type { NodeApi } from "../../node/node-api.ts";
+import { ownLines, refuseScaleWithoutQuota } from "./programs.ts";
+import { redacted } from "./redact.ts";
+import { refusalFor, requirePermission } from "./forbidden-errors.ts";
+import { isImageOf, inCallerNamespaces, filterMetrics, filterNetwork } from "./namespace-filters.ts";
+import { storesFor } from "./stores.ts";
+import { refuseNewWildcards } from "./wildcards.ts";
+
+const confined: Confinement = { isConfined: true };
+
+export function apiFor(api: NodeApi, caller: Caller): NodeApi {
+  if (hasRole(caller, "operator")) return api;
+  const deployments = deploymentsFor(api, caller);
+  const refuse = operatorsOnly(caller);
+  return {
+    access: {
+      list: refuse,
+      revokedNames: refuse,
+      add: refuse,
+      remove: refuse,
+      current: refuse,
+      hasCaughtUp: refuse,
+      listen: refuse,
+    },
+    programs: { serveWith: refuse },
+    problems: {
+      report: (replica, report) =>
+        replica === caller.program ? api.problems.report(replica, report) : refuse(),
+    },
+    gauges: {
+      report: (replica, gauges) =>
+        replica === caller.program ? api.gauges.report(replica, gauges) : refuse(),
+    },
+    deployments,
+    containers: containersFor(api.containers, caller),
+    fleet: fleetFor(api.fleet, caller),
+    network: networkFor(api.network, caller),
+    namespaces: {
+      list: async () => (await api.namespaces.list()).filter(({ name }) => hasNamespace(caller, name)),
+      set: refuse,
+    },
+    quotas: {
+      namespaces: async () =>
+        (await api.quotas.namespaces()).filter(({ name }) => hasNamespace(caller, name)),
+      of: refuse,
+      wildcards: refuse,
+      plan: (namespace, intent) => withCallerErrors(caller, api.quotas.plan(namespace, intent)),
+      set: refuse,
+    },
+    configs: configsFor(api.configs, caller),
+    images: imagesFor(api.images, deployments, caller),
+    volumes: volumesFor(api.volumes, deployments, caller),
+    moves: movesFor(api.moves, deployments, caller),
+    stores: storesFor(api, caller),
+    watch: watchFor(api.watch, caller),
+  };
+}
+
+function watchFor(api: WatchApi, caller: Caller): WatchApi {
+  async function* filtered(
+    batches: AsyncIterable<readonly WatchLine[]>,
+  ): AsyncGenerator<readonly WatchLine[]> {
+    for await (const lines of batches) yield isSelfOnly(caller) ? ownLines(caller, lines) : lines;
+  }
+  return {
+    open(query) {
+      requirePermission(caller, "look", query.namespace);
+      const { namespaces: within } = caller;
+      const opened = api.open(within === undefined ? query : { ...query, within });
+      return opened.ok ? ok(filtered(opened.value)) : opened;
+    },
+    // The endpoint already limits a caller to its own program. A deployment that names a program shares its
+    // routes with it, across namespaces.
+    routes: (query) => api.routes(query),
+    ack: (n, program) => api.ack(n, program),
+  };
+}
+
+function operatorsOnly(caller: Caller): () => never {
+  return () => {
+    throw new ProblemError(
+      refusalFor(caller, { code: "forbidden", message: "this requires the operator role" }),
+    );
+  };
+}
+
+/**
+ * Rewrites an error outcome for this caller. Sessions send the error themselves, so it must be redacted here.
+ */
+async function withCallerErrors<T>(
+  caller: Caller,
+  pending: Promise<Outcome<T, Problem>>,
+): Promise<Outcome<T, Problem>> {
+  const outcome = await pending;
+  return outcome.ok ? outcome : refused(refusalFor(caller, redacted(caller, outcome.error)));
+}
+
+function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): DeploymentsApi {
+  const written = <T extends object>(pending: Promise<Outcome<T, Problem>>) =>
+    withCallerErrors(caller, pending);
+  /**
+   * Rejects references to namespaces that the caller may not use: waiting for a deployment reveals its state,
+   * and anti-affinity takes machines away from it. References that an operator added earlier may stay.
+   */
+  const checkForeignReferences = async (spec: DeploymentSpec): Promise<void> => {
+    const beyond = referencesOf(spec).filter(({ name, need }) => !isAllowed(caller, need, namespaceOf(name)));
+    if (beyond.length === 0) return;
+    const held = await api.inspect(spec);
+    const had = held.ok ? referencesOf(held.value.spec) : [];
+    const added = beyond.find(({ name, need }) => !had.some((one) => one.name === name && one.need === need));
+    if (added !== undefined) requirePermission(caller, "change", namespaceOf(added.name));
+  };
+  return {
+    async declare(spec, options) {
+      await checkForeignReferences(spec);
+      await refuseNewWildcards({ deployments: api, quotas }, spec);
+      return written(api.declare(spec, { ...options, ...confined }));
+    },
+    async sealed(spec) {
+      await checkForeignReferences(spec);
+      await refuseNewWildcards({ deployments: api, quotas }, spec);
+      return withCallerErrors(caller, api.sealed(spec, confined));
+    },
+    // Only operators may change a program's deployment, but the program may scale and restart itself, because
+    // neither changes what it runs.
+    async scale(key, replicas, options) {
+      if (!isOwn(caller, key)) return written(api.scale(key, replicas, { ...options, ...confined }));
+      if ((await quotas.of(key.namespace)) === undefined) refuseScaleWithoutQuota(caller, key.namespace);
+      return written(api.scale(key, replicas, options));
+    },
+    restart(key, options) {
+      // Pins would let the program choose another image.
+      const { pins: _pins, ...unpinned } = options;
+      return written(api.restart(key, isOwn(caller, key) ? unpinned : { ...options, ...confined }));
+    },
+    steer: (key, change, options) => written(api.steer(key, change, { ...options, ...confined })),
+    runs: (key) => withCallerErrors(caller, api.runs(key)),
+    steerRun: (key, change, options) => written(api.steerRun(key, change, { ...options, ...confined })),
+    recover: (key, mayRunTwice) => written(api.recover(key, mayRunTwice, confined)),
+    delete: (key, options) => written(api.delete(key, { ...options, ...confined })),
+    forgetData: (key, node, options) =>
+      withCallerErrors(caller, api.forgetData(key, node, { ...options, ...confined })),
+    tags: (references) => api.tags(references),
+    async list(namespace) {
+      requirePermission(caller, "look", namespace);
+      const pending = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
+      const views = await Promise.all(pending.map((one) => api.list(one)));
+      return views.flat().filter((view) => !isSelfOnly(caller) || isOwn(caller, view));
+    },
+    find: (key) => withCallerErrors(caller, api.find(key)),
+    inspect: (key) => withCallerErrors(caller, api.inspect(key)),
+    cohort: (key) => api.cohort(key),
+    events: (key, query) => withCallerErrors(caller, api.events(key, query)),
+  };
+}
+
+/**
+ * Returns the deployments that a spec waits for or uses in placement constraints, each with the permission
+ * required in its namespace.
+ */
+function referencesOf(spec: DeploymentSpec): readonly { readonly name: string; readonly need: Need }[] {
+  const { after = {}, place: { on = [], prefer = [] } = {} } = spec;
+  const placedBy = [...on, ...prefer].flatMap((constraint) => {
+    const parts = constraintParts(constraint);
+    if (parts?.name !== "runs" || parts.value === undefined) return [];
+    const keepsOff = on.includes(constraint) && !parts.isWanted;
+    return [{ name: parts.value, need: keepsOff ? "change" : "look" } as const];
+  });
+  return [...Object.keys(after).map((name) => ({ name, need: "look" }) as const), ...placedBy];
+}
+
+function namespaceOf(deployment: string): string {
+  return deployment.split("/", 1)[0] ?? "";
+}
+
+function containersFor(api: ContainersApi, caller: Caller): ContainersApi {
+  return {
+    logs: (key, query) => withCallerErrors(caller, api.logs(key, query)),
+    exec: (key, choice, request) => withCallerErrors(caller, api.exec(key, choice, request, confined)),
+    attach: (key, choice, terminal) => withCallerErrors(caller, api.attach(key, choice, terminal, confined)),
+    forward: (key, choice, port) => withCallerErrors(caller, api.forward(key, choice, port, confined)),
+    copyOut: (key, choice, path) => withCallerErrors(caller, api.copyOut(key, choice, path, confined)),
+    copyIn: (key, choice, copy) => withCallerErrors(caller, api.copyIn(key, choice, copy, confined)),
+    restart: (key, replica, container) =>
+      withCallerErrors(caller, api.restart(key, replica, container, isOwn(caller, key) ? {} : confined)),
+    async usage(scope) {
+      const { nodes, ...rest } = await api.usage(scope);
+      return {
+        ...rest,
+        nodes: nodes.map((node) => ({ ...node, containers: inCallerNamespaces(caller, node.containers) })),
+      };
+    },
+    async pastUsage(query) {
+      requirePermission(caller, "look", query.namespace);
+      return api.pastUsage(query, caller.namespaces);
+    },
+  };
+}
+
+/**
+ * Every caller sees the machines and their totals, because those explain why a replica cannot be scheduled.
+ */
+function fleetFor(api: FleetApi, caller: Caller): FleetApi {
+  const refuse = operatorsOnly(caller);
+  return {
+    status: () => api.status(),
+    nodes: () => api.nodes(),
+    metrics: async () => (await api.metrics()).map((family) => filterMetrics(caller, family)),
+    targets: refuse,
+    async promises(scope) {
+      const { promises, ...rest } = await api.promises(scope);
+      return { ...rest, promises: inCallerNamespaces(caller, promises) };
+    },
+    invite: refuse,
+    invites: { list: refuse, revoke: refuse },
+    availabilities: { set: refuse },
+    marks: { change: refuse },
+    forget: refuse,
+    down: refuse,
+  };
+}
+
+function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"] {
+  return {
+    view: async (scope) => filterNetwork(caller, await api.view(scope)),
+    async resolve(query, from) {
+      requirePermission(caller, "look", from);
+      const found = await api.resolve(query, from);
+      const isShown = found.ok
+        ? hasNamespace(caller, found.value.namespace)
+        : found.error.code !== "not-found";
+      if (isShown || caller.namespaces === undefined) return found;
+      // A name in another namespace gets the same response as a name that does not exist.
+      return refused({
+        code: "not-found",
+        message: `no deployment of ${caller.namespaces.join(", ")} has the name ${query} for replicas of ${from}`,
+        ...advise`${{ kind: "list-deployments" }} lists the deployments`,
+      });
+    },
+    trace(request) {
+      for (const namespace of namespacesOfTrace(request)) requirePermission(caller, "look", namespace);
+      return withCallerErrors(caller, api.trace(request));
+    },
+  };
+}
+
+function configsFor(api: NodeApi["configs"], caller: Caller): NodeApi["configs"] {
+  return {
+    list: (kind, namespace) => withCallerErrors(caller, api.list(kind, namespace)),
+    history: (key) => withCallerErrors(caller, api.history(key)),
+    content: (key, version) => withCallerErrors(caller, api.content(key, version)),
+    set: (key, given, options) => withCallerErrors(caller, api.set(key, given, { ...options, ...confined })),
+    undo: (key, to, options) => withCallerErrors(caller, api.undo(key, to, { ...options, ...confined })),
+    remove: (key) => withCallerErrors(caller, api.remove(key, confined)),
+  };
+}
+
+function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: Caller): NodeApi["images"] {
+  const refuse = operatorsOnly(caller);
+  const ownImages = async (): Promise<(reference: string) => boolean> => {
+    if (caller.namespaces === undefined) return () => true;
+    const own = (await deployments.list(undefined)).filter(isKnown);
+    return (reference) => isImageOf(own, reference);
+  };
+  return {
+    async list() {
+      const [images, isNamed] = await Promise.all([api.list(), ownImages()]);
+      return images.filter(({ reference }) => isNamed(reference));
+    },
+    async inspect(reference) {
+      if ((await ownImages())(reference)) return api.inspect(reference);
+      throw new ProblemError({
+        code: "not-found",
+        message: `no deployment of ${caller.namespaces?.join(", ")} uses the image ${reference}`,
+        ...advise`${{ kind: "list-images" }} lists the images that you may see`,
+      });
+    },
+    // An editor may run any image.
+    exposedPorts: (reference) => api.exposedPorts(reference),
+    ...{ pull: refuse, remove: refuse, prune: refuse, load: refuse, save: refuse, push: refuse },
+  };
+}
+
+function volumesFor(
+  api: NodeApi["volumes"],
+  deployments: DeploymentsApi,
+  caller: Caller,
+): NodeApi["volumes"] {
+  const removal =
+    (method: "remove" | "removeOld"): NodeApi["volumes"]["remove"] =>
+    async (key, volume) => {
+      const { namespace, name } = key;
+      requirePermission(caller, "change", namespace);
+      const problem = name === undefined ? undefined : await ownerProblem(deployments, { namespace, name });
+      if (problem !== undefined) throw new ProblemError(refusalFor(caller, problem));
+      return api[method](key, volume);
+    };
+  return {
+    list: async () => inCallerNamespaces(caller, await api.list()),
+    async listAll() {
+      const { nodes, ...rest } = await api.listAll();
+      const filtered = nodes.map(({ volumes, oldCopies: all = [], ...node }) => {
+        const oldCopies = inCallerNamespaces(caller, all);
+        return {
+          ...node,
+          volumes: inCallerNamespaces(caller, volumes),
+          ...(oldCopies.length === 0 ? {} : { oldCopies }),
+        };
+      });
+      return { ...rest, nodes: filtered };
+    },
+    remove: removal("remove"),
+    removeOld: removal("removeOld"),
+  };
+}
+
+function movesFor(api: NodeApi["moves"], deployments: DeploymentsApi, caller: Caller): NodeApi["moves"] {
+  const list: NodeApi["moves"]["list"] = async (from) => {
+    const { moves, ...rest } = await api.list(from);
+    return { ...rest, moves: inCallerNamespaces(caller, moves) };
+  };
+  return {
+    list,
+    begin(request, asker) {
+      requirePermission(caller, "change", request.namespace);
+      return withCallerErrors(caller, api.begin(request, { ...asker, ...confined }));
+    },
+    async cancel(move, asker) {
+      const own = (await list(move.from)).moves.find(({ id }) => id === move.id);
+      if (own === undefined) return refused({ code: "not-found", message: `there is no move ${move.id}` });
+      requirePermission(caller, "change", own.namespace);
+      for (const { name } of own.deployments) {
+        const problem = await ownerProblem(deployments, { namespace: own.namespace, name });
+        if (problem !== undefined) return refused(refusalFor(caller, problem));
+      }
+      return withCallerErrors(caller, api.cancel(move, { ...asker, ...confined }));
+    },
+  };
+}
+
+/**
+ * Returns the reason why only an operator may change this deployment's volumes, or undefined if there is
+ * none.
+ */
+async function ownerProblem(deployments: DeploymentsApi, key: DeploymentKey): Promise<Problem | undefined> {
+  const owner = await deployments.inspect(key);
+  if (!owner.ok && owner.error.code === "not-found") return undefined;
+  return owner.ok ? viewProblem(owner.value) : unknownReachProblem(deploymentName(key));
+}

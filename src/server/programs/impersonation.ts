@@ -1,0 +1,123 @@
+/**
+ * Impersonation: a program with `api: fleet` makes requests on behalf of users, identified by account name or
+ * token.
+ * One connection carries the requests of several users, so a loss of permissions aborts individual requests
+ * and leaves the connection open.
+ */
+import { timingSafeEqual } from "node:crypto";
+import type { AccessApi } from "../../api/access.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { accountPattern, formatCaller, covers, type Grant } from "../../model/permissions/access.ts";
+import type { Caller } from "../../model/permissions/caller.ts";
+import { tokenHeader, unknownTokenProblem } from "../../model/permissions/token.ts";
+import { sha256Hex } from "../../wire/digest.ts";
+import { asHeader } from "../http/requests.ts";
+
+export type KnownAccess = Pick<AccessApi, "current" | "hasCaughtUp">;
+
+export class Impersonation {
+  readonly #program: Caller;
+  readonly #access: KnownAccess;
+  /** By user name, the widest grant under which a stream or session may have been authorized. */
+  readonly #authorized = new Map<string, { grant: Grant; readonly withdrawn: AbortController }>();
+
+  constructor(program: Caller, access: KnownAccess) {
+    this.#program = program;
+    this.#access = access;
+  }
+
+  /**
+   * Returns the impersonated user, or the program itself if the headers name no user. Throws ProblemError.
+   */
+  callerOf(headers: Headers): Caller {
+    const grant = this.#program.program?.api === "fleet" ? this.#grantOf(headers) : undefined;
+    if (grant === undefined) return this.#program;
+    const { name, role, namespaces } = grant;
+    if (!this.#authorized.has(name)) this.#authorized.set(name, { grant, withdrawn: new AbortController() });
+    return { name, role, ...(namespaces === undefined ? {} : { namespaces }), through: this.#program.name };
+  }
+
+  /**
+   * Returns a signal that aborts with a ProblemError when this caller's permissions are narrowed or revoked.
+   */
+  revocationSignalOf({ name, through }: Caller): AbortSignal | undefined {
+    return through === undefined ? undefined : this.#authorized.get(name)?.withdrawn.signal;
+  }
+
+  accessChanged(): void {
+    const grants = new Map(this.#access.current().map((grant) => [grant.name, grant]));
+    for (const [name, one] of this.#authorized) {
+      const now = grants.get(name);
+      const isSameHolder = now !== undefined && now.token?.sha256 === one.grant.token?.sha256;
+      if (isSameHolder && covers(now, one.grant)) {
+        one.grant = now;
+        continue;
+      }
+      this.#authorized.delete(name);
+      one.withdrawn.abort(
+        new ProblemError(
+          isSameHolder || one.grant.token === undefined
+            ? {
+                code: "forbidden",
+                message: `the access of ${name} was ${isSameHolder ? "narrowed" : "revoked"} during the request`,
+                next: "muster whoami shows the remaining permissions",
+              }
+            : unknownTokenProblem,
+        ),
+      );
+    }
+  }
+
+  #grantOf(headers: Headers): Grant | undefined {
+    const [name, token] = [headers.get(asHeader), headers.get(tokenHeader)];
+    // Do not report a valid token as unknown. The client would give up, although another machine accepts the
+    // token.
+    if ((name ?? token) !== null && !this.#access.hasCaughtUp())
+      throw new ProblemError({
+        code: "stopping",
+        message: "this agent has just started and has not loaded the access grants yet",
+        next: "retry in a few seconds",
+      });
+    if (token === null) return name === null ? undefined : this.#accountGrant(name);
+    if (name === null) return this.#tokenGrant(token);
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `send ${asHeader} or ${tokenHeader}, not both`,
+    });
+  }
+
+  #accountGrant(name: string): Grant {
+    if (!accountPattern.test(name))
+      throw new ProblemError({ code: "invalid-request", message: `${asHeader} must name exactly one user` });
+    const grant = this.#access.current().find((one) => one.name === name);
+    if (grant !== undefined && grant.token === undefined) return grant;
+    const asks = `${formatCaller(this.#program)} and acts for ${name}`;
+    throw new ProblemError(
+      grant === undefined
+        ? {
+            code: "forbidden",
+            message: `${asks}, who has no access`,
+            ...advise`an operator can run: ${{ kind: "grant-access", name, role: "viewer" }}`,
+          }
+        : {
+            code: "forbidden",
+            message: `${asks}, who has access only by a token`,
+            next: `send it as ${tokenHeader}`,
+          },
+    );
+  }
+
+  /**
+   * Returns the token's grant. Compares against every digest in constant time, so the duration depends only
+   * on the number of grants.
+   */
+  #tokenGrant(token: string): Grant {
+    const shown = Buffer.from(sha256Hex(token));
+    const [grant] = this.#access
+      .current()
+      .filter((one) => one.token !== undefined && timingSafeEqual(shown, Buffer.from(one.token.sha256)));
+    if (grant === undefined) throw new ProblemError(unknownTokenProblem);
+    return grant;
+  }
+}

@@ -1,0 +1,42 @@
+/** Idempotency keys for writes. A client that got no response can safely retry with the same key. */
+import type { WriteOptions } from "../../api/writes.ts";
+import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { sha256Hex } from "../../wire/digest.ts";
+import type { HeaderDoc } from "../http/endpoint.ts";
+
+const scopedIdDigits = 32;
+
+export const idempotent: HeaderDoc = {
+  name: "Idempotency-Key",
+  description:
+    "1 to 64 printable ASCII characters. A retry with the same key does not apply the change twice.",
+};
+
+/**
+ * Returns the options for a write to a deployment's log. Writes by root carry no name, and the history shows
+ * them as "user".
+ */
+export function writeOptions(call: {
+  readonly caller: Caller;
+  readonly headers: Headers;
+  readonly isGivenUp: () => Promise<boolean>;
+}): WriteOptions {
+  const { caller, headers, isGivenUp } = call;
+  const key = requestIdOf(headers);
+  if (caller.name === rootCaller.name) return { requestId: key, isGivenUp };
+  // A cohort ignores a request id that it has seen before, so scope the key to the caller. It then cannot
+  // collide with another caller's key or one of the agent's own.
+  const requestId = sha256Hex(`${caller.name} ${key}`).slice(0, scopedIdDigits);
+  return { requestId, isGivenUp, by: caller.name };
+}
+
+function requestIdOf(headers: Headers): string {
+  const id = headers.get("idempotency-key");
+  if (id === null) return Bun.randomUUIDv7();
+  if (/^[\x21-\x7e]{1,64}$/.test(id)) return id;
+  throw new ProblemError({
+    code: "invalid-request",
+    message: "Idempotency-Key must be 1 to 64 printable ASCII characters",
+  });
+}

@@ -1,0 +1,43 @@
+/** Schema of the `job` field of a resolved spec, with the same rules as in manifests. */
+import * as v from "valibot";
+import {
+  completionsMax,
+  jobDefaults,
+  overlaps,
+  parallelMax,
+  restartOfJob,
+  triesMax,
+  type JobSpec,
+} from "../../model/jobs/job.ts";
+import type { FieldsOf } from "../../wire/template.ts";
+import { closedObject } from "../../manifest/validation/check.ts";
+import { formatPath } from "../../manifest/field-path.ts";
+import {
+  jobConflicts,
+  jobSpanMsMax,
+  jobSpanMsMin,
+  parseScheduleText,
+  parseTimeZone,
+} from "../../manifest/schemas/job-schema.ts";
+import { choice } from "../../manifest/schemas/text-schemas.ts";
+import { integerInRange } from "./body-values.ts";
+import { parsed } from "./template-body.ts";
+
+export const jobSchema = closedObject({
+  schedule: v.exactOptional(parsed(parseScheduleText)),
+  timeZone: v.optional(parsed(parseTimeZone), jobDefaults.timeZone),
+  tries: v.optional(integerInRange(1, triesMax), jobDefaults.tries),
+  timeLimitMs: v.exactOptional(integerInRange(jobSpanMsMin, jobSpanMsMax)),
+  overlap: v.optional(choice(overlaps), jobDefaults.overlap),
+  startWithinMs: v.exactOptional(integerInRange(jobSpanMsMin, jobSpanMsMax)),
+  completions: v.optional(integerInRange(1, completionsMax), jobDefaults.completions),
+  parallel: v.optional(integerInRange(1, parallelMax), jobDefaults.parallel),
+} satisfies FieldsOf<JobSpec>);
+
+export function jobValidationErrors(spec: Parameters<typeof jobConflicts>[0]): readonly string[] {
+  const { job, template } = spec;
+  const faults = jobConflicts(spec).map(({ path, message }) => `${formatPath(path)} ${message}`);
+  return job === undefined || template.restart === restartOfJob(job)
+    ? faults
+    : [...faults, `template.restart must be ${restartOfJob(job)} for a job with tries set to ${job.tries}`];
+}

@@ -1,0 +1,434 @@
+/** Schemas for request bodies and query strings, and the validation that runs before any handler. */
+import { programsBody } from "../../manifest/schemas/programs-schema.ts";
+import * as v from "valibot";
+import { pastSteps } from "../../model/usage/past-usage.ts";
+import { availabilities } from "../../model/fleet/member.ts";
+import { milestones, prerequisitesMax, type Prerequisites } from "../../model/deployment/start-order.ts";
+import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
+import { tagsPerRequestMax } from "../../model/images/pin.ts";
+import { constraintsMax, priorities } from "../../model/scheduling/constraints.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { Demand, Intent } from "../../model/quota/quota.ts";
+import { aliasesMax, callersMax } from "../../model/network/reach.ts";
+import { protocols, pullPolicies, replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { failureActions, updateOrders } from "../../model/deployment/update-policy.ts";
+import { inviteTtlMsMax, inviteTtlMsMin } from "../../node/identity/invite.ts";
+import { closedObject } from "../../manifest/validation/check.ts";
+import { checkDocument } from "../../manifest/validation/errors.ts";
+import { limitFieldsOf, quotaFieldsOf } from "../../wire/quota.ts";
+import type { Checked, FieldsOf } from "../../wire/template.ts";
+import { namePattern, spanMsMax, specBytesMax } from "../../manifest/values/fields.ts";
+import { fullNamePattern } from "../../manifest/schemas/after-schema.ts";
+import { parseConstraint, parseTaint } from "../../manifest/schemas/place-schema.ts";
+import { parseAlias, parseCaller } from "../../manifest/values/alias-and-allow.ts";
+import { formatPath, reservedKeys, type PathKey } from "../../manifest/field-path.ts";
+import { canonicalSpec } from "../../manifest/tables/spec-fields.ts";
+import { canonicalUpdate, orderConflict } from "../../manifest/schemas/update-schema.ts";
+import { choice as choiceOf, expected, listOf } from "../../manifest/schemas/text-schemas.ts";
+import { isFreeLabel, labelValuePattern, taintPattern } from "../../manifest/values/labels-and-taints.ts";
+import { flag, text, texts, integerInRange } from "./body-values.ts";
+import { jobValidationErrors, jobSchema } from "./job-body.ts";
+import { parsed, templateSchema } from "./template-body.ts";
+import { cpuPercentMax, scaleConflict } from "../../model/deployment/autoscaling.ts";
+
+/** Maximum body size, in bytes. */
+export const bodyBytesMax = 2 * specBytesMax;
+
+export const nameSchema = v.pipe(v.string(expected("a name")), v.regex(namePattern, expected("a DNS label")));
+
+const callersSchema: Checked<readonly string[]> = listOf(
+  'a list such as ["shop/web"]',
+  parsed(parseCaller),
+  callersMax,
+);
+const aliasesSchema: Checked<readonly string[]> = listOf(
+  'a list such as ["my_db"]',
+  parsed(parseAlias),
+  aliasesMax,
+);
+
+const constraintsSchema = listOf('a list such as ["disk=ssd"]', parsed(parseConstraint), constraintsMax);
+const placeSchema = closedObject({
+  on: v.optional(constraintsSchema, []),
+  prefer: v.optional(constraintsSchema, []),
+  tolerate: v.optional(listOf('a list such as ["gpu"]', parsed(parseTaint), constraintsMax), []),
+  perNode: v.exactOptional(integerInRange(1, replicasMax)),
+  everywhere: v.exactOptional(flag),
+  priority: v.exactOptional(choiceOf(priorities)),
+});
+
+export const prerequisitesSchema: Checked<Prerequisites> = v.pipe(
+  v.record(
+    v.pipe(
+      v.string(expected("a deployment")),
+      v.regex(fullNamePattern, expected("a deployment such as shop/db")),
+    ),
+    choiceOf(milestones),
+    expected("a map of deployments"),
+  ),
+  v.check(
+    (after) => Object.keys(after).length <= prerequisitesMax,
+    `more than ${prerequisitesMax} deployments`,
+  ),
+);
+
+const updateSchema = closedObject({
+  parallel: v.exactOptional(integerInRange(1, replicasMax)),
+  watchMs: v.exactOptional(integerInRange(0, spanMsMax)),
+  readyWithinMs: v.exactOptional(integerInRange(0, spanMsMax)),
+  order: v.exactOptional(choiceOf(updateOrders)),
+  onFailure: v.exactOptional(choiceOf(failureActions)),
+});
+
+/** A resolved spec, as `inspect` shows it. */
+export const specSchema = v.pipe(
+  closedObject({
+    namespace: nameSchema,
+    name: nameSchema,
+    replicas: integerInRange(0, replicasMax),
+    template: templateSchema,
+    scale: v.exactOptional(
+      closedObject({
+        min: integerInRange(1, replicasMax),
+        max: integerInRange(1, replicasMax),
+        cpuPercent: integerInRange(1, cpuPercentMax),
+      }),
+    ),
+    allow: v.exactOptional(callersSchema),
+    private: v.exactOptional(flag),
+    aliases: v.exactOptional(aliasesSchema),
+    programs: v.exactOptional(programsBody),
+    application: v.exactOptional(nameSchema),
+    after: v.exactOptional(prerequisitesSchema),
+    update: v.exactOptional(updateSchema),
+    place: v.exactOptional(placeSchema),
+    job: v.exactOptional(jobSchema),
+    guarantee: v.exactOptional(choiceOf(guarantees)),
+  } satisfies FieldsOf<DeploymentSpec>),
+  v.check(
+    (spec) => Buffer.byteLength(JSON.stringify(spec)) <= specBytesMax,
+    `the spec is larger than ${specBytesMax / 1024} KiB`,
+  ),
+  v.rawCheck(({ dataset, addIssue }) => {
+    const conflict = dataset.typed ? orderConflict(dataset.value, dataset.value.template) : undefined;
+    if (conflict !== undefined) addIssue({ message: `update.order ${conflict}` });
+    for (const message of dataset.typed ? jobValidationErrors(dataset.value) : []) addIssue({ message });
+  }),
+  v.rawCheck(({ dataset, addIssue }) => {
+    const conflict = dataset.typed ? scaleConflict(dataset.value) : undefined;
+    if (conflict !== undefined) addIssue({ message: `scale ${conflict}` });
+  }),
+  v.transform(({ private: isPrivate, update = {}, guarantee, ...spec }) =>
+    canonicalSpec({
+      ...spec,
+      ...(isPrivate === true ? { private: isPrivate } : {}),
+      ...canonicalUpdate(update),
+      ...canonicalGuarantee(guarantee),
+    }),
+  ),
+);
+
+export const scaleSchema = closedObject({ replicas: integerInRange(0, replicasMax) });
+export const recoverySchema = closedObject({ mayRunTwice: v.optional(flag, false) });
+/** A union, because only `undo` has a version. */
+export const rolloutSchema = v.union(
+  [
+    closedObject({
+      kind: v.literal("undo"),
+      to: v.exactOptional(integerInRange(1, Number.MAX_SAFE_INTEGER)),
+    }),
+    closedObject({ kind: v.literal("pause") }),
+    closedObject({ kind: v.literal("resume") }),
+  ],
+  expected('{"kind": "undo"} with an optional version in `to`, {"kind": "pause"} or {"kind": "resume"}'),
+);
+export const inviteSchema = closedObject({
+  ttlMs: integerInRange(inviteTtlMsMin, inviteTtlMsMax),
+  once: v.exactOptional(flag),
+});
+/** An invite id or a prefix of one. */
+export const inviteQuery = closedObject({
+  invite: v.pipe(text, v.regex(/^[0-9a-f]{4,32}$/, expected("4 to 32 hex digits"))),
+});
+export const downSchema = closedObject({
+  keep: v.optional(flag, false),
+  /** The client omits this field unless it is true, because an outdated agent refuses it. */
+  force: v.exactOptional(flag),
+  halt: v.exactOptional(flag),
+});
+
+const terminal = v.exactOptional(
+  closedObject({ columns: integerInRange(1, 65_535), rows: integerInRange(1, 65_535) }),
+);
+
+/** The first message of an exec session. */
+export const execSchema = closedObject({
+  args: v.pipe(texts, v.minLength(1, "expected a command")),
+  env: v.optional(texts, []),
+  terminal,
+  user: v.exactOptional(text),
+  workingDirectory: v.exactOptional(text),
+});
+
+/** The first message of a port-forward session. */
+export const forwardSchema = closedObject({});
+
+/** The first message of an attach session. */
+export const attachSchema = closedObject({ terminal });
+
+export const queryCount = v.pipe(
+  v.string(),
+  v.regex(/^\d{1,15}$/, expected("a whole number")),
+  v.transform(Number),
+);
+export const queryFlag = v.pipe(
+  v.picklist(["true", "false"], expected("true or false")),
+  v.transform((value) => value === "true"),
+);
+
+export const noQuery = closedObject({});
+export const listQuery = closedObject({ namespace: v.exactOptional(nameSchema) });
+/** A node name or a prefix of a node id. */
+export const nodeText = v.pipe(text, v.minLength(1), v.maxLength(253));
+export const nodeQuery = closedObject({ node: nodeText });
+export const forgetQuery = closedObject({ node: nodeText, force: v.optional(queryFlag, "false") });
+const scope = v.optional(v.picklist(["fleet", "node"], expected("fleet or node")), "fleet");
+export const scopeQuery = closedObject({ scope });
+const someSteps = expected(`1 to ${pastSteps}`);
+export const pastUsageQuery = closedObject({
+  scope,
+  namespace: v.exactOptional(nameSchema),
+  name: v.exactOptional(nameSchema),
+  steps: v.exactOptional(v.pipe(queryCount, v.minValue(1, someSteps), v.maxValue(pastSteps, someSteps))),
+  containers: v.exactOptional(queryFlag),
+});
+export const availabilityBody = closedObject({
+  node: nodeText,
+  availability: v.picklist(availabilities, expected(availabilities.join(", "))),
+});
+const taintText = v.pipe(v.string(), v.regex(taintPattern, expected("a word such as gpu")));
+/** Labels and taints that the body does not mention are left unchanged. */
+export const marksBody = closedObject({
+  node: nodeText,
+  labels: v.optional(
+    v.record(
+      v.pipe(v.string(), v.check(isFreeLabel, expected("a label that users may set"))),
+      v.nullable(v.pipe(v.string(), v.regex(labelValuePattern, expected("a value such as ssd, or null")))),
+    ),
+    {},
+  ),
+  taints: v.optional(v.record(taintText, flag), {}),
+});
+const amount = integerInRange(0, Number.MAX_SAFE_INTEGER);
+const quotaSchema = closedObject(quotaFieldsOf(amount));
+export const namespaceSchema = v.pipe(
+  closedObject({ name: nameSchema, isOpen: v.exactOptional(flag), quota: v.exactOptional(quotaSchema) }),
+  v.check(
+    ({ isOpen, quota }) => (isOpen === undefined) !== (quota === undefined),
+    "expected either isOpen or quota",
+  ),
+);
+const demandSchema = v.pipe(
+  closedObject({
+    name: nameSchema,
+    replicas: integerInRange(0, replicasMax),
+    limits: closedObject(limitFieldsOf(amount)),
+    place: v.exactOptional(placeSchema),
+  }),
+  v.transform(({ place, ...demand }): Demand =>
+    place?.everywhere === true ? { ...demand, place: { ...place, everywhere: true } } : demand,
+  ),
+);
+export const intentSchema: Checked<Intent> = closedObject({
+  declared: v.array(demandSchema, expected("a list of deployments")),
+  deleted: v.optional(v.array(nameSchema, expected("a list of names")), []),
+});
+/** The DNS name to resolve, and the namespace from which it is resolved. */
+export const nameQuery = closedObject({
+  name: v.pipe(text, v.minLength(1), v.maxLength(253)),
+  namespace: v.optional(nameSchema, "default"),
+});
+const portNumber = v.pipe(
+  queryCount,
+  v.minValue(1, expected("a port")),
+  v.maxValue(65_535, expected("a port")),
+);
+const partyText = v.pipe(
+  text,
+  v.minLength(1, expected("a replica, a deployment or a node")),
+  v.maxLength(253),
+);
+/**
+ * `from` and `to` are `web/1`, `shop/web/1`, `web` or a node name. `namespace` is the default for names
+ * without one.
+ */
+export const traceQuery = closedObject({
+  from: partyText,
+  to: partyText,
+  namespace: v.optional(nameSchema, "default"),
+  port: v.exactOptional(portNumber),
+  protocol: v.optional(v.picklist(protocols, expected("tcp or udp")), "tcp"),
+});
+export const eventsQuery = closedObject({
+  follow: v.optional(queryFlag, "false"),
+  since: v.exactOptional(queryCount),
+  tail: v.exactOptional(queryCount),
+});
+
+const choice = { replica: v.exactOptional(queryCount), container: v.exactOptional(nameSchema) };
+export const choiceQuery = closedObject(choice);
+export const forwardQuery = closedObject({
+  replica: choice.replica,
+  port: portNumber,
+});
+/** Without `replica`, all replicas are restarted one after another. */
+export const restartQuery = v.pipe(
+  choiceQuery,
+  v.check(
+    ({ replica, container }) => container === undefined || replica !== undefined,
+    "a container can be named only together with a replica",
+  ),
+);
+export const filesQuery = closedObject({
+  ...choice,
+  path: v.pipe(text, v.startsWith("/", expected("an absolute path")), v.maxLength(4_096)),
+});
+export const logsQuery = closedObject({
+  follow: v.optional(queryFlag, "false"),
+  ...choice,
+  tail: v.exactOptional(queryCount),
+  since: v.exactOptional(queryCount),
+  previous: v.exactOptional(queryFlag),
+  run: v.exactOptional(queryCount),
+  version: v.exactOptional(queryCount),
+});
+
+export const referenceQuery = closedObject({ reference: text });
+export const pullSchema = closedObject({
+  reference: text,
+  pull: v.optional(choiceOf(pullPolicies), "missing"),
+});
+const absolutePath = v.pipe(text, v.startsWith("/", "expected an absolute path on the node's machine"));
+export const loadSchema = closedObject({ path: absolutePath, name: v.exactOptional(text) });
+export const uploadQuery = closedObject({ name: v.exactOptional(text) });
+export const saveSchema = closedObject({
+  references: v.pipe(texts, v.minLength(1, "expected an image")),
+});
+export const tagsSchema = closedObject({
+  references: v.pipe(
+    v.array(text, expected("a list of strings")),
+    v.maxLength(tagsPerRequestMax, `expected ${tagsPerRequestMax} images at most`),
+  ),
+});
+export const pushSchema = closedObject({ reference: text, destination: v.exactOptional(text) });
+export const pruneSchema = closedObject({ all: v.optional(flag, false) });
+export const volumeQuery = closedObject({
+  namespace: nameSchema,
+  name: v.exactOptional(nameSchema),
+  volume: text,
+});
+
+/**
+ * Above this many values, validation stops at the first error. Each value can have a dozen errors, and
+ * collecting them all would cost the agent seconds and gigabytes.
+ */
+const fullReportValuesMax = 1_000;
+
+/** Returns the validated value, or throws ProblemError `invalid-request` with the path of every error. */
+export function checked<Schema extends v.GenericSchema>(
+  schema: Schema,
+  value: unknown,
+  what: string,
+  options: { readonly isFirstEnough?: boolean } = {},
+): v.InferOutput<Schema> {
+  const place = (path: readonly PathKey[]) => ({ path: formatPath(path) });
+  const outcome = checkDocument(schema, { value, place }, options);
+  if (outcome.ok) return outcome.value;
+  throw new ProblemError({
+    code: "invalid-request",
+    message: `the ${what} is invalid; nothing was changed`,
+    places: outcome.error,
+    next: "correct the fields listed above; docs/reference/api.md describes every request",
+  });
+}
+
+export interface BodyRules {
+  readonly bytesMax?: number;
+  /** Limit for bodies that may be large. Validation time grows with the number of values, not of bytes. */
+  readonly valuesMax?: number;
+  /** Drop reserved keys such as `constructor` instead of rejecting the body. */
+  readonly dropsReserved?: boolean;
+}
+
+/**
+ * Counts values without parsing: each nested value follows a comma or an opening bracket. An empty list or
+ * map counts twice.
+ */
+function hasMoreValues(json: string, valuesMax: number): boolean {
+  let values = 0;
+  let isInString = false;
+  for (let at = 0; at < json.length && values <= valuesMax; at++) {
+    const char = json[at];
+    if (char === '"') isInString = !isInString;
+    else if (isInString && char === "\\") at++;
+    else if (!isInString && (char === "," || char === "[" || char === "{")) values++;
+  }
+  return values > valuesMax;
+}
+
+/** Far deeper than any valid request. Parsing with a reviver is recursive and could overflow the stack. */
+const depthMax = 128;
+
+function isTooDeep(json: string): boolean {
+  let depth = 0;
+  let isInString = false;
+  for (let at = 0; at < json.length && depth <= depthMax; at++) {
+    const char = json[at];
+    if (char === '"') isInString = !isInString;
+    else if (isInString) at += Number(char === "\\");
+    else if (char === "[" || char === "{") depth++;
+    else if (char === "]" || char === "}") depth--;
+  }
+  return depth > depthMax;
+}
+
+export function checkedJson<Schema extends v.GenericSchema>(
+  schema: Schema,
+  json: string,
+  { dropsReserved = false, valuesMax }: BodyRules = {},
+): v.InferOutput<Schema> {
+  if (valuesMax !== undefined && hasMoreValues(json, valuesMax))
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `the body has more than ${valuesMax} values`,
+      next: "send fewer; docs/reference/limits.md has the limits of requests",
+    });
+  if (isTooDeep(json))
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `the body is nested more than ${depthMax} levels deep`,
+    });
+  let reserved: string | undefined;
+  let value: unknown;
+  let values = 0;
+  try {
+    value = JSON.parse(json, (key, item: unknown) => {
+      values += 1;
+      if (!reservedKeys.has(key)) return item;
+      if (!dropsReserved) reserved = key;
+      return undefined;
+    });
+  } catch (error) {
+    throw new ProblemError(
+      {
+        code: "invalid-request",
+        // Remove quoted input from the message, because it may contain a password.
+        message: `the body is not JSON: ${error instanceof Error ? error.message.replaceAll(/"[^]*"/g, "...") : ""}`,
+      },
+      { cause: error },
+    );
+  }
+  if (reserved !== undefined)
+    throw new ProblemError({ code: "invalid-request", message: `${reserved} cannot be used as a name` });
+  return checked(schema, value, "body", { isFirstEnough: values > fullReportValuesMax });
+}

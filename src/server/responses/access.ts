@@ -1,0 +1,46 @@
+/** Response schemas of the access endpoints, for the OpenAPI document. */
+import * as v from "valibot";
+import type { AccessChange, AccessView } from "../../model/permissions/access.ts";
+import { roles } from "../../model/permissions/caller.ts";
+import { countSchema as count } from "../../wire/scalars.ts";
+import type { Checked } from "../../wire/template.ts";
+
+const names = (words: string) => v.pipe(v.array(v.string()), v.description(words));
+
+const grant = v.strictObject({
+  name: v.string(),
+  role: v.picklist(roles),
+  namespaces: v.exactOptional(names("If absent, the grant applies to all namespaces.")),
+  sinceMs: count,
+  by: v.string(),
+  token: v.exactOptional(
+    v.pipe(
+      v.strictObject({ sha256: v.string(), expiresMs: v.exactOptional(count) }),
+      v.description("If present, the grant is for the bearer of this token instead of a system account."),
+    ),
+  ),
+});
+
+const access: Checked<AccessView> = v.strictObject({
+  access: v.array(grant),
+  takenBack: names("Names whose access has been revoked."),
+});
+
+const accessChange: Checked<AccessChange> = v.strictObject({
+  name: v.string(),
+  grant: v.exactOptional(
+    v.pipe(grant, v.description("The grant after the change; absent if there is no access.")),
+  ),
+  before: v.exactOptional(grant),
+  token: v.exactOptional(
+    v.pipe(v.string(), v.description("The new token. It is returned only in this response.")),
+  ),
+  changed: v.pipe(v.boolean(), v.description("False if the request changed nothing.")),
+  unreachable: names("Machines that have not confirmed the change. All others already enforce it."),
+  withinMs: v.pipe(
+    count,
+    v.description("Time within which those machines enforce the change once they are reachable again."),
+  ),
+});
+
+export const accessResponses = { access, accessChange };

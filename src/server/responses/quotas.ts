@@ -1,0 +1,27 @@
+/** Response schemas for quotas. */
+import * as v from "valibot";
+import type { QuotaOrder } from "../../model/quota/verdict.ts";
+import { limitFieldsOf, quotaFieldsOf } from "../../wire/quota.ts";
+import { countSchema as count } from "../../wire/scalars.ts";
+import type { Checked } from "../../wire/template.ts";
+
+const names = (words: string) => v.pipe(v.array(v.string()), v.description(words));
+
+/** The fields of a namespace that has a quota. */
+export const quotaAndUse = {
+  quota: v.exactOptional(v.strictObject(quotaFieldsOf(count))),
+  use: v.exactOptional(
+    v.strictObject({
+      cpuMillis: count,
+      memoryBytes: count,
+      replicas: count,
+      deployments: v.array(v.strictObject({ name: v.string(), replicas: count, ...limitFieldsOf(count) })),
+      unreachable: v.exactOptional(names("Machines that did not respond, so the totals may be too low.")),
+    }),
+  ),
+};
+
+export const quotaOrderSchema: Checked<QuotaOrder> = v.strictObject({
+  first: names("Deployments to apply first, because they free quota."),
+  afterDeletions: names("Deployments to apply last, because they need the quota that deletions free."),
+});

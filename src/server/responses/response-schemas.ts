@@ -1,0 +1,415 @@
+/** Response schemas for the OpenAPI document. The compiler checks them against the response types. */
+import {
+  array,
+  boolean,
+  description,
+  exactOptional,
+  literal,
+  minValue,
+  number,
+  picklist,
+  pipe,
+  record,
+  safeInteger,
+  strictObject,
+  string,
+  union,
+  type GenericSchema,
+} from "valibot";
+import type { ReplicaLogLine } from "../../api/containers.ts";
+import type { FleetApi, MarkedNode, ForgottenView, NodeAvailability } from "../../api/fleet.ts";
+import type { ImageEvent } from "../../api/images.ts";
+import type { WriteResponse } from "../../api/writes.ts";
+import type { ImageDetails, PruneReport, StoredImage } from "../../model/images/image.ts";
+import { runsViewOf } from "../../wire/job.ts";
+import { apiScopes } from "../../model/permissions/program.ts";
+import { roles, type SelfView } from "../../model/permissions/caller.ts";
+import { historyKinds, type HistoryEvent } from "../../model/cohort/event.ts";
+import { availabilities, memberConditions, memberStatuses } from "../../model/fleet/member.ts";
+import type { NamespaceChange, NamespaceView, NetworkView } from "../../model/network/network-views.ts";
+import type { ResolvedTag } from "../../model/images/pin.ts";
+import { problemCodes, type Problem } from "../../model/problems/problem.ts";
+import { protocols } from "../../model/deployment/spec.ts";
+import type { DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
+import type { UsageView } from "../../model/usage/usage.ts";
+import type { InvitesView, NodeView, StatusView } from "../../model/views.ts";
+import { adviceOf } from "../../wire/advice.ts";
+import { nameViewOf, nodeNetworkViewOf, traceViewOf } from "../../wire/network-views.ts";
+import { pastUsageOf } from "../../wire/past-usage.ts";
+import type { Checked } from "../../wire/template.ts";
+import {
+  cohortViewOf,
+  deploymentFieldsOf,
+  nodeUsageViewOf,
+  promiseViewOf,
+  type ViewRules,
+} from "../../wire/views.ts";
+import { watchedDeploymentOf } from "../../wire/watch.ts";
+import { prerequisitesSchema, specSchema } from "../requests/request-schemas.ts";
+import { accessResponses } from "./access.ts";
+import { quotaAndUse, quotaOrderSchema } from "./quotas.ts";
+import { portSchema } from "../requests/template-body.ts";
+import { problemSchema } from "./deployment-problems.ts";
+import { volumeResponsesOf } from "./volumes.ts";
+import { storeResponses } from "./stores.ts";
+import { watchResponsesOf } from "./watch.ts";
+
+/** Checks at compile time that the schema produces values of type `T`. */
+function of<T>(schema: Checked<T>): Checked<T> {
+  return schema;
+}
+
+const count = pipe(number(), safeInteger(), minValue(0));
+const texts = array(string());
+const resources = strictObject({ cpuMillis: count, memoryBytes: count });
+const described = <Schema extends GenericSchema>(schema: Schema, words: string) =>
+  pipe(schema, description(words));
+
+const advice = described(
+  adviceOf(strictObject),
+  "A suggested command and its target. Later releases may add kinds; ignore unknown ones, because the accompanying text has the same information.",
+);
+const helps = array(advice);
+
+/** Strict rules: this release sends only the listed enum values and fields. */
+const rules: ViewRules = {
+  object: strictObject,
+  word: picklist,
+  count,
+  spec: specSchema,
+  prerequisites: prerequisitesSchema,
+  port: portSchema,
+  helps,
+};
+
+const problem: Checked<Problem> = strictObject({
+  code: picklist(problemCodes),
+  message: string(),
+  places: exactOptional(
+    array(
+      strictObject({
+        file: exactOptional(string()),
+        line: exactOptional(count),
+        column: exactOptional(count),
+        path: exactOptional(string()),
+        message: string(),
+      }),
+    ),
+  ),
+  next: exactOptional(string()),
+  helps: exactOptional(helps),
+  isUnknownRoute: exactOptional(described(literal(true), "The request's path is not a known route.")),
+});
+
+const empty = strictObject({});
+
+const write: Checked<WriteResponse> = strictObject({
+  deployment: string(),
+  templateHash: string(),
+  desired: count,
+  changed: described(boolean(), "False if the deployment already matched the request."),
+  epoch: count,
+  index: count,
+  notes: texts,
+  run: exactOptional(described(count, "For a job, the run that this write started or stopped.")),
+  helps: exactOptional(helps),
+});
+
+const deployment: Checked<DiagnosedDeployment> = strictObject({
+  ...deploymentFieldsOf(rules),
+  troubles: described(
+    array(problemSchema),
+    "Problems and work in progress, most severe first; empty if the deployment is healthy. Excludes the problems that `/v1/network` reports.",
+  ),
+});
+
+const image = {
+  reference: string(),
+  digest: string(),
+  layers: texts,
+  config: strictObject({
+    entrypoint: texts,
+    command: texts,
+    env: texts,
+    workingDirectory: string(),
+    user: string(),
+    stopSignal: exactOptional(string()),
+    volumes: exactOptional(texts),
+  }),
+  sizeBytes: count,
+};
+
+const stored = { ...image, pulledAtMs: count, isInUse: boolean(), isReplaced: boolean() };
+
+const node: Checked<NodeView> = strictObject({
+  id: string(),
+  name: string(),
+  status: picklist(memberStatuses),
+  condition: exactOptional(
+    described(
+      picklist(memberConditions),
+      "The condition that the node reports, such as that it is about to leave, or that writes to its store are failing or have failed for a long time.",
+    ),
+  ),
+  addresses: texts,
+  version: string(),
+  architecture: string(),
+  capacity: resources,
+  free: resources,
+  zone: exactOptional(string()),
+  labels: record(string(), string()),
+  taints: exactOptional(described(texts, "Taints, which keep away replicas that do not tolerate them.")),
+  protocol: exactOptional(described(count, "The highest protocol version that the node supports.")),
+  heardMs: exactOptional(
+    described(count, "For a dead node, the time of its last contact with the responding node."),
+  ),
+  returnedMs: exactOptional(
+    described(count, "When the responding agent last saw the node return after being dead."),
+  ),
+  life: exactOptional(described(count, "A boot id, which changes each time the node's agent starts.")),
+  hasFirewall: exactOptional(
+    described(literal(true), "A firewall on the machine drops forwarded replica traffic."),
+  ),
+  self: described(boolean(), "True for the responding node."),
+});
+
+const namespace: Checked<NamespaceView> = strictObject({
+  name: string(),
+  isOpen: boolean(),
+  deployments: count,
+});
+
+const event: Checked<HistoryEvent> = strictObject({
+  deployment: string(),
+  index: count,
+  epoch: count,
+  atMs: count,
+  kind: picklist(historyKinds),
+  actor: described(string(), 'A node\'s id, or "user".'),
+  by: exactOptional(described(string(), 'The caller behind "user", unless that was root.')),
+  node: exactOptional(string()),
+  replica: exactOptional(count),
+  promise: exactOptional(string()),
+  cause: string(),
+  heardMs: exactOptional(
+    described(
+      count,
+      "For a `broken` event caused by a machine failure, the time of the leader's last contact with that machine.",
+    ),
+  ),
+  helps: exactOptional(helps),
+});
+
+const usage: Checked<UsageView> = strictObject({
+  nodes: array(nodeUsageViewOf(rules)),
+  unreachable: texts,
+});
+
+export const responses = {
+  advice,
+  problem: strictObject({ problem }),
+  empty,
+  status: of<StatusView>(
+    strictObject({
+      id: string(),
+      name: string(),
+      version: string(),
+      commit: string(),
+      pid: count,
+      uptimeMs: count,
+      fleet: string(),
+      members: strictObject({ alive: count, suspect: count, dead: count }),
+      refusal: exactOptional(described(string(), "The reason why a machine of the fleet rejects this node.")),
+      admittedBy: exactOptional(
+        described(
+          strictObject({ address: string(), name: exactOptional(string()) }),
+          "The member that admitted this node, if it joined during the current agent run.",
+        ),
+      ),
+      promises: count,
+      groups: count,
+      rssBytes: count,
+    }),
+  ),
+  self: of<SelfView>(
+    strictObject({
+      caller: string(),
+      role: picklist(roles),
+      namespaces: exactOptional(described(texts, "If absent, the role applies to all namespaces.")),
+      node: described(string(), "The name of the responding node."),
+      deployment: exactOptional(
+        described(string(), "If the caller is a program, its deployment, such as shop/web."),
+      ),
+      replica: exactOptional(count),
+      api: exactOptional(picklist(apiScopes)),
+    }),
+  ),
+  gaugeReceipt: strictObject({}),
+  problemReceipt: strictObject({
+    isShown: described(boolean(), "False while a machine of the fleet runs 0.2.0."),
+  }),
+  nodes: of<readonly NodeView[]>(array(node)),
+  invite: of<Awaited<ReturnType<FleetApi["invite"]>>>(
+    strictObject({
+      token: string(),
+      expiresAtMs: count,
+      join: texts,
+    }),
+  ),
+  invites: of<InvitesView>(
+    strictObject({
+      invites: array(
+        strictObject({
+          id: string(),
+          node: string(),
+          nodeName: string(),
+          madeAtMs: count,
+          expiresAtMs: count,
+          once: described(boolean(), "A single-use invite, which only the node that created it accepts."),
+        }),
+      ),
+      unreachable: texts,
+    }),
+  ),
+  nodeAvailability: of<NodeAvailability>(
+    strictObject({ node: string(), name: string(), availability: picklist(availabilities) }),
+  ),
+  markedNode: of<MarkedNode>(
+    strictObject({ node: string(), name: string(), labels: record(string(), string()), taints: texts }),
+  ),
+  nodeForgotten: of<ForgottenView>(
+    strictObject({
+      node: string(),
+      name: string(),
+      untold: described(texts, "Nodes that have not yet received the fleet's new keys."),
+      waiting: described(
+        texts,
+        "Deployments that may still be waiting for data on the node, because their leader did not respond.",
+      ),
+    }),
+  ),
+  inviteTakenBack: of<Awaited<ReturnType<FleetApi["invites"]["revoke"]>>>(
+    strictObject({
+      id: string(),
+      unreachable: described(
+        texts,
+        "Nodes that did not receive the revocation. They check with other nodes before admitting a machine.",
+      ),
+    }),
+  ),
+  promises: of<Awaited<ReturnType<FleetApi["promises"]>>>(
+    strictObject({
+      promises: array(promiseViewOf(rules)),
+      unreachable: texts,
+    }),
+  ),
+  write,
+  /** Restarting all replicas is a write to the deployment. Restarting one replica has an empty response. */
+  restart: of<WriteResponse | Readonly<Record<never, never>>>(union([write, empty])),
+  spec: specSchema,
+  deployment,
+  deployments: of<readonly DiagnosedDeployment[]>(array(deployment)),
+  cohort: cohortViewOf(rules),
+  event,
+  usage,
+  pastUsage: pastUsageOf(rules),
+  ...watchResponsesOf({
+    port: rules.port,
+    deployment: watchedDeploymentOf(rules),
+    node,
+    namespace,
+    event,
+    usage,
+  }),
+  runs: runsViewOf(rules),
+  logLine: of<ReplicaLogLine>(
+    strictObject({
+      replica: count,
+      stream: picklist(["stdout", "stderr"]),
+      atMs: count,
+      text: string(),
+      isNote: exactOptional(described(literal(true), "A line that Muster added to the output of a job.")),
+    }),
+  ),
+  network: of<NetworkView>(
+    strictObject({
+      openNamespaces: exactOptional(
+        described(texts, "Namespaces whose replicas can reach each other, as known to the responding node."),
+      ),
+      nodes: array(nodeNetworkViewOf(rules)),
+      unreachable: texts,
+      absentPorts: exactOptional(
+        described(
+          array(
+            strictObject({
+              port: count,
+              protocol: picklist(protocols),
+              address: string(),
+              namespace: string(),
+              name: string(),
+            }),
+          ),
+          "Ports published on an address that none of the responding nodes has.",
+        ),
+      ),
+    }),
+  ),
+  namespaces: of<readonly NamespaceView[]>(array(namespace)),
+  namespaceChange: of<NamespaceChange>(
+    strictObject({
+      name: string(),
+      isOpen: boolean(),
+      changed: described(boolean(), "False if the request changed nothing."),
+      alike: exactOptional(
+        described(
+          texts,
+          "Namespaces whose packets cannot be distinguished from this namespace's, and are therefore still admitted.",
+        ),
+      ),
+      withinMs: described(count, "Time within which every reachable machine enforces the change."),
+      ...quotaAndUse,
+      unreachable: exactOptional(described(texts, "Machines that have not confirmed the quota.")),
+    }),
+  ),
+  quotaOrder: quotaOrderSchema,
+  ...accessResponses,
+  name: nameViewOf(rules),
+  trace: traceViewOf(rules),
+  images: of<readonly StoredImage[]>(array(strictObject(stored))),
+  tags: of<readonly ResolvedTag[]>(
+    array(
+      strictObject({ image: string(), digest: exactOptional(string()), message: exactOptional(string()) }),
+    ),
+  ),
+  imagePorts: of<Pick<ImageDetails, "exposedPorts">>(strictObject({ exposedPorts: texts })),
+  prune: of<PruneReport>(strictObject({ images: texts, bytes: count })),
+  image: of<ImageDetails>(
+    strictObject({
+      ...stored,
+      platform: string(),
+      created: exactOptional(string()),
+      labels: record(string(), string()),
+      exposedPorts: texts,
+      healthCheck: exactOptional(
+        strictObject({
+          command: texts,
+          intervalMs: exactOptional(count),
+          timeoutMs: exactOptional(count),
+          retries: exactOptional(count),
+        }),
+      ),
+      layerDetails: array(strictObject({ digest: string(), diffId: string(), sizeBytes: count })),
+    }),
+  ),
+  imageEvent: of<ImageEvent>(
+    union([
+      strictObject({
+        kind: literal("progress"),
+        progress: strictObject({ bytes: count, bytesTotal: count, layersDone: count, layersTotal: count }),
+      }),
+      strictObject({ kind: literal("done"), image: strictObject(image) }),
+    ]),
+  ),
+  ...volumeResponsesOf(rules),
+  ...storeResponses,
+};
