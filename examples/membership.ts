@@ -17,8 +17,8 @@ import type {
   StreamProbeOutcome,
 } from "../src/core/membership/protocol.ts";
 import { createRng } from "../src/core/rng.ts";
-import { decodeAs, encode } from "../src/wire/codec.ts";
-import { fullStateSchema, membershipMessageSchema } from "../src/wire/membership.ts";
+import { decodeAs, encode } from "../src/wire/encoding/codec.ts";
+import { fullStateSchema, membershipMessageSchema } from "../src/wire/membership/messages.ts";
 
 export interface ExampleNode {
   readonly machine: MembershipMachine;

@@ -4,7 +4,7 @@
  */
 import { deploymentName, type DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { allVolumeMountsOf, volumeName, type VolumeMount } from "../../src/model/deployment/template.ts";
-import { deploymentIdOf, volumeIdOf } from "../../src/wire/digest.ts";
+import { deploymentIdOf, volumeIdOf } from "../../src/wire/encoding/digest.ts";
 import type { World } from "../world/world.ts";
 
 export class VolumeDataChecker {

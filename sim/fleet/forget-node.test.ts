@@ -3,7 +3,7 @@ import { createRng } from "../../src/core/rng.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import { markOf } from "../../src/wire/key-chain.ts";
+import { markOf } from "../../src/wire/membership/key-chain.ts";
 import { rounds } from "../../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 

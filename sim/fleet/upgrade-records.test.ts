@@ -7,7 +7,7 @@ import { singleContainer } from "../../src/model/deployment/template.ts";
 import { oldFormOf } from "../../src/node/fleet/directory/legacy/records.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import type { StoreWrite } from "../../src/ports/store.ts";
-import { decodeAs, encode } from "../../src/wire/codec.ts";
+import { decodeAs, encode } from "../../src/wire/encoding/codec.ts";
 import { lanLink, World } from "../world/world.ts";
 
 const mounts = [

@@ -4,7 +4,7 @@ import { membershipDefaults } from "../../src/core/membership/options.ts";
 import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import { deploymentIdOf } from "../../src/wire/digest.ts";
+import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { seeds } from "../../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 

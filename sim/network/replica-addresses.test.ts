@@ -3,7 +3,7 @@ import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import type { Endpoint, Fabric } from "../../src/ports/fabric.ts";
-import { deploymentIdOf } from "../../src/wire/digest.ts";
+import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
 const key = { namespace: "default", name: "web" };

@@ -3,7 +3,7 @@ import { replicaLabel } from "../../src/core/supervisor/containers/container-ids
 import { assert, defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import { deploymentIdOf } from "../../src/wire/digest.ts";
+import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { World } from "../world/world.ts";
 
 const key = { namespace: "default", name: "web" };

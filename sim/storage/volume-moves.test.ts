@@ -5,7 +5,7 @@ import { deploymentName, type DeploymentSpec, type Mount } from "../../src/model
 import { incidentsOf } from "../../src/format/timeline/incidents.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { jobDefaults } from "../../src/model/jobs/job.ts";
-import { methods } from "../../src/wire/calls.ts";
+import { methods } from "../../src/wire/rpc/methods.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";

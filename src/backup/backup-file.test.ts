@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { containerResourcesDefault, singleContainer } from "../model/deployment/template.ts";
 import { createFleet } from "../node/identity/bootstrap-fleet.ts";
-import { sha256Hex } from "../wire/digest.ts";
+import { sha256Hex } from "../wire/encoding/digest.ts";
 import { backupBytesMax, readBackup, writeBackup, type Backup } from "./backup-file.ts";
 
 const { rootPem, issuingKeyPem, datagramKey } = await createFleet({ name: "muster", nowMs: Date.now() });

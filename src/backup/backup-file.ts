@@ -2,7 +2,7 @@
  * The backup file format (docs/guides/backup.md): a JSON header line, followed by the content as JSON, either
  * unencrypted or encrypted with a passphrase.
  */
-import { runFields } from "../wire/job.ts";
+import { runFields } from "../wire/schemas/job.ts";
 import { createCipheriv, createDecipheriv, randomBytes, scryptSync } from "node:crypto";
 import * as v from "valibot";
 import type { AccessView } from "../model/permissions/access.ts";
@@ -10,9 +10,9 @@ import { ProblemError } from "../model/problems/problem.ts";
 import type { NamedQuota } from "../model/quota/quota.ts";
 import type { IdentityFiles } from "../node/identity/identity.ts";
 import { usersSchema, quotasSchema, type SavedDeployment } from "../node/identity/pending-restore.ts";
-import { sha256Hex } from "../wire/digest.ts";
-import { keyChainSchema } from "../wire/key-chain.ts";
-import { pinsSchema } from "../wire/nouns.ts";
+import { sha256Hex } from "../wire/encoding/digest.ts";
+import { keyChainSchema } from "../wire/membership/key-chain.ts";
+import { pinsSchema } from "../wire/schemas/domain.ts";
 import { specSchema } from "../server/requests/request-schemas.ts";
 import { closedObject } from "../manifest/validation/check.ts";
 import { checkDocument } from "../manifest/validation/errors.ts";

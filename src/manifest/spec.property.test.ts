@@ -28,10 +28,10 @@ import {
   type ReplicaTemplate,
 } from "../model/deployment/spec.ts";
 import type { UpdatePolicy } from "../model/deployment/update-policy.ts";
-import { decode, encode } from "../wire/codec.ts";
-import { templateHashOf } from "../wire/digest.ts";
-import { specSchema as peerSpecSchema } from "../wire/nouns.ts";
-import { templateSchema } from "../wire/template.ts";
+import { decode, encode } from "../wire/encoding/codec.ts";
+import { templateHashOf } from "../wire/encoding/digest.ts";
+import { specSchema as peerSpecSchema } from "../wire/schemas/domain.ts";
+import { templateSchema } from "../wire/schemas/template.ts";
 import { specSchema } from "../server/requests/request-schemas.ts";
 import { differences } from "./differences.ts";
 import { withoutConflicts, withScale } from "./testing/fitting-harness.ts";

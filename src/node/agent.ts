@@ -8,7 +8,7 @@ import type { PromiseTableSummary } from "../core/placement/promise-table.ts";
 import type { NodeId } from "../model/ids.ts";
 import { pause } from "../ports/clock.ts";
 import type { Address, PeerAddress, TransportHandlers } from "../ports/transport.ts";
-import { memberRecordSchema } from "../wire/membership.ts";
+import { memberRecordSchema } from "../wire/membership/messages.ts";
 import { directoryChannel } from "./fleet/directory/directory.ts";
 import { pushPullMethod } from "./fleet/membership/membership.ts";
 import type { Group } from "./cohorts/group.ts";

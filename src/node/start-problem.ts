@@ -3,7 +3,7 @@ import { advise } from "../model/problems/advice-text.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import { RuntimeError } from "../ports/container-runtime.ts";
 import { FabricError } from "../ports/fabric.ts";
-import { WireError } from "../wire/wire-error.ts";
+import { WireError } from "../wire/encoding/wire-error.ts";
 import { IdentityError } from "./identity/identity-error.ts";
 import { identityProblem } from "./identity/identity-problem.ts";
 import type { NodeOptions } from "./options.ts";

@@ -4,7 +4,7 @@ import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { MemoryCopier } from "../../src/adapters/volumes/memory-copier.ts";
 import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
 import { VolumeCopies, type VolumeCopiesPorts } from "../../src/node/containers/volume-copies.ts";
-import { encode } from "../../src/wire/codec.ts";
+import { encode } from "../../src/wire/encoding/codec.ts";
 import { silentLogger } from "../integration/oci-rig.ts";
 import { streamPair } from "./stream-pair.ts";
 

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { deploymentIdOf } from "../../src/wire/digest.ts";
+import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";

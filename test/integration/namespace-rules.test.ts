@@ -8,7 +8,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayService } from "../../src/ports/overlay.ts";
-import { deploymentIdOf } from "../../src/wire/digest.ts";
+import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { fleetPrefix, OverlayRig, type Caller } from "./overlay-rig.ts";

@@ -1,6 +1,6 @@
 /** JSON lines, used for control messages between the agents and child processes of a volume copy. */
 import type * as v from "valibot";
-import { parseJson } from "../../wire/json.ts";
+import { parseJson } from "../../wire/encoding/json.ts";
 
 export function jsonLine(value: object): Uint8Array {
   return new TextEncoder().encode(`${JSON.stringify(value)}\n`);

@@ -6,7 +6,7 @@ import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type ContainerTemplate, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { templateHashOf } from "../../wire/digest.ts";
+import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
 

@@ -10,7 +10,7 @@ import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { formatImages, versionContents } from "../../model/deployment/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
-import { templateHashOf } from "../../wire/digest.ts";
+import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { differences, type Difference } from "../../manifest/differences.ts";
 import type { Declared } from "../declared.ts";

@@ -7,7 +7,7 @@ import { defined } from "../../model/assert.ts";
 import { copyOf } from "../../model/storage/config.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Transport } from "../../ports/transport.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 
 let node: MemoryNode;
 /**

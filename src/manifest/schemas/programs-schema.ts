@@ -7,7 +7,7 @@ import {
   programsMax,
 } from "../../model/deployment/programs.ts";
 import type { Json, Programs } from "../../model/deployment/programs.ts";
-import { isJson } from "../../wire/programs.ts";
+import { isJson } from "../../wire/schemas/programs.ts";
 import { order } from "../canonical.ts";
 import { describe } from "../validation/check.ts";
 import { reservedKeys } from "../field-path.ts";

@@ -2,7 +2,7 @@
  * Common field forms. Specs omit empty values, so adding a field does not change the hash of a stored spec.
  */
 import * as v from "valibot";
-import type { Checked } from "../../wire/template.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 import { sortedByKey, uniqueSorted } from "../canonical.ts";
 import { parseFlag } from "../values/container.ts";
 import { listOf, namedTexts, parsedText, textOf, type NamedTexts } from "../schemas/text-schemas.ts";

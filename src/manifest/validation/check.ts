@@ -1,6 +1,6 @@
 /** Building blocks for input schemas. errors.ts turns their issues into error messages. */
 import * as v from "valibot";
-import type { Checked } from "../../wire/template.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 import { escapeOf } from "../yaml/decoding.ts";
 
 /**

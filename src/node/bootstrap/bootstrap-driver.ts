@@ -13,7 +13,7 @@ import type { Charter } from "../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 import { queryWitnesses, type WitnessPorts } from "./witnesses.ts";
 

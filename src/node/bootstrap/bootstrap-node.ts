@@ -19,7 +19,7 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { protocolOfSpec } from "../../model/fleet/protocol.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";

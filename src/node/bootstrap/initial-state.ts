@@ -19,7 +19,7 @@ import type { Run } from "../../model/jobs/job.ts";
 import { isNearOthers } from "../../model/scheduling/constraints.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { keepsData, keepsOwnData, sharedVolumesOf } from "../../model/deployment/template.ts";
-import { encode } from "../../wire/codec.ts";
+import { encode } from "../../wire/encoding/codec.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import { placementRequestFor, type OfferResults } from "./request-offers.ts";

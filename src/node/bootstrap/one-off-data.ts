@@ -1,7 +1,7 @@
 /** Locates the data of the deployment that a one-off is based on. */
 import { homesAmong } from "../../core/cohort/scheduling/data-nodes.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { deploymentIdOf } from "../../wire/digest.ts";
+import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 
 /**

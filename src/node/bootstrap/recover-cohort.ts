@@ -20,7 +20,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import { stateIn } from "../cohorts/raft/log-encoding.ts";
 import { bootstrapCohort, type BootstrapPorts } from "./bootstrap-node.ts";
 import { recoveryCause, type NamingPorts } from "./recovery-messages.ts";

@@ -13,7 +13,7 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { callNeedsOf } from "../../model/deployment/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Peers } from "../peers/peers.ts";
 

@@ -6,7 +6,7 @@ import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import type { WitnessResponse } from "../../core/bootstrap/witnesses.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface WitnessPorts {

@@ -10,7 +10,7 @@ import type { Charter } from "../../model/cohort/charter.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
-import { encode } from "../../wire/codec.ts";
+import { encode } from "../../wire/encoding/codec.ts";
 import { Group } from "./group.ts";
 import { Groups } from "./groups.ts";
 import { logDefaults } from "../log-options.ts";

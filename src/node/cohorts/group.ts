@@ -32,7 +32,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import type { InstanceReport } from "../../model/cohort/promise.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { encode } from "../../wire/codec.ts";
+import { encode } from "../../wire/encoding/codec.ts";
 import { calendar } from "../../model/jobs/calendar.ts";
 import { logConflict } from "./history/conflict-log.ts";
 import { logConsensus } from "./raft/event-logging.ts";

@@ -1,9 +1,9 @@
 /** Executes a leader's RPCs to other nodes and feeds the responses back to its group. */
 import { TransportError } from "../../ports/transport.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { methods } from "../../wire/calls.ts";
-import { jsonAs } from "../../wire/codec.ts";
-import { promiseViewsSchema } from "../../wire/views.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { jsonAs } from "../../wire/encoding/codec.ts";
+import { promiseViewsSchema } from "../../wire/views/deployments.ts";
 import type { PendingCall, Group } from "./group.ts";
 import type { Peers } from "../peers/peers.ts";
 import { ackTimeoutMs } from "../../model/watch/route.ts";

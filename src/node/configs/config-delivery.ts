@@ -11,7 +11,7 @@ import { byField } from "../../model/cohort/event.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { sha256Hex } from "../../wire/digest.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
 import type { DeploymentRequests } from "../requests/deployments/deployment-requests.ts";
 import { configPollIntervalMs } from "./config-poller.ts";
 

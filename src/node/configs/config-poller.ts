@@ -7,7 +7,7 @@ import { newerCopiesFor } from "../../model/storage/config.ts";
 import type { GroupId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { sha256Hex } from "../../wire/digest.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
 import type { Group } from "../cohorts/group.ts";
 import { copyFrom, type ConfigRepository } from "./config-repository.ts";
 

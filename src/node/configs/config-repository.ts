@@ -14,7 +14,7 @@ import {
 } from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
-import { countSchema, millisSchema } from "../../wire/scalars.ts";
+import { countSchema, millisSchema } from "../../wire/schemas/scalars.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import type { ConfigValues } from "./config-values.ts";
 

@@ -15,7 +15,7 @@ import {
 } from "../../model/usage/past-usage.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { UsageRings, type Reading } from "./usage-rings.ts";

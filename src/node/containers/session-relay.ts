@@ -7,7 +7,7 @@ import type { ExecSession } from "../../model/container/exec.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Duplex } from "../../ports/transport.ts";
-import { execInputSchema, execOutputSchema } from "../../wire/stream-headers.ts";
+import { execInputSchema, execOutputSchema } from "../../wire/rpc/streams.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";
 

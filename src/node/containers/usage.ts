@@ -10,9 +10,9 @@ import { mainContainerName } from "../../model/deployment/template.ts";
 import type { ContainerUsageView, MachineUsage, NodeUsageView, UsageView } from "../../model/usage/usage.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime, ContainerUsage } from "../../ports/container-runtime.ts";
-import { methods } from "../../wire/calls.ts";
-import { jsonAs } from "../../wire/codec.ts";
-import { nodeUsageViewSchema } from "../../wire/views.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { jsonAs } from "../../wire/encoding/codec.ts";
+import { nodeUsageViewSchema } from "../../wire/views/deployments.ts";
 import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 

@@ -13,8 +13,8 @@ import type {
   VolumeCopier,
   VolumeSender,
 } from "../../ports/volume-copier.ts";
-import { decodeAs } from "../../wire/codec.ts";
-import { movingVolumeSchema, volumeCopyMethod } from "../../wire/volume-copy.ts";
+import { decodeAs } from "../../wire/encoding/codec.ts";
+import { movingVolumeSchema, volumeCopyMethod } from "../../wire/rpc/volume-copy.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface VolumeCopiesPorts {

@@ -1,9 +1,9 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { OldCopyView } from "../../model/storage/volume-move.ts";
 import type { VolumeView } from "../../model/views.ts";
-import { methods } from "../../wire/calls.ts";
-import { jsonAs } from "../../wire/codec.ts";
-import { volumeViewsSchema } from "../../wire/views.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { jsonAs } from "../../wire/encoding/codec.ts";
+import { volumeViewsSchema } from "../../wire/views/deployments.ts";
 import type { Peers } from "../peers/peers.ts";
 
 /** The timeout is long because the node measures its volumes before it responds. */

@@ -2,7 +2,7 @@
 import type { Followed } from "../../core/endpoints/machine.ts";
 import type { DeploymentId, DeploymentName, GroupId } from "../../model/ids.ts";
 import type { Prerequisites, Standing } from "../../model/deployment/start-order.ts";
-import { deploymentIdOf } from "../../wire/digest.ts";
+import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";

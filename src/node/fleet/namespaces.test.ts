@@ -7,7 +7,7 @@ import { groupIdOf } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
-import { namespaceKeyOf, namespaceNumberOf } from "../../wire/digest.ts";
+import { namespaceKeyOf, namespaceNumberOf } from "../../wire/encoding/digest.ts";
 import { indexEntryOf, namespacesRef } from "./directory/charter-records.ts";
 import { propagationMs, Namespaces } from "./namespaces.ts";
 import { namespacesIn } from "./directory/legacy/records.ts";

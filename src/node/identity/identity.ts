@@ -21,8 +21,8 @@ import * as v from "valibot";
 import { commandName } from "../../model/problems/advice-text.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { rootsOf, type Authority, type KeyChain } from "../../model/fleet/key-chain.ts";
-import { sha256Hex } from "../../wire/digest.ts";
-import { keyChainSchema } from "../../wire/key-chain.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
+import { keyChainSchema } from "../../wire/membership/key-chain.ts";
 import { IdentityError } from "./identity-error.ts";
 import { nodeIdOfKey, publicKeyOf, rawOf } from "./keys.ts";
 

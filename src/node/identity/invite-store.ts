@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import type { MadeInvite } from "../../model/views.ts";
 import type { Store } from "../../ports/store.ts";
-import { expiringInviteSchema, createdInviteSchema } from "../../wire/invites.ts";
+import { expiringInviteSchema, createdInviteSchema } from "../../wire/membership/invites.ts";
 import type { Invite, NewInvite } from "./invite.ts";
 import { ExpiringList } from "./expiring-list.ts";
 

@@ -8,9 +8,9 @@ import { formatOutdated } from "../../model/fleet/protocol.ts";
 import { commandName } from "../../model/problems/advice-text.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Address, PeerAddress } from "../../ports/transport.ts";
-import { nodeIdOf } from "../../wire/digest.ts";
+import { nodeIdOf } from "../../wire/encoding/digest.ts";
 import { issueNodeCertificate } from "./certificates.ts";
-import { keyChainSchema } from "../../wire/key-chain.ts";
+import { keyChainSchema } from "../../wire/membership/key-chain.ts";
 import { defined } from "../../model/assert.ts";
 import { forgottenIn, type KeyChain } from "../../model/fleet/key-chain.ts";
 import {

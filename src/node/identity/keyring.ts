@@ -11,7 +11,7 @@ import {
   type ForgottenNode,
   type KeyChain,
 } from "../../model/fleet/key-chain.ts";
-import { markOf } from "../../wire/key-chain.ts";
+import { markOf } from "../../wire/membership/key-chain.ts";
 
 export interface KeyringPorts {
   /** Generates new keys. */

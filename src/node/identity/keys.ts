@@ -8,7 +8,7 @@ import {
   type KeyObject,
 } from "node:crypto";
 import type { NodeId } from "../../model/ids.ts";
-import { nodeIdOf } from "../../wire/digest.ts";
+import { nodeIdOf } from "../../wire/encoding/digest.ts";
 
 /** Returns a new private key as PKCS#8 PEM. */
 export function createKeyPem(): string {

@@ -1,8 +1,8 @@
 /** Schema of a store in a backup or a pending restore. */
 import * as v from "valibot";
 import { valueKeyPattern, type SavedStore } from "../../model/storage/store.ts";
-import { countSchema, nameSchema } from "../../wire/scalars.ts";
-import type { Checked } from "../../wire/template.ts";
+import { countSchema, nameSchema } from "../../wire/schemas/scalars.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 
 export const savedStoreSchema: Checked<SavedStore> = v.strictObject({
   namespace: nameSchema,

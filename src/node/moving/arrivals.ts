@@ -8,7 +8,7 @@ import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import type { Peers } from "../peers/peers.ts";

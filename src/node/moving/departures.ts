@@ -10,7 +10,7 @@ import type { Confinement } from "../../model/permissions/confinement.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Transfer, VolumeCopies } from "../containers/volume-copies.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";

@@ -9,10 +9,10 @@ import {
 import { MovingMachine } from "../../core/moving/machine.ts";
 import type { MovingEffect, MovingInput, NodeStatusOf, StepResult } from "../../core/moving/protocol.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { encode } from "../../wire/codec.ts";
-import { moveSchema } from "../../wire/moving.ts";
-import { countSchema, idSchema } from "../../wire/scalars.ts";
-import type { Checked } from "../../wire/template.ts";
+import { encode } from "../../wire/encoding/codec.ts";
+import { moveSchema } from "../../wire/rpc/volume-moves.ts";
+import { countSchema, idSchema } from "../../wire/schemas/scalars.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 import { MachineLane, type LanePorts } from "../turn/machine-lane.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
 import type { Work } from "../turn/turn.ts";

@@ -21,7 +21,7 @@ import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { TransportError } from "../../ports/transport.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import { queryMembers } from "../peers/query-members.ts";

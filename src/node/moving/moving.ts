@@ -7,7 +7,7 @@ import { arrivalSteps, type ArrivalStep } from "../../core/moving/move-records.t
 import type { NodeStatusOf, Step } from "../../core/moving/protocol.ts";
 import { volumeLabel, type MoveSetVolume, type MoveView } from "../../model/storage/volume-move.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import { VolumeCopies } from "../containers/volume-copies.ts";
 import type { Keyring } from "../identity/keyring.ts";

@@ -9,7 +9,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { callNeedsOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Plan } from "./planning.ts";
 

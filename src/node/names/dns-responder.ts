@@ -8,7 +8,7 @@ import {
   type DnsAnswer,
   type DnsQuestion,
   type DnsRecord,
-} from "../../wire/dns-message.ts";
+} from "../../wire/network/dns-message.ts";
 import { FleetNames, ttlSeconds, type Resolution } from "./fleet-names.ts";
 import type { NameDirectory } from "./name-directory.ts";
 import { fleetZone, kubernetesZone } from "./name-candidates.ts";

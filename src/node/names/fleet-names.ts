@@ -2,7 +2,7 @@
 import { isIPv4 } from "node:net";
 import { addressFamilies, type AddressFamily } from "../../model/network/endpoints.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
-import type { DnsRecord } from "../../wire/dns-message.ts";
+import type { DnsRecord } from "../../wire/network/dns-message.ts";
 import {
   addressOfLabel,
   addressOfReverse,

@@ -3,7 +3,7 @@
  * (section 2.2) and pod address names (section 2.6).
  */
 import { isIPv4 } from "node:net";
-import type { DnsRecord } from "../../wire/dns-message.ts";
+import type { DnsRecord } from "../../wire/network/dns-message.ts";
 
 const version = "1.1.0";
 const versionSeconds = 28_800;

@@ -1,6 +1,6 @@
 /** Message framing over a byte stream: a four-byte length, then MessagePack. */
 import type { Duplex } from "../../ports/transport.ts";
-import { decode, encode } from "../../wire/codec.ts";
+import { decode, encode } from "../../wire/encoding/codec.ts";
 
 const headerBytes = 4;
 /** Large enough for a batch of log lines or a chunk of terminal output. A larger message is an error. */

@@ -7,7 +7,7 @@ import type * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { TransportError, type Duplex, type PeerAddress, type Transport } from "../../ports/transport.ts";
-import { checkedAs, decodeAs, encode } from "../../wire/codec.ts";
+import { checkedAs, decodeAs, encode } from "../../wire/encoding/codec.ts";
 import { withTimeout } from "../turn/with-timeout.ts";
 
 type Handler = (from: NodeId, payload: Uint8Array) => Promise<Uint8Array>;

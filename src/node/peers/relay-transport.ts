@@ -15,9 +15,9 @@ import {
   type Transport,
   type TransportHandlers,
 } from "../../ports/transport.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
+import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 import type { Keyring } from "../identity/keyring.ts";
-import { relayResponseSchema, relayRequestSchema, relayedMessageSchema } from "../../wire/detour.ts";
+import { relayResponseSchema, relayRequestSchema, relayedMessageSchema } from "../../wire/rpc/relay.ts";
 
 /** Method and channel names for a request to relay, and for the relayed message. */
 const relayName = "detour";

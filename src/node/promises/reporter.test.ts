@@ -5,7 +5,7 @@ import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Transport } from "../../ports/transport.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import { Peers } from "../peers/peers.ts";
 import { Reporter } from "./reporter.ts";
 

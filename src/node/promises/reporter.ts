@@ -7,7 +7,7 @@ import { isDeposedBy, isOtherThan, type Charter } from "../../model/cohort/chart
 import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface ReporterPorts {

@@ -11,7 +11,7 @@ import type { Members } from "../../core/cohort/messages.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { storeKeyOf } from "../../model/storage/store.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
-import { methods } from "../../wire/calls.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { Peers } from "../peers/peers.ts";

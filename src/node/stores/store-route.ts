@@ -23,8 +23,8 @@ import {
 } from "../../model/storage/store.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
 import { pause } from "../../ports/clock.ts";
-import { methods } from "../../wire/calls.ts";
-import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { deploymentIdOf, templateHashOf } from "../../wire/encoding/digest.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
 import { callSteward, callStewardForUser, type StewardResponse } from "../cohorts/routing/steward-route.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";

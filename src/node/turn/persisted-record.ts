@@ -6,7 +6,7 @@ import type * as v from "valibot";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
+import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 
 export interface PersistedRecordPorts {
   readonly store: Pick<Store, "get" | "commit">;

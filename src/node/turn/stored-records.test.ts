@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import * as v from "valibot";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
-import { encode } from "../../wire/codec.ts";
+import { encode } from "../../wire/encoding/codec.ts";
 import { readableRecords } from "./stored-records.ts";
 
 const schema = v.object({ name: v.string() });

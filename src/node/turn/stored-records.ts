@@ -2,7 +2,7 @@
 import type * as v from "valibot";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreTable, StoreWrite } from "../../ports/store.ts";
-import { decodeAs } from "../../wire/codec.ts";
+import { decodeAs } from "../../wire/encoding/codec.ts";
 
 /**
  * Returns the readable records of a table by key. An unreadable record, corrupt or written by a newer

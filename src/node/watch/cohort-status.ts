@@ -6,7 +6,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { StatusUpdate } from "../../model/watch/status-update.ts";
 import { outlineOf } from "../../model/problems/template-outline.ts";
 import type { WatchedDeployment } from "../../model/watch/stream.ts";
-import { canonicalJson, sha256Hex } from "../../wire/digest.ts";
+import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
 import { withoutRestart } from "../cohorts/specs/restart-label.ts";
 import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
 

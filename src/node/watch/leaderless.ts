@@ -5,7 +5,7 @@
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { idOfName } from "../../wire/digest.ts";
+import { idOfName } from "../../wire/encoding/digest.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 import type { Membership } from "../fleet/membership/membership.ts";

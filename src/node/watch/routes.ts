@@ -13,7 +13,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { watchBeatMs, type WatchLine } from "../../model/watch/stream.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { idOfName } from "../../wire/digest.ts";
+import { idOfName } from "../../wire/encoding/digest.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { Followed, Following } from "../endpoints/endpoints.ts";
 import { missingDirectoryNodes } from "../requests/deployments/look-up.ts";

@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import type { ConfigKind } from "../../model/storage/config.ts";
-import { configNameSchema } from "../../wire/template.ts";
+import { configNameSchema } from "../../wire/schemas/template.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";

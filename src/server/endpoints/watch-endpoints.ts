@@ -5,7 +5,7 @@ import { hasRole, type Caller } from "../../model/permissions/caller.ts";
 import * as v from "valibot";
 import { watchKinds, type WatchLine, type WatchRequest } from "../../model/watch/stream.ts";
 import type { NodeApi } from "../../node/node-api.ts";
-import type { Checked, FieldsOf } from "../../wire/template.ts";
+import type { Checked, FieldsOf } from "../../wire/schemas/template.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { fullNamePattern } from "../../manifest/schemas/after-schema.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";

@@ -8,7 +8,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import type { Caller, Need } from "../../model/permissions/caller.ts";
 import { givenUpProblem, ProblemError } from "../../model/problems/problem.ts";
 import type { NodeApi } from "../../node/node-api.ts";
-import type { Checked } from "../../wire/template.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 import type { responses } from "../responses/response-schemas.ts";
 import { checked, type BodyRules } from "../requests/request-schemas.ts";
 import type { ExecSocket } from "./exec-socket.ts";

@@ -14,7 +14,7 @@ import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../m
 import { singleContainer } from "../../model/deployment/template.ts";
 import { watchKinds } from "../../model/watch/stream.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
-import { templateHashOf } from "../../wire/digest.ts";
+import { templateHashOf } from "../../wire/encoding/digest.ts";
 import { waitUntilReady } from "../../client/waiting/wait.ts";
 import { apiFor } from "./restricted-api.ts";
 import { redacted } from "./redact.ts";

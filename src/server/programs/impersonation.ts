@@ -11,7 +11,7 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { accountPattern, formatCaller, covers, type Grant } from "../../model/permissions/access.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import { tokenHeader, unknownTokenProblem } from "../../model/permissions/token.ts";
-import { sha256Hex } from "../../wire/digest.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { asHeader } from "../http/requests.ts";
 
 export type KnownAccess = Pick<AccessApi, "current" | "hasCaughtUp">;

@@ -2,7 +2,7 @@
 import type { WriteOptions } from "../../api/writes.ts";
 import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import { sha256Hex } from "../../wire/digest.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
 import type { HeaderDoc } from "../http/endpoint.ts";
 
 const scopedIdDigits = 32;

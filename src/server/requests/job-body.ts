@@ -9,7 +9,7 @@ import {
   triesMax,
   type JobSpec,
 } from "../../model/jobs/job.ts";
-import type { FieldsOf } from "../../wire/template.ts";
+import type { FieldsOf } from "../../wire/schemas/template.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { formatPath } from "../../manifest/field-path.ts";
 import {

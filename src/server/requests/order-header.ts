@@ -3,8 +3,8 @@ import * as v from "valibot";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { orderOf, type DeclaredOrder } from "../../model/deployment/update-order.ts";
-import { parseJson } from "../../wire/json.ts";
-import { declaredOrderEntries } from "../../wire/version-order.ts";
+import { parseJson } from "../../wire/encoding/json.ts";
+import { declaredOrderEntries } from "../../wire/schemas/version-order.ts";
 import type { HeaderDoc } from "../http/endpoint.ts";
 
 const example = '{"afterVersions": {"shop/migrate": {"templateHash": "...", "epoch": 1, "index": 7}}}';

@@ -4,8 +4,8 @@
  */
 import { isTag, pinsField, type Pin } from "../../model/images/pin.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import { parseJson } from "../../wire/json.ts";
-import { pinsSchema } from "../../wire/nouns.ts";
+import { parseJson } from "../../wire/encoding/json.ts";
+import { pinsSchema } from "../../wire/schemas/domain.ts";
 import type { HeaderDoc } from "../http/endpoint.ts";
 
 export const pinsHeader: HeaderDoc = {

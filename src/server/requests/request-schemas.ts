@@ -15,8 +15,8 @@ import { failureActions, updateOrders } from "../../model/deployment/update-poli
 import { inviteTtlMsMax, inviteTtlMsMin } from "../../node/identity/invite.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { checkDocument } from "../../manifest/validation/errors.ts";
-import { limitFieldsOf, quotaFieldsOf } from "../../wire/quota.ts";
-import type { Checked, FieldsOf } from "../../wire/template.ts";
+import { limitFieldsOf, quotaFieldsOf } from "../../wire/schemas/quota.ts";
+import type { Checked, FieldsOf } from "../../wire/schemas/template.ts";
 import { namePattern, spanMsMax, specBytesMax } from "../../manifest/values/fields.ts";
 import { fullNamePattern } from "../../manifest/schemas/after-schema.ts";
 import { parseConstraint, parseTaint } from "../../manifest/schemas/place-schema.ts";

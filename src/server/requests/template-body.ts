@@ -7,7 +7,7 @@ import { ownImage } from "../../model/images/own-image.ts";
 import * as v from "valibot";
 import type { Outcome } from "../../model/outcome.ts";
 import { anyPort } from "../../model/deployment/spec.ts";
-import { portOf, templateOf, type TemplateRules } from "../../wire/template.ts";
+import { portOf, templateOf, type TemplateRules } from "../../wire/schemas/template.ts";
 import { closedObject, describe } from "../../manifest/validation/check.ts";
 import { conflictsOf } from "../../manifest/validation/conflicts.ts";
 import * as values from "../../manifest/values/container.ts";
@@ -25,7 +25,7 @@ import {
   type NamedParser,
 } from "../../manifest/schemas/text-schemas.ts";
 import { flag, text, texts, integerInRange } from "./body-values.ts";
-import { configNameSchema } from "../../wire/template.ts";
+import { configNameSchema } from "../../wire/schemas/template.ts";
 
 /** Returns a schema for text that is already canonical, meaning that `parse` returns it unchanged. */
 export function parsed(parse: (text: string) => Outcome<string, string>) {

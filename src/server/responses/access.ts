@@ -2,8 +2,8 @@
 import * as v from "valibot";
 import type { AccessChange, AccessView } from "../../model/permissions/access.ts";
 import { roles } from "../../model/permissions/caller.ts";
-import { countSchema as count } from "../../wire/scalars.ts";
-import type { Checked } from "../../wire/template.ts";
+import { countSchema as count } from "../../wire/schemas/scalars.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 
 const names = (words: string) => v.pipe(v.array(v.string()), v.description(words));
 

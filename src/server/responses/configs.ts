@@ -6,8 +6,8 @@ import {
   type ConfigVersion,
   type ConfigView,
 } from "../../model/storage/config.ts";
-import { countSchema as count, millisSchema } from "../../wire/scalars.ts";
-import { declinedSchema, type Checked } from "../../wire/template.ts";
+import { countSchema as count, millisSchema } from "../../wire/schemas/scalars.ts";
+import { declinedSchema, type Checked } from "../../wire/schemas/template.ts";
 
 const optional = v.exactOptional;
 const name = v.string();

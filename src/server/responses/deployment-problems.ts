@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import { needs, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
-import type { Checked } from "../../wire/template.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 
 const shape = v.objectWithRest(
   {

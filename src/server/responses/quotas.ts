@@ -1,9 +1,9 @@
 /** Response schemas for quotas. */
 import * as v from "valibot";
 import type { QuotaOrder } from "../../model/quota/verdict.ts";
-import { limitFieldsOf, quotaFieldsOf } from "../../wire/quota.ts";
-import { countSchema as count } from "../../wire/scalars.ts";
-import type { Checked } from "../../wire/template.ts";
+import { limitFieldsOf, quotaFieldsOf } from "../../wire/schemas/quota.ts";
+import { countSchema as count } from "../../wire/schemas/scalars.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 
 const names = (words: string) => v.pipe(v.array(v.string()), v.description(words));
 

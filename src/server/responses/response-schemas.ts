@@ -21,7 +21,7 @@ import type { FleetApi, MarkedNode, ForgottenView, NodeAvailability } from "../.
 import type { ImageEvent } from "../../api/images.ts";
 import type { WriteResponse } from "../../api/writes.ts";
 import type { ImageDetails, PruneReport, StoredImage } from "../../model/images/image.ts";
-import { runsViewOf } from "../../wire/job.ts";
+import { runsViewOf } from "../../wire/schemas/job.ts";
 import { apiScopes } from "../../model/permissions/program.ts";
 import { roles, type SelfView } from "../../model/permissions/caller.ts";
 import { historyKinds, type HistoryEvent } from "../../model/cohort/event.ts";
@@ -33,18 +33,18 @@ import { protocols } from "../../model/deployment/spec.ts";
 import type { DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { InvitesView, NodeView, StatusView } from "../../model/views.ts";
-import { adviceOf } from "../../wire/advice.ts";
-import { nameViewOf, nodeNetworkViewOf, traceViewOf } from "../../wire/network-views.ts";
-import { pastUsageOf } from "../../wire/past-usage.ts";
-import type { Checked } from "../../wire/template.ts";
+import { adviceOf } from "../../wire/schemas/advice.ts";
+import { nameViewOf, nodeNetworkViewOf, traceViewOf } from "../../wire/views/network.ts";
+import { pastUsageOf } from "../../wire/views/past-usage.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 import {
   cohortViewOf,
   deploymentFieldsOf,
   nodeUsageViewOf,
   promiseViewOf,
   type ViewRules,
-} from "../../wire/views.ts";
-import { watchedDeploymentOf } from "../../wire/watch.ts";
+} from "../../wire/views/deployments.ts";
+import { watchedDeploymentOf } from "../../wire/views/watch.ts";
 import { prerequisitesSchema, specSchema } from "../requests/request-schemas.ts";
 import { accessResponses } from "./access.ts";
 import { quotaAndUse, quotaOrderSchema } from "./quotas.ts";

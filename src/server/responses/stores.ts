@@ -2,8 +2,8 @@
 import type { LockLine } from "../../model/storage/lock.ts";
 import * as v from "valibot";
 import type { StoreView, ValuesView, ValueWritten } from "../../model/storage/store.ts";
-import { countSchema as count } from "../../wire/scalars.ts";
-import type { Checked } from "../../wire/template.ts";
+import { countSchema as count } from "../../wire/schemas/scalars.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 import { configResponses } from "./configs.ts";
 import { savedStoreSchema } from "../../node/identity/saved-store.ts";
 

@@ -1,9 +1,9 @@
 /** Response schemas for volumes and volume moves. */
 import { array, exactOptional, strictObject, string } from "valibot";
 import type { VolumesView } from "../../model/views.ts";
-import { moveViewOf, oldCopyViewOf } from "../../wire/moving.ts";
-import type { Checked } from "../../wire/template.ts";
-import { volumeViewOf, type ViewRules } from "../../wire/views.ts";
+import { moveViewOf, oldCopyViewOf } from "../../wire/rpc/volume-moves.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
+import { volumeViewOf, type ViewRules } from "../../wire/views/deployments.ts";
 
 export function volumeResponsesOf(rules: ViewRules) {
   const volumes = array(volumeViewOf(rules));

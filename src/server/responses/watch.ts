@@ -1,14 +1,14 @@
 /** Response schemas of the watch endpoints, for the OpenAPI document. */
 import { addressFamilies } from "../../model/network/endpoints.ts";
 import type { PortSpec } from "../../model/deployment/spec.ts";
-import { jsonSchema } from "../../wire/programs.ts";
+import { jsonSchema } from "../../wire/schemas/programs.ts";
 import * as v from "valibot";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../model/watch/stream.ts";
-import type { Checked } from "../../wire/template.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
 
 export function watchResponsesOf(is: Parameters<typeof watchLineOf>[0]) {
   return { watchLine: watchLineOf(is), took: v.strictObject({ isKnown: v.boolean() }) };

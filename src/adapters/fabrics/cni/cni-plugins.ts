@@ -1,7 +1,7 @@
 /** Runner for the CNI plugins of a network, for one replica at a time (CNI 1.0.0, sections 2 to 5). */
 import * as v from "valibot";
 import { runProgram, type ProgramResult } from "../../../linux/run-program.ts";
-import { parseJson } from "../../../wire/json.ts";
+import { parseJson } from "../../../wire/encoding/json.ts";
 import { findPlugin, type CniNetwork, type CniPlugin } from "./cni-network.ts";
 
 export interface CniTarget {

@@ -11,7 +11,7 @@ import * as v from "valibot";
 import type { PullProgress } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { parseJson } from "../../../wire/json.ts";
+import { parseJson } from "../../../wire/encoding/json.ts";
 import { SystemClock } from "../../system/system-clock.ts";
 import { SystemEntropy } from "../../system/system-entropy.ts";
 import { asFiles } from "../oci/blob-file.ts";

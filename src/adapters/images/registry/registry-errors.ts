@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { formatMissingImage, formatDeniedImage } from "../../../model/images/missing-image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
-import { parseJson } from "../../../wire/json.ts";
+import { parseJson } from "../../../wire/encoding/json.ts";
 import { type Exchange, TransientFailure } from "./registry-http.ts";
 
 /**

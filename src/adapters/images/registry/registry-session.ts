@@ -4,7 +4,7 @@
 import * as v from "valibot";
 import { formatDeniedImage } from "../../../model/images/missing-image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
-import { parseJson } from "../../../wire/json.ts";
+import { parseJson } from "../../../wire/encoding/json.ts";
 import { chooseChallenge } from "./challenge.ts";
 import type { FoundLogin } from "./credential-helper.ts";
 import type { DockerCredentials } from "./credentials.ts";

@@ -4,7 +4,7 @@
  */
 import { isErrno } from "../../../linux/files.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
-import { parseJson } from "../../../wire/json.ts";
+import { parseJson } from "../../../wire/encoding/json.ts";
 import { copyFailureSchema, type CopyRequest } from "./copy-request.ts";
 
 export interface CopyTarget {

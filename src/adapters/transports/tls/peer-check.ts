@@ -5,7 +5,7 @@
 import { createPublicKey, X509Certificate, type KeyObject } from "node:crypto";
 import type { NodeId } from "../../../model/ids.ts";
 import { exclusionOf, rootsOf, type KeyChain } from "../../../model/fleet/key-chain.ts";
-import { nodeIdOf } from "../../../wire/digest.ts";
+import { nodeIdOf } from "../../../wire/encoding/digest.ts";
 
 /** The name in all node certificates. A node is identified by its key, not by this name. */
 export const certificateName = "muster";

@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import { TransportError, type Duplex } from "../../../ports/transport.ts";
 import type { PassCounts, VolumeSender } from "../../../ports/volume-copier.ts";
-import { countSchema } from "../../../wire/scalars.ts";
+import { countSchema } from "../../../wire/schemas/scalars.ts";
 import { jsonLine, JsonLines } from "../json-lines.ts";
 import { volumeFailure } from "../volume-name.ts";
 

@@ -6,7 +6,7 @@
 import { readSync, writeSync } from "node:fs";
 import * as v from "valibot";
 import { nodeTypes } from "../../../linux/file-syscalls.ts";
-import { countSchema } from "../../../wire/scalars.ts";
+import { countSchema } from "../../../wire/schemas/scalars.ts";
 
 /** The copy's directory within the receiving child's chroot. */
 export const treeName = "data";

@@ -11,8 +11,8 @@
 import * as v from "valibot";
 import type { Grant } from "../../../model/permissions/access.ts";
 import { roles } from "../../../model/permissions/caller.ts";
-import { accountSchema, grantFieldsSchema } from "../../../wire/access.ts";
-import { countSchema, nameSchema } from "../../../wire/scalars.ts";
+import { accountSchema, grantFieldsSchema } from "../../../wire/schemas/access.ts";
+import { countSchema, nameSchema } from "../../../wire/schemas/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
 
 export type Given = Omit<Grant, "name">;

@@ -1,6 +1,6 @@
 /** The record kind for a deployment's directory record (`Charter`), keyed by deployment ID. */
 import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
-import { charterSchema } from "../../../wire/nouns.ts";
+import { charterSchema } from "../../../wire/schemas/domain.ts";
 import { compareText, type Kind } from "./kind.ts";
 
 export const charter: Kind<Charter> = {

@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";
-import { countSchema, idSchema } from "../../../wire/scalars.ts";
+import { countSchema, idSchema } from "../../../wire/schemas/scalars.ts";
 import type { Kind } from "./kind.ts";
 
 export interface DataPlaceEntry {

@@ -1,7 +1,7 @@
 /** The deployment names of one namespace, keyed by a hash of the namespace. */
 import * as v from "valibot";
 import type { DeploymentId } from "../../../model/ids.ts";
-import { countSchema, idSchema, nameSchema } from "../../../wire/scalars.ts";
+import { countSchema, idSchema, nameSchema } from "../../../wire/schemas/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
 
 export interface IndexEntry {

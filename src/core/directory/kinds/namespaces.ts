@@ -1,5 +1,5 @@
 /** The namespaces of the fleet, all in one record. Entries are never removed. */
-import { namespaceEntrySchema } from "../../../wire/directory.ts";
+import { namespaceEntrySchema } from "../../../wire/cohort/directory.ts";
 import type { Kind } from "./kind.ts";
 
 export interface NamespaceEntry {

@@ -3,8 +3,8 @@
  */
 import * as v from "valibot";
 import { quotaResources, type NamedQuota, type Quota } from "../../../model/quota/quota.ts";
-import { quotaFieldsOf } from "../../../wire/quota.ts";
-import { countSchema, nameSchema } from "../../../wire/scalars.ts";
+import { quotaFieldsOf } from "../../../wire/schemas/quota.ts";
+import { countSchema, nameSchema } from "../../../wire/schemas/scalars.ts";
 import type { Kind } from "./kind.ts";
 
 export interface QuotaEntry extends NamedQuota {

@@ -1,6 +1,6 @@
 /** Checks a record of any kind in the table. */
 import * as v from "valibot";
-import { idSchema } from "../../../wire/scalars.ts";
+import { idSchema } from "../../../wire/schemas/scalars.ts";
 import { entriesMax, recordOf, type DirectoryRecord } from "../record.ts";
 import { kinds, recordKinds, type RecordKind } from "./table.ts";
 

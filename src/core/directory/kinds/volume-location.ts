@@ -2,8 +2,8 @@
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";
 import type { SharedVolume } from "../../../model/deployment/template.ts";
-import { sharedVolumeSchema } from "../../../wire/nouns.ts";
-import { countSchema, idSchema } from "../../../wire/scalars.ts";
+import { sharedVolumeSchema } from "../../../wire/schemas/domain.ts";
+import { countSchema, idSchema } from "../../../wire/schemas/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
 
 export interface VolumeHome {

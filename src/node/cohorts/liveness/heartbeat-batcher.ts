@@ -13,8 +13,8 @@
 import { defaultConsensusOptions } from "../../../core/consensus/consensus-machine.ts";
 import type { Message } from "../../../core/consensus/message.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
-import { heartbeatBatchSchema } from "../../../wire/consensus.ts";
-import { decodeAs } from "../../../wire/codec.ts";
+import { heartbeatBatchSchema } from "../../../wire/cohort/consensus.ts";
+import { decodeAs } from "../../../wire/encoding/codec.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { PeerMonitor, type PeerMonitorPorts } from "./peer-monitor.ts";
 

@@ -9,8 +9,8 @@ import type { ConsensusEffect, PersistEffect } from "../../../core/consensus/eff
 import type { Entry, Snapshot } from "../../../core/consensus/entry.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
 import type { StoreWrite } from "../../../ports/store.ts";
-import { cohortCommandSchema, cohortStateSchema } from "../../../wire/cohort.ts";
-import { decodeAs, encode } from "../../../wire/codec.ts";
+import { cohortCommandSchema, cohortStateSchema } from "../../../wire/cohort/log-entries.ts";
+import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 
 const proposalSchema = v.object({ proposal: v.number() });
 

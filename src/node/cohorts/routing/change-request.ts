@@ -6,8 +6,8 @@ import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { TransportError } from "../../../ports/transport.ts";
-import { methods } from "../../../wire/calls.ts";
-import { sha256Hex } from "../../../wire/digest.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { StewardResponse } from "./steward-route.ts";
 

@@ -1,9 +1,9 @@
 /** The RPC that fetches a deployment or cohort view from a node that may be the leader. */
 import type * as v from "valibot";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
-import { methods } from "../../../wire/calls.ts";
-import { jsonAs } from "../../../wire/codec.ts";
-import { cohortViewSchema, deploymentViewSchema } from "../../../wire/views.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import { jsonAs } from "../../../wire/encoding/codec.ts";
+import { cohortViewSchema, deploymentViewSchema } from "../../../wire/views/deployments.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { StewardResponse } from "./steward-route.ts";
 

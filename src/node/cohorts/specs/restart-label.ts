@@ -4,7 +4,7 @@
  */
 import { hashAlone } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { templateHashOf } from "../../../wire/digest.ts";
+import { templateHashOf } from "../../../wire/encoding/digest.ts";
 
 const restartLabel = "muster.restarted";
 

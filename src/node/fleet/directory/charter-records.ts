@@ -7,7 +7,7 @@ import { firstEntryOf } from "../../../core/directory/kinds/namespaces.ts";
 import type { DirectoryRecord, RecordRef } from "../../../core/directory/record.ts";
 import { firstOf, lineageOf, type Charter } from "../../../model/cohort/charter.ts";
 import { isStore, storeKeyOf, storePrefix } from "../../../model/storage/store.ts";
-import { namespaceKeyOf } from "../../../wire/digest.ts";
+import { namespaceKeyOf } from "../../../wire/encoding/digest.ts";
 
 /** The single record that lists all namespaces. */
 export const namespacesRef: RecordRef<"namespaces"> = { kind: "namespaces", key: namespaceKeyOf("") };

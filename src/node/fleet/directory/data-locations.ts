@@ -7,7 +7,7 @@ import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { VolumeUse } from "../../../ports/volume-store.ts";
-import { sha256Hex } from "../../../wire/digest.ts";
+import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { Directory } from "./directory.ts";
 

@@ -24,7 +24,7 @@ import { ProblemError } from "../../../model/problems/problem.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../../ports/store.ts";
-import { decodeAs, encode } from "../../../wire/codec.ts";
+import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 import { charterRecordOf, indexRefOf, namespacesRef, recordsOf, storeIndexRefOf } from "./charter-records.ts";
 import { eitherMessageSchema, withNewRefs } from "./legacy/messages.ts";
 import { eitherRecordSchema } from "./legacy/records.ts";

@@ -9,7 +9,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { type Address, type Transport } from "../../../ports/transport.ts";
-import { decodeAs, encode } from "../../../wire/codec.ts";
+import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 
 /** This RPC is sent only to a machine with this node's own identity. */
 export const cloneCheckMethod = "fleet.twin";

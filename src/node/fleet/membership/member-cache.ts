@@ -7,7 +7,7 @@ import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store } from "../../../ports/store.ts";
-import { encode } from "../../../wire/codec.ts";
+import { encode } from "../../../wire/encoding/codec.ts";
 
 export interface MemberCachePorts {
   readonly clock: Clock;

@@ -11,7 +11,7 @@ import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { isOutdated, formatOutdated } from "../../../model/fleet/protocol.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Transport, TransportHandlers } from "../../../ports/transport.ts";
-import { encode } from "../../../wire/codec.ts";
+import { encode } from "../../../wire/encoding/codec.ts";
 import { directoryChannel } from "../directory/directory.ts";
 
 export interface OutdatedPorts {

@@ -6,7 +6,7 @@ import type { NodeAvailability } from "../../../api/fleet.ts";
 import type { Availability } from "../../../model/fleet/member.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { methods } from "../../../wire/calls.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
 import type { OwnAvailability } from "./own-availability.ts";
 import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./run-on-node.ts";
 

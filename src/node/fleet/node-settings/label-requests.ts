@@ -3,7 +3,7 @@ import type { MarkedNode } from "../../../api/fleet.ts";
 import type { MarksChange } from "../../../model/fleet/labels-and-taints.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { methods } from "../../../wire/calls.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
 import type { OwnLabels } from "./own-labels.ts";
 import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./run-on-node.ts";
 

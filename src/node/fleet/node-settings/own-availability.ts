@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import type { Availability } from "../../../model/fleet/member.ts";
-import { availabilitySchema } from "../../../wire/membership.ts";
+import { availabilitySchema } from "../../../wire/membership/messages.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 
 const recordSchema = v.object({ availability: availabilitySchema });

@@ -13,7 +13,7 @@ import {
 } from "../../../model/fleet/labels-and-taints.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { marksChangeSchema } from "../../../wire/membership.ts";
+import { marksChangeSchema } from "../../../wire/membership/messages.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 
 const recordSchema = v.object({ change: marksChangeSchema });

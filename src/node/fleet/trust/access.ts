@@ -26,7 +26,7 @@ import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../../mode
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
-import { sha256Hex } from "../../../wire/digest.ts";
+import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "../directory/fleet-record.ts";
 
 export interface AccessPorts extends FleetRecordPorts {

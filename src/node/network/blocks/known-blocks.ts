@@ -4,8 +4,8 @@
  */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";
-import { blockSchema, wireguardSchema } from "../../../wire/membership.ts";
-import { idSchema } from "../../../wire/scalars.ts";
+import { blockSchema, wireguardSchema } from "../../../wire/membership/messages.ts";
+import { idSchema } from "../../../wire/schemas/scalars.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 
 const recordSchema = v.array(

@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { blockSchema, wireguardSchema } from "../../../wire/membership.ts";
+import { blockSchema, wireguardSchema } from "../../../wire/membership/messages.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 import { BlockClaim, type ClaimContext } from "./block-claim.ts";
 import { formatBlock, fits } from "./address-blocks.ts";

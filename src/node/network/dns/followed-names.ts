@@ -2,7 +2,7 @@
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
-import { deploymentIdOf } from "../../../wire/digest.ts";
+import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Following } from "../../endpoints/endpoints.ts";
 import type { NameDirectory, NamedDeployment } from "../../names/name-directory.ts";

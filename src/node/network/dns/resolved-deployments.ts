@@ -6,7 +6,7 @@
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
-import { idSchema } from "../../../wire/scalars.ts";
+import { idSchema } from "../../../wire/schemas/scalars.ts";
 import type { Following } from "../../endpoints/endpoints.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 

@@ -8,7 +8,7 @@ import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Overlay } from "../../../ports/overlay.ts";
-import { idSchema, nameSchema, reachEntries } from "../../../wire/scalars.ts";
+import { idSchema, nameSchema, reachEntries } from "../../../wire/schemas/scalars.ts";
 import type { Followed, Following } from "../../endpoints/endpoints.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 

@@ -4,7 +4,7 @@ import { advise } from "../../../model/problems/advice-text.ts";
 import { stepAdvice } from "../../../model/network/network-views.ts";
 import type { Endpoint, Fabric } from "../../../ports/fabric.ts";
 import type { PacketTraceRequest, PacketStep } from "../../../ports/overlay.ts";
-import { methods } from "../../../wire/calls.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Network } from "../network.ts";
 

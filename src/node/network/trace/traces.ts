@@ -24,7 +24,7 @@ import { isCaller, type Reach } from "../../../model/network/reach.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../../model/views.ts";
 import type { PacketTarget } from "../../../ports/overlay.ts";
-import { methods } from "../../../wire/calls.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
 import { isRunning, noReplica } from "../../containers/chosen-container.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";

@@ -1,5 +1,5 @@
 /** Sends this node's lease renewal requests to the cohort's leader. */
-import { methods } from "../../../wire/calls.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
 import { callSteward, type StewardRoutePorts } from "../../cohorts/routing/steward-route.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { InstanceLeasePorts } from "./instance-leases.ts";

@@ -11,14 +11,14 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../../ports/store.ts";
-import { encode, jsonAs } from "../../../wire/codec.ts";
+import { encode, jsonAs } from "../../../wire/encoding/codec.ts";
 import {
   storedCrashOutputSchema,
   type StoredCrashOutput,
   type CrashOutputResponse,
   type CrashOutputRequest,
-} from "../../../wire/last-words.ts";
-import { logLinesSchema } from "../../../wire/stream-headers.ts";
+} from "../../../wire/rpc/crash-output.ts";
+import { logLinesSchema } from "../../../wire/rpc/streams.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { readableRecords } from "../../turn/stored-records.ts";
 

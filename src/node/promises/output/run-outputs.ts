@@ -8,9 +8,14 @@ import type { PromiseId } from "../../../model/ids.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { mainContainer } from "../../../model/deployment/template.ts";
 import type { StoreWrite } from "../../../ports/store.ts";
-import { encode, jsonAs } from "../../../wire/codec.ts";
-import { keptOutputSchema, type HeldTry, type KeptOutput, type RunKey } from "../../../wire/run-outputs.ts";
-import { logLinesSchema } from "../../../wire/stream-headers.ts";
+import { encode, jsonAs } from "../../../wire/encoding/codec.ts";
+import {
+  keptOutputSchema,
+  type HeldTry,
+  type KeptOutput,
+  type RunKey,
+} from "../../../wire/rpc/run-outputs.ts";
+import { logLinesSchema } from "../../../wire/rpc/streams.ts";
 import { readableRecords } from "../../turn/stored-records.ts";
 import type { CrashOutputPorts } from "./crash-output.ts";
 

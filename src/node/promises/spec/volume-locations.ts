@@ -4,7 +4,7 @@
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { volumeName, type VolumeMount } from "../../../model/deployment/template.ts";
 import type { VolumeOwner } from "../../../ports/volume-store.ts";
-import { deploymentIdOf, volumeIdOf } from "../../../wire/digest.ts";
+import { deploymentIdOf, volumeIdOf } from "../../../wire/encoding/digest.ts";
 
 export interface VolumePlace {
   readonly owner: VolumeOwner;

@@ -15,7 +15,7 @@ import { growthProblem, hasRaisedPriority, type Size } from "../../../model/perm
 import { deploymentName, type DeploymentSpec, type PortSpec } from "../../../model/deployment/spec.ts";
 import { needsOf, portsOf } from "../../../model/deployment/template.ts";
 import type { FormerVersionView } from "../../../model/views.ts";
-import { deploymentIdOf } from "../../../wire/digest.ts";
+import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import { findDemand, useIn, type Finding } from "../quotas/namespace-use.ts";
 import type { GatedChange, QuotaGate } from "../quotas/quota-gate.ts";

@@ -8,8 +8,8 @@ import { deploymentName, type PortSpec } from "../../../model/deployment/spec.ts
 import { portsOf } from "../../../model/deployment/template.ts";
 import type { PromiseTableSummary } from "../../../core/placement/promise-table.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
-import { methods } from "../../../wire/calls.ts";
-import { deploymentIdOf } from "../../../wire/digest.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Network } from "../../network/network.ts";
 import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";

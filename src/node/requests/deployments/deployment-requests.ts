@@ -29,7 +29,7 @@ import { givenUpProblem, type Problem } from "../../../model/problems/problem.ts
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { isSameVersion } from "../../../model/deployment/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../../model/views.ts";
-import { deploymentIdOf, templateHashOf } from "../../../wire/digest.ts";
+import { deploymentIdOf, templateHashOf } from "../../../wire/encoding/digest.ts";
 import { requestChange, attemptId } from "../../cohorts/routing/change-request.ts";
 import { bootstrapCohort, type BootstrapPorts } from "../../bootstrap/bootstrap-node.ts";
 import { omitsContent, unmatchableVersion, sealedSpec, versionOf } from "../../cohorts/specs/sealed-spec.ts";

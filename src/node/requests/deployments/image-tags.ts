@@ -12,7 +12,7 @@ import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/
 import type { DeploymentView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
-import { templateHashOf } from "../../../wire/digest.ts";
+import { templateHashOf } from "../../../wire/encoding/digest.ts";
 import type { NodeImages } from "../../containers/node-images.ts";
 import { findNamed } from "../../promises/spec/pinned-images.ts";
 

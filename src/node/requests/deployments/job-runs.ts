@@ -6,7 +6,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
-import { methods } from "../../../wire/calls.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
 import type { Groups } from "../../cohorts/groups.ts";
 import { noSteward } from "../../cohorts/routing/no-steward.ts";
 import { runsView } from "../../cohorts/views/run-views.ts";

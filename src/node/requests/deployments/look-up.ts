@@ -10,7 +10,7 @@ import { compareCharters, type Charter } from "../../../model/cohort/charter.ts"
 import type { DeploymentId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { deploymentIdOf } from "../../../wire/digest.ts";
+import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Directory, LookedUp } from "../../fleet/directory/directory.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Group } from "../../cohorts/group.ts";

@@ -1,5 +1,5 @@
 /** Builds the bootstrap request for a deployment from a backup. */
-import { deploymentIdOf, templateHashOf } from "../../../wire/digest.ts";
+import { deploymentIdOf, templateHashOf } from "../../../wire/encoding/digest.ts";
 import type { bootstrapCohort } from "../../bootstrap/bootstrap-node.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import { firstPins } from "./image-tags.ts";

@@ -6,10 +6,10 @@ import { deploymentOf, epochOf, type GroupId, type NodeId } from "../../../model
 import type { PromiseView } from "../../../model/views.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { methods } from "../../../wire/calls.ts";
-import { eventsHeaderSchema, eventsMethod } from "../../../wire/stream-headers.ts";
-import { decodeAs } from "../../../wire/codec.ts";
-import { groupMessagesSchema } from "../../../wire/consensus.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import { eventsHeaderSchema, eventsMethod } from "../../../wire/rpc/streams.ts";
+import { decodeAs } from "../../../wire/encoding/codec.ts";
+import { groupMessagesSchema } from "../../../wire/cohort/consensus.ts";
 import type { Duplex } from "../../../ports/transport.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 import { Offers, type OffersPorts } from "../../promises/admission/offers.ts";

@@ -17,7 +17,7 @@ import {
 } from "../../../model/quota/quota.ts";
 import { anyOrder, breachesOf, grows, orderOf, type QuotaOrder } from "../../../model/quota/verdict.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { deploymentIdOf } from "../../../wire/digest.ts";
+import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import type { Quotas } from "../../fleet/quotas.ts";

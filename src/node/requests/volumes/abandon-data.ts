@@ -13,8 +13,8 @@ import { keepsData } from "../../../model/deployment/template.ts";
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { requestIdLengthMax } from "../../../wire/cohort.ts";
-import { sha256Hex } from "../../../wire/digest.ts";
+import { requestIdLengthMax } from "../../../wire/cohort/log-entries.ts";
+import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { hasDataAmong, hasOnly, lostData, type LostDataPorts, type NamedVolume } from "./lost-data.ts";
 
 export interface DataAbandonmentPorts extends LostDataPorts {

@@ -19,7 +19,7 @@ import {
 import type { VolumeView } from "../../../model/views.ts";
 import type { Advised } from "../../../model/problems/advice.ts";
 import { removeDataAdvice } from "../../../model/scheduling/unschedulable.ts";
-import { deploymentIdOf } from "../../../wire/digest.ts";
+import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import { volumesOn } from "../../containers/volumes-on.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";

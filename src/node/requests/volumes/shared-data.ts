@@ -7,7 +7,7 @@ import { awayDataAdvice } from "../../../model/scheduling/unschedulable.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { allVolumeMountsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
-import { methods } from "../../../wire/calls.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
 import type { Peers } from "../../peers/peers.ts";

@@ -9,7 +9,7 @@
  * accepted.
  */
 import type { DeploymentName } from "../../../../model/ids.ts";
-import { namespaceNumberOf } from "../../../../wire/digest.ts";
+import { namespaceNumberOf } from "../../../../wire/encoding/digest.ts";
 import { machineMark } from "../fabric-table.ts";
 import { replaceRulesScript } from "../nft-table.ts";
 import { interfacePrefix } from "../kernel-names.ts";

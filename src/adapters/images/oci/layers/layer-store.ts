@@ -16,7 +16,7 @@ import { defined } from "../../../../model/assert.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
 import { Semaphore } from "../../../../linux/semaphore.ts";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
-import { parseJson } from "../../../../wire/json.ts";
+import { parseJson } from "../../../../wire/encoding/json.ts";
 import { renameDurably } from "../../../../linux/durable-file.ts";
 import { digestMismatch } from "../digest.ts";
 import { Rounds } from "./rounds.ts";

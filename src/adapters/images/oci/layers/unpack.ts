@@ -12,7 +12,7 @@ import type { Readable } from "node:stream";
 import { createGunzip, createZstdDecompress } from "node:zlib";
 import { SystemCallError } from "../../../../linux/libc.ts";
 import { ArchiveError, displayName, TarReader } from "../../../../linux/tar-reader.ts";
-import { parseJson } from "../../../../wire/json.ts";
+import { parseJson } from "../../../../wire/encoding/json.ts";
 import { LayerWriter } from "./layer-writer.ts";
 import { FileSyscalls, openFlags } from "../../../../linux/file-syscalls.ts";
 import { LowerLayers, LowerLayersNeeded } from "./lower-layers.ts";

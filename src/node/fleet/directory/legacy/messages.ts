@@ -14,9 +14,9 @@ import * as v from "valibot";
 import { recordKinds } from "../../../../core/directory/kinds/table.ts";
 import type { Digest, DirectoryMessage } from "../../../../core/directory/protocol.ts";
 import { recordHash, type DirectoryRecord, type RecordRef } from "../../../../core/directory/record.ts";
-import { directoryMessageSchemaOf } from "../../../../wire/directory.ts";
-import { charterSchema } from "../../../../wire/nouns.ts";
-import { countSchema } from "../../../../wire/scalars.ts";
+import { directoryMessageSchemaOf } from "../../../../wire/cohort/directory.ts";
+import { charterSchema } from "../../../../wire/schemas/domain.ts";
+import { countSchema } from "../../../../wire/schemas/scalars.ts";
 import { eitherRecordSchema, newFormOf, oldHashOf, oldKinds } from "./records.ts";
 
 export type HeldHere = (ref: RecordRef) => DirectoryRecord | undefined;

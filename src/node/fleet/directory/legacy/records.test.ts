@@ -13,7 +13,7 @@ import {
 import { anyRecord } from "../../../../core/directory/testing/any-records.ts";
 import { defined } from "../../../../model/assert.ts";
 import type { Charter } from "../../../../model/cohort/charter.ts";
-import { deploymentIdOf, namespaceKeyOf, volumeIdOf } from "../../../../wire/digest.ts";
+import { deploymentIdOf, namespaceKeyOf, volumeIdOf } from "../../../../wire/encoding/digest.ts";
 import { namespacesRef } from "../charter-records.ts";
 import { eitherMessageSchema, withNewRefs } from "./messages.ts";
 import { newFormOf, oldFormOf, type OldRecord } from "./records.ts";

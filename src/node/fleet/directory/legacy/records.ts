@@ -13,10 +13,10 @@ import { reachMax, type VolumeHome } from "../../../../core/directory/kinds/volu
 import { recordHash, type DirectoryRecord } from "../../../../core/directory/record.ts";
 import type { Charter } from "../../../../model/cohort/charter.ts";
 import { groupIdOf } from "../../../../model/ids.ts";
-import { namespaceKeyOf, volumeIdOf } from "../../../../wire/digest.ts";
-import type { KnownNamespaces } from "../../../../wire/directory.ts";
-import { charterSchema } from "../../../../wire/nouns.ts";
-import { idSchema } from "../../../../wire/scalars.ts";
+import { namespaceKeyOf, volumeIdOf } from "../../../../wire/encoding/digest.ts";
+import type { KnownNamespaces } from "../../../../wire/cohort/directory.ts";
+import { charterSchema } from "../../../../wire/schemas/domain.ts";
+import { idSchema } from "../../../../wire/schemas/scalars.ts";
 import { namespacesRef } from "../charter-records.ts";
 
 export type OldRecord =

@@ -1,0 +1,67 @@
+/** Schemas of directory messages. The schemas of the records are in the directory's table of record kinds. */
+import * as v from "valibot";
+import { countSchema, idSchema, nameSchema } from "../schemas/scalars.ts";
+
+export const namespaceEntrySchema = v.object({
+  name: nameSchema,
+  isOpen: v.boolean(),
+  reopenings: countSchema,
+});
+
+/** A node's list of the fleet's namespaces, as it is sent and stored. The pair is the legacy form of an entry, which 0.2.0 may still write. */
+export const knownNamespacesSchema = v.pipe(
+  v.array(v.union([namespaceEntrySchema, v.tuple([nameSchema, countSchema])])),
+  v.maxLength(10_000),
+);
+
+export type KnownNamespaces = v.InferOutput<typeof knownNamespacesSchema>;
+
+/**
+ * Returns the RPC that synchronizes a record held by all nodes. The receiver merges the entries, and responds
+ * with its own unless their hash then equals `hash`.
+ */
+export function copyMethodOf<Entry>(kind: string, entries: v.GenericSchema<unknown, readonly Entry[]>) {
+  return {
+    name: `fleet.record.${kind}`,
+    request: v.object({ hash: v.pipe(v.string(), v.maxLength(64)), entries }),
+    response: v.object({ entries: v.exactOptional(entries) }),
+  };
+}
+
+const refTextSchema = v.pipe(v.string(), v.maxLength(64));
+const listMax = 1_024;
+
+export function directoryMessageSchemaOf<Kind extends string, Record>(
+  kinds: readonly Kind[],
+  record: v.GenericSchema<unknown, Record>,
+) {
+  const ref = v.object({ kind: v.picklist(kinds), key: idSchema });
+  const digest = v.object({ ...ref.entries, hash: v.pipe(v.string(), v.maxLength(64)) });
+  const gone = v.array(
+    v.object({ name: v.pipe(v.string(), v.maxLength(63)), forMs: v.pipe(v.number(), v.finite()) }),
+  );
+  const copy = v.object({ record, gone });
+  const copies = v.pipe(v.array(copy), v.maxLength(listMax));
+  const digests = v.pipe(v.array(digest), v.maxLength(listMax));
+  const sequence = countSchema;
+  return v.variant("kind", [
+    v.object({ kind: v.literal("store"), sequence, copies }),
+    v.object({ kind: v.literal("stored"), sequence, digests, newer: copies }),
+    v.object({ kind: v.literal("claim"), sequence, record }),
+    v.object({ kind: v.literal("claimed"), sequence, record, isPublished: v.boolean() }),
+    v.object({ kind: v.literal("unclaim"), record }),
+    v.object({ kind: v.literal("fetch"), sequence, ref }),
+    v.object({ kind: v.literal("found"), sequence, copy: v.optional(copy) }),
+    v.object({
+      kind: v.literal("compare"),
+      digests,
+      range: v.optional(v.object({ after: refTextSchema, through: refTextSchema })),
+    }),
+    v.object({
+      kind: v.literal("compared"),
+      same: digests,
+      wanted: v.pipe(v.array(ref), v.maxLength(listMax)),
+      copies,
+    }),
+  ]);
+}

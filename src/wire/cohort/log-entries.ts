@@ -1,0 +1,378 @@
+/** Schemas of a cohort's Raft log entries and replicated state. */
+import { locksChange, locksSchema } from "../stores/locks.ts";
+import * as v from "valibot";
+import { historyKinds } from "../../model/cohort/event.ts";
+import { versionOutcomes } from "../../model/views.ts";
+import { helpsSchema } from "../schemas/advice.ts";
+import { dueFields, jobStateSchema } from "../schemas/job.ts";
+import {
+  containerReportsSchema,
+  lineageSchema,
+  lineSchema,
+  networkSchema,
+  problemSchema,
+  phaseSchema,
+  pinsSchema,
+  reportedProblemsSchema,
+  refusalSchema,
+  reportSchema,
+  scaleSchema,
+  specSchema,
+} from "../schemas/domain.ts";
+import {
+  groupIdSchema,
+  countSchema,
+  idSchema,
+  millisSchema,
+  placeSchema,
+  prerequisitesSchema,
+  promiseIdSchema,
+  textSchema,
+  openEnumSchema,
+  reachEntries,
+} from "../schemas/scalars.ts";
+import { copiesSchema, portsSchema, templateSchema } from "../schemas/template.ts";
+import { obstacleOf, peerViewRules } from "../views/deployments.ts";
+import { awaitedVersionsSchema, declaredOrderEntries } from "../schemas/version-order.ts";
+import { storePrefix } from "../../model/storage/store.ts";
+import { storeChangeSchema, storeStateSchema } from "../stores/values.ts";
+
+const hashSchema = v.pipe(v.string(), v.maxLength(128));
+export const requestIdLengthMax = 64;
+export const requestIdSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(requestIdLengthMax));
+const promiseIdsSchema = v.array(promiseIdSchema);
+const slotsSchema = v.array(countSchema);
+
+const stamp = { atMs: millisSchema, actor: v.union([idSchema, v.literal("user")]), proposal: countSchema };
+/** The caller's name. Long enough for a user or a deployment. */
+export const bySchema = v.exactOptional(v.pipe(v.string(), v.minLength(1), v.maxLength(256)));
+const request = {
+  ...stamp,
+  requestId: requestIdSchema,
+  by: bySchema,
+  keepsAdvice: v.exactOptional(v.literal(true)),
+  checksEnds: v.exactOptional(v.literal(true)),
+  skipsUsedNumbers: v.exactOptional(v.literal(true)),
+};
+
+const unplaced = {
+  key: textSchema,
+  reasons: v.array(textSchema),
+  obstacles: v.exactOptional(v.array(obstacleOf(peerViewRules))),
+  helps: v.exactOptional(helpsSchema),
+};
+
+const confinement = { isConfined: v.exactOptional(v.literal(true)) };
+const declareChange = {
+  kind: v.literal("declare"),
+  ...confinement,
+  spec: specSchema,
+  templateHash: hashSchema,
+  pins: v.exactOptional(pinsSchema),
+  createOnly: v.boolean(),
+  ...declaredOrderEntries,
+  basis: v.exactOptional(
+    v.object({
+      templateHash: hashSchema,
+      replicas: countSchema,
+      scale: v.exactOptional(scaleSchema),
+      ...reachEntries,
+      after: v.exactOptional(prerequisitesSchema),
+      place: v.exactOptional(placeSchema),
+      programsDigest: v.exactOptional(hashSchema),
+    }),
+  ),
+  keepsRunning: v.exactOptional(v.literal(true)),
+  keepsVersion: v.exactOptional(v.literal(true)),
+  endsFailure: v.exactOptional(v.literal(true)),
+};
+const scaleChange = {
+  kind: v.literal("scale"),
+  ...confinement,
+  replicas: countSchema,
+  keepsRunning: v.exactOptional(v.literal(true)),
+};
+const restartChange = { kind: v.literal("restart"), ...confinement, pins: v.exactOptional(pinsSchema) };
+const forgetDataChange = { kind: v.literal("forget-data"), ...confinement, node: idSchema };
+const moveChange = {
+  kind: v.literal("move"),
+  stage: v.picklist(["moving", "moved", "stayed"]),
+  from: idSchema,
+  to: idSchema,
+  slots: slotsSchema,
+  cause: textSchema,
+};
+const undoChange = {
+  kind: v.literal("undo"),
+  ...confinement,
+  to: v.exactOptional(countSchema),
+  keepsCopies: v.exactOptional(v.literal(true)),
+};
+const configsChange = { kind: v.literal("configs"), ...confinement, copies: copiesSchema };
+const pauseChange = { kind: v.literal("pause"), ...confinement };
+const resumeChange = { kind: v.literal("resume"), ...confinement };
+const beginRunChange = { kind: v.literal("begin-run"), ...confinement };
+const endRunChange = { kind: v.literal("end-run"), ...confinement, run: v.exactOptional(countSchema) };
+const deleteChange = { kind: v.literal("delete"), ...confinement };
+/** Replicas that run on one node. */
+export const heldSchema = v.array(
+  v.object({ replica: countSchema, templateHash: hashSchema, report: reportSchema }),
+);
+const metChange = {
+  kind: v.literal("met"),
+  node: idSchema,
+  from: v.object({ group: groupIdSchema, specVersion: countSchema, line: lineSchema }),
+  declared: v.exactOptional(
+    v.object({
+      spec: specSchema,
+      templateHash: hashSchema,
+      pins: v.exactOptional(pinsSchema),
+      isDeleted: v.boolean(),
+      job: v.exactOptional(jobStateSchema),
+    }),
+  ),
+  held: heldSchema,
+  comparesSettings: v.exactOptional(v.literal(true)),
+};
+const storeChange = { kind: v.literal("store"), change: storeChangeSchema };
+const holdChange = { kind: v.literal("hold"), epoch: countSchema };
+
+/** A user's change to an existing deployment, forwarded to its leader. */
+export const userChangeSchema = v.variant("kind", [
+  v.object(declareChange),
+  v.object(scaleChange),
+  v.object(restartChange),
+  v.object(forgetDataChange),
+  v.object(moveChange),
+  v.object(undoChange),
+  v.object(configsChange),
+  v.object(pauseChange),
+  v.object(resumeChange),
+  v.object(metChange),
+  v.object(holdChange),
+  v.object(beginRunChange),
+  v.object(endRunChange),
+  v.object(storeChange),
+  v.object(deleteChange),
+]);
+
+export const cohortCommandSchema = v.variant("kind", [
+  v.object({ ...declareChange, ...request }),
+  v.object({ ...scaleChange, ...request }),
+  v.object({ ...restartChange, ...request }),
+  v.object({ ...forgetDataChange, ...request }),
+  v.object({ ...moveChange, ...request }),
+  v.object({ ...undoChange, ...request }),
+  v.object({ ...configsChange, ...request }),
+  v.object({ ...pauseChange, ...request }),
+  v.object({ ...resumeChange, ...request }),
+  v.object({ ...metChange, ...request }),
+  v.object({ ...holdChange, ...request }),
+  v.object({ ...beginRunChange, ...request }),
+  v.object({ ...endRunChange, ...request }),
+  v.object({ ...storeChange, ...request }),
+  v.object({ ...stamp, ...dueFields }),
+  v.object({ ...stamp, kind: v.literal("too-late"), run: countSchema }),
+  v.object({ ...deleteChange, ...request }),
+  v.object({ ...stamp, kind: v.literal("steward"), node: idSchema, term: countSchema }),
+  v.object({
+    ...stamp,
+    kind: v.literal("award"),
+    templateHash: hashSchema,
+    awards: v.array(v.object({ replica: countSchema, node: idSchema })),
+    reason: textSchema,
+  }),
+  v.object({
+    ...stamp,
+    kind: v.literal("answer"),
+    promised: promiseIdsSchema,
+    refused: v.array(v.object({ promise: promiseIdSchema, refusal: refusalSchema })),
+  }),
+  v.object({
+    ...stamp,
+    kind: v.literal("report"),
+    batches: v.array(v.object({ node: idSchema, reports: v.array(reportSchema) })),
+  }),
+  v.object({
+    ...stamp,
+    kind: v.literal("break"),
+    promises: promiseIdsSchema,
+    reason: textSchema,
+    heardMs: v.exactOptional(millisSchema),
+  }),
+  v.object({ ...stamp, kind: v.literal("gone-on"), node: idSchema, reports: v.array(reportSchema) }),
+  v.object({ ...stamp, kind: v.literal("release"), promises: promiseIdsSchema, reason: textSchema }),
+  v.object({ ...stamp, kind: v.literal("replace"), replicas: slotsSchema, reason: textSchema }),
+  v.object({ ...stamp, kind: v.literal("replaced"), replicas: slotsSchema, reason: textSchema }),
+  v.object({ ...stamp, kind: v.literal("kept"), replicas: slotsSchema, reason: textSchema }),
+  v.object({ ...stamp, kind: v.literal("failed"), templateHash: hashSchema, cause: textSchema }),
+  v.object({ ...stamp, kind: v.literal("settled"), templateHash: hashSchema }),
+  v.object({
+    ...stamp,
+    kind: v.literal("sized"),
+    specVersion: countSchema,
+    from: countSchema,
+    to: countSchema,
+    loadPercent: countSchema,
+    isOverloaded: v.boolean(),
+  }),
+  v.object({ ...stamp, kind: v.literal("fitted"), slots: slotsSchema }),
+  v.object({ ...stamp, kind: v.literal("released"), promises: promiseIdsSchema, reason: textSchema }),
+  v.object({ ...stamp, kind: v.literal("unplaceable"), ...unplaced }),
+  v.object({ ...stamp, kind: v.literal("placeable") }),
+  v.object({ ...stamp, ...locksChange }),
+  v.object({ ...stamp, kind: v.literal("hand-over"), to: idSchema, reason: textSchema }),
+  v.object({
+    ...stamp,
+    kind: v.literal("reached"),
+    seen: prerequisitesSchema,
+    versions: v.exactOptional(awaitedVersionsSchema),
+  }),
+  v.object({
+    ...stamp,
+    kind: v.literal("awaited"),
+    versions: awaitedVersionsSchema,
+    reached: v.array(textSchema),
+    reasons: v.array(textSchema),
+    failure: v.exactOptional(textSchema),
+  }),
+  v.object({ ...stamp, kind: v.literal("voters-changed"), voters: v.array(idSchema) }),
+]);
+
+export const historyEventSchema = v.object({
+  deployment: v.pipe(v.string(), v.maxLength(127 + storePrefix.length)),
+  index: countSchema,
+  epoch: countSchema,
+  atMs: millisSchema,
+  kind: openEnumSchema(historyKinds),
+  actor: v.union([idSchema, v.literal("user")]),
+  by: bySchema,
+  node: v.exactOptional(idSchema),
+  replica: v.exactOptional(countSchema),
+  promise: v.exactOptional(promiseIdSchema),
+  cause: textSchema,
+  heardMs: v.exactOptional(millisSchema),
+  helps: v.exactOptional(helpsSchema),
+});
+
+const promiseRecordSchema = v.object({
+  id: promiseIdSchema,
+  replica: countSchema,
+  node: idSchema,
+  templateHash: hashSchema,
+  stage: v.picklist(["awarded", "promised", "releasing", "broken"]),
+  phase: phaseSchema,
+  ready: v.boolean(),
+  seq: countSchema,
+  restarts: countSchema,
+  exitCode: v.exactOptional(v.number()),
+  message: v.exactOptional(textSchema),
+  imageDigest: v.exactOptional(v.string()),
+  chosenPorts: v.exactOptional(portsSchema),
+  network: v.exactOptional(networkSchema),
+  problems: v.exactOptional(reportedProblemsSchema),
+  isLeftBehind: v.exactOptional(v.literal(true)),
+  sinceMs: millisSchema,
+  containers: containerReportsSchema,
+});
+
+export const receiptSchema = v.object({
+  deployment: idSchema,
+  templateHash: hashSchema,
+  desired: countSchema,
+  changed: v.boolean(),
+  epoch: countSchema,
+  index: countSchema,
+  run: v.exactOptional(countSchema),
+  version: v.exactOptional(countSchema),
+  notes: v.array(textSchema),
+  helps: v.exactOptional(helpsSchema),
+});
+
+/** The result of a user's write, as kept in the replicated state. */
+export const requestAnswerSchema = v.variant("ok", [
+  v.object({ ok: v.literal(true), value: receiptSchema }),
+  v.object({ ok: v.literal(false), error: problemSchema }),
+]);
+
+const rolloutSchema = v.object({
+  version: countSchema,
+  declaredMs: millisSchema,
+  isUnderWay: v.boolean(),
+  hasRun: v.exactOptional(v.literal(true)),
+  isPaused: v.exactOptional(v.literal(true)),
+  failure: v.exactOptional(
+    v.object({
+      version: countSchema,
+      templateHash: hashSchema,
+      cause: textSchema,
+      isOver: v.exactOptional(v.literal(true)),
+    }),
+  ),
+  former: v.array(
+    v.object({
+      version: countSchema,
+      declaredMs: millisSchema,
+      templateHash: hashSchema,
+      template: templateSchema,
+      outcome: v.picklist(versionOutcomes),
+      cause: v.exactOptional(textSchema),
+    }),
+  ),
+});
+
+/** The replicated state inside a snapshot. */
+export const cohortStateSchema = v.object({
+  format: v.literal(1),
+  group: groupIdSchema,
+  deployment: idSchema,
+  epoch: countSchema,
+  founder: idSchema,
+  declaredMs: v.exactOptional(millisSchema),
+  index: countSchema,
+  status: v.picklist(["active", "deleting", "deleted"]),
+  spec: specSchema,
+  templateHash: hashSchema,
+  specVersion: countSchema,
+  isOverloaded: v.exactOptional(v.literal(true)),
+  charterVersion: countSchema,
+  voters: v.array(idSchema),
+  steward: v.nullable(idSchema),
+  stewardTerm: countSchema,
+  nextOrdinal: countSchema,
+  emptyOtherwise: countSchema,
+  promises: v.array(promiseRecordSchema),
+  templates: v.array(v.tuple([hashSchema, templateSchema])),
+  requests: v.array(v.tuple([requestIdSchema, requestAnswerSchema])),
+  homes: v.exactOptional(v.array(v.tuple([countSchema, idSchema]))),
+  closed: v.exactOptional(v.array(countSchema)),
+  replacements: v.exactOptional(v.array(v.tuple([countSchema, countSchema]))),
+  rollout: v.exactOptional(rolloutSchema),
+  pins: v.exactOptional(v.array(v.tuple([hashSchema, pinsSchema]))),
+  relations: v.exactOptional(
+    v.object({
+      first: v.exactOptional(lineageSchema),
+      line: lineSchema,
+      met: lineSchema,
+    }),
+  ),
+  locks: v.exactOptional(locksSchema),
+  awaits: v.exactOptional(prerequisitesSchema),
+  awaitedVersions: v.exactOptional(awaitedVersionsSchema),
+  heldUpdate: v.exactOptional(
+    v.object({
+      spec: specSchema,
+      templateHash: hashSchema,
+      pins: pinsSchema,
+      declaredMs: millisSchema,
+      ...confinement,
+      reasons: v.array(textSchema),
+      failure: v.exactOptional(v.object({ version: countSchema, cause: textSchema })),
+    }),
+  ),
+  job: v.exactOptional(jobStateSchema),
+  store: v.exactOptional(storeStateSchema),
+  unplaced: v.object(unplaced),
+  history: v.array(historyEventSchema),
+  historyCount: countSchema,
+});

@@ -1,0 +1,57 @@
+/** Schemas for the records of the promise table, as read from disk. */
+import * as v from "valibot";
+import {
+  cohortRefSchema,
+  containerPhaseSchema,
+  limitHitsSchema,
+  networkSchema,
+  phaseSchema,
+  pinSchema,
+  reportedProblemsSchema,
+  termsSchema,
+} from "../schemas/domain.ts";
+import { countSchema, millisSchema, promiseIdSchema, textSchema } from "../schemas/scalars.ts";
+import { portsSchema, probeSchema } from "../schemas/template.ts";
+
+const containerEntrySchema = v.object({
+  attempt: countSchema,
+  startedAttempt: v.pipe(v.number(), v.integer(), v.minValue(-1)),
+  starts: countSchema,
+  retries: v.exactOptional(countSchema),
+  isDone: v.boolean(),
+  hasStartedUp: v.boolean(),
+  isPortSilent: v.exactOptional(v.boolean()),
+  phase: containerPhaseSchema,
+  ready: v.boolean(),
+  exitCode: v.exactOptional(v.number()),
+  oomKilled: v.exactOptional(v.boolean()),
+  limitHits: v.exactOptional(limitHitsSchema),
+  lastEnd: v.exactOptional(textSchema),
+  needsChange: v.exactOptional(v.literal(true)),
+  message: v.exactOptional(textSchema),
+  imageDigest: v.exactOptional(v.string()),
+  pin: v.exactOptional(pinSchema),
+  imageProbe: v.exactOptional(probeSchema),
+});
+
+export const promiseTableRecordSchema = v.variant("kind", [
+  v.object({
+    kind: v.literal("promise"),
+    terms: termsSchema,
+    cohort: cohortRefSchema,
+    order: countSchema,
+    desired: v.picklist(["running", "released"]),
+    releaseReason: v.exactOptional(textSchema),
+    containers: v.pipe(v.array(containerEntrySchema), v.maxLength(128)),
+    phase: phaseSchema,
+    ready: v.boolean(),
+    seq: countSchema,
+    exitCode: v.exactOptional(v.number()),
+    message: v.exactOptional(textSchema),
+    chosenPorts: v.exactOptional(portsSchema),
+    network: v.exactOptional(networkSchema),
+    reported: v.exactOptional(v.object({ problems: reportedProblemsSchema, ttlMs: countSchema })),
+    sinceMs: millisSchema,
+  }),
+  v.object({ kind: v.literal("tombstone"), promise: promiseIdSchema, atMs: millisSchema }),
+]);

@@ -1,0 +1,91 @@
+/**
+ * The wire codec: MessagePack restricted to plain data (null, undefined, booleans, numbers, strings,
+ * Uint8Array, arrays, and objects with string keys). A Map with string keys becomes an object, and a Set
+ * becomes an array.
+ *
+ * JSON has no binary type, and protobuf needs generated code for each message. A schema defines what a
+ * message must contain (`decodeAs`). Unknown fields are ignored, which lets newer nodes talk to older ones.
+ */
+// The "/pack" entry point has no native addon, so the single binary runs anywhere.
+import { Packr } from "msgpackr/pack";
+import * as v from "valibot";
+import { findStructureError } from "./msgpack-validation.ts";
+import { WireError } from "./wire-error.ts";
+
+/** Maximum message size, equal to the transport's maximum frame size. */
+export const messageBytesMax = 16 * 1024 * 1024;
+
+const packr = new Packr({
+  useRecords: false,
+  mapsAsObjects: true,
+  variableMapSize: true,
+  int64AsType: "number",
+  copyBuffers: true,
+});
+
+/**
+ * Encodes a value. Throws WireError `unencodable` for non-plain data (dates, symbols, big integers,
+ * non-string keys), and `too-large` above the size limit.
+ */
+export function encode(value: unknown): Uint8Array {
+  let packed: Uint8Array;
+  try {
+    packed = packr.pack(value);
+  } catch (cause) {
+    throw new WireError("unencodable", "the value cannot be encoded", { cause });
+  }
+  if (packed.byteLength > messageBytesMax)
+    throw new WireError("too-large", `a message of ${packed.byteLength} bytes exceeds ${messageBytesMax}`);
+  const fault = findStructureError(packed);
+  if (fault !== undefined) throw new WireError("unencodable", `the value is not plain data: ${fault}`);
+  return new Uint8Array(packed.buffer, packed.byteOffset, packed.byteLength);
+}
+
+/**
+ * Decodes a message. The caller may reuse `bytes` afterwards. Throws WireError `malformed` or `too-large`.
+ */
+export function decode(bytes: Uint8Array): unknown {
+  if (bytes.byteLength > messageBytesMax)
+    throw new WireError("too-large", `a message of ${bytes.byteLength} bytes exceeds ${messageBytesMax}`);
+  const fault = findStructureError(bytes);
+  if (fault !== undefined) throw new WireError("malformed", `malformed message: ${fault}`);
+  try {
+    // Pass a plain Uint8Array, because with a Buffer the binary fields would be decoded as Buffers.
+    return packr.unpack(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
+  } catch (cause) {
+    throw new WireError("malformed", "malformed message", { cause });
+  }
+}
+
+/** Decodes a message and validates it. Throws WireError `mismatch`, which names the first invalid field. */
+export function decodeAs<const Schema extends v.GenericSchema>(
+  schema: Schema,
+  bytes: Uint8Array,
+): v.InferOutput<Schema> {
+  return checkedAs(schema, decode(bytes));
+}
+
+/** Validates a value like `decodeAs`, without decoding. */
+export function checkedAs<const Schema extends v.GenericSchema>(
+  schema: Schema,
+  value: unknown,
+): v.InferOutput<Schema> {
+  const result = v.safeParse(schema, value, { abortEarly: true });
+  if (result.success) return result.output;
+  const issue = result.issues[0];
+  throw new WireError("mismatch", `unexpected message: ${v.getDotPath(issue) ?? "value"}: ${issue.message}`);
+}
+
+/** Parses JSON text embedded in a message, and validates it like `decodeAs`. */
+export function jsonAs<const Schema extends v.GenericSchema>(
+  schema: Schema,
+  json: string,
+): v.InferOutput<Schema> {
+  let value: unknown;
+  try {
+    value = JSON.parse(json);
+  } catch (cause) {
+    throw new WireError("malformed", "malformed JSON inside a message", { cause });
+  }
+  return checkedAs(schema, value);
+}

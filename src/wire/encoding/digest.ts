@@ -1,0 +1,75 @@
+/** Hash-based identifiers, and the canonical JSON form in which values are hashed. */
+import { assert } from "../../model/assert.ts";
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { SharedVolume } from "../../model/deployment/template.ts";
+
+const idHexDigits = 32;
+
+/** SHA-256 in 64 lower-case hex digits; text is hashed as UTF-8. */
+export function sha256Hex(data: Uint8Array | string): string {
+  return new Bun.CryptoHasher("sha256").update(data).digest("hex");
+}
+
+/** The id of the node that owns a raw, 32-byte Ed25519 public key. */
+export function nodeIdOf(publicKeyRaw: Uint8Array): NodeId {
+  assert(publicKeyRaw.byteLength === 32, "a raw Ed25519 public key has 32 bytes");
+  return sha256Hex(publicKeyRaw).slice(0, idHexDigits);
+}
+
+export function deploymentIdOf(namespace: string, name: string): DeploymentId {
+  return sha256Hex(`${namespace}\0${name}`).slice(0, idHexDigits);
+}
+
+/** Returns the id of a volume that the deployments of a namespace share, such as `shop/data`. */
+export function volumeIdOf(volume: SharedVolume): DeploymentId {
+  return sha256Hex(`volume\0${volume}`).slice(0, idHexDigits);
+}
+
+/**
+ * Returns the SHA-256 of a replica template's canonical JSON as 64 hex digits, so field order does not
+ * matter. Copies of configs are excluded, so that a manifest has the same hash as the template deployed from
+ * it.
+ */
+export function templateHashOf(template: object): string {
+  return sha256Hex(canonicalJson({ ...template, configs: undefined }));
+}
+
+/**
+ * Returns JSON without whitespace, with keys in ascending UTF-16 order at every level and undefined members
+ * omitted (similar to RFC 8785). Accepts plain data only.
+ */
+export function canonicalJson(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map((item) => canonicalJson(item)).join(",")}]`;
+  if (typeof value !== "object" || value === null) {
+    assert(value !== undefined && typeof value !== "function", "canonical JSON is made of plain data");
+    assert(typeof value !== "number" || Number.isFinite(value), "canonical JSON has finite numbers only");
+    return JSON.stringify(value);
+  }
+  const members = Object.entries(value)
+    .filter(([, member]) => member !== undefined)
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([key, member]) => `${JSON.stringify(key)}:${canonicalJson(member)}`);
+  return `{${members.join(",")}}`;
+}
+
+/**
+ * Returns the number that identifies a connection's source namespace between nodes. It ranges from 1 to
+ * 65535, because packets have 16 bits for it. Two namespaces with the same number could reach each other, so
+ * a fleet does not allow that.
+ */
+export function namespaceNumberOf(namespace: string): number {
+  return (Number.parseInt(namespaceKeyOf(namespace).slice(0, 8), 16) % 65_535) + 1;
+}
+
+/**
+ * Returns the directory key of a namespace's index. The empty name gives the key of the list of namespaces.
+ */
+export function namespaceKeyOf(namespace: string): string {
+  return sha256Hex(`namespace\0${namespace}`).slice(0, idHexDigits);
+}
+
+/** Returns the deployment id for `NAMESPACE/NAME`. */
+export function idOfName(deployment: string): DeploymentId {
+  const [namespace = "", name = ""] = deployment.split("/");
+  return deploymentIdOf(namespace, name);
+}

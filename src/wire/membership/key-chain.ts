@@ -1,0 +1,40 @@
+/** Schema of the fleet's key chain, as members exchange and store it. */
+import * as v from "valibot";
+import type { KeyChain } from "../../model/fleet/key-chain.ts";
+import { idSchema, millisSchema } from "../schemas/scalars.ts";
+import { sha256Hex } from "../encoding/digest.ts";
+import { textOf } from "../../model/fleet/key-chain.ts";
+
+const pemSchema = v.pipe(v.string(), v.maxLength(65_536));
+const keySchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, "expected 64 hex digits"));
+
+export const keyChainSchema = v.object({
+  founding: v.object({ rootPem: pemSchema, datagramKey: keySchema }),
+  changes: v.pipe(
+    v.array(
+      v.object({
+        rootPem: pemSchema,
+        issuingKeyPem: pemSchema,
+        datagramKey: keySchema,
+        forgotten: v.object({ id: idSchema, name: v.pipe(v.string(), v.maxLength(253)), atMs: millisSchema }),
+        members: v.pipe(v.array(idSchema), v.maxLength(16_384)),
+      }),
+    ),
+    v.maxLength(4_096),
+  ),
+}) satisfies v.GenericSchema<unknown, KeyChain>;
+
+/**
+ * Returns a short identifier of the chain for gossip: the number of rotations and a digest of them. The
+ * digest reveals nothing, because the chain contains 256-bit random secrets. Returns undefined before the
+ * first rotation.
+ */
+export function markOf(chain: KeyChain): string | undefined {
+  const { length } = chain.changes;
+  return length === 0 ? undefined : `${length}.${sha256Hex(textOf(chain)).slice(0, 8)}`;
+}
+
+/** Returns the number of key rotations in the chain that `mark` identifies. */
+export function changesIn(mark: string | undefined): number {
+  return mark === undefined ? 0 : Number.parseInt(mark, 10);
+}

@@ -1,0 +1,120 @@
+/** Schemas of the membership datagrams and full-state messages from peers. */
+import * as v from "valibot";
+import {
+  availabilities,
+  memberConditions,
+  memberStatuses,
+  gossipedNetworksMax,
+} from "../../model/fleet/member.ts";
+import { countSchema, idSchema, millisSchema, nameSchema } from "../schemas/scalars.ts";
+
+const addressSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(280));
+const statusSchema = v.picklist(memberStatuses);
+
+export const blockSchema = v.pipe(countSchema, v.maxValue(2 ** 23 - 1));
+
+/**
+ * Checked only loosely here. The code that encrypts with the value validates it, and ignores an unknown
+ * format.
+ */
+export const wireguardSchema = v.pipe(v.string(), v.maxLength(64));
+
+export const availabilitySchema = v.picklist(availabilities);
+
+/** Limit on labels and taints. More than this would not fit in a datagram anyway. */
+const marksMax = 256;
+const markSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(253));
+const labelValueSchema = v.pipe(v.string(), v.maxLength(253));
+export const labelsSchema = v.pipe(v.record(markSchema, labelValueSchema), v.maxEntries(marksMax));
+export const taintsSchema = v.pipe(v.array(markSchema), v.maxLength(marksMax));
+
+export const marksChangeSchema = v.object({
+  labels: v.pipe(v.record(markSchema, v.nullable(labelValueSchema)), v.maxEntries(marksMax)),
+  taints: v.pipe(v.record(markSchema, v.boolean()), v.maxEntries(marksMax)),
+});
+
+export const memberMetaSchema = v.object({
+  zone: v.exactOptional(nameSchema),
+  architecture: v.exactOptional(v.pipe(v.string(), v.maxLength(32))),
+  labels: v.exactOptional(labelsSchema),
+  taints: v.exactOptional(taintsSchema),
+  version: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
+  capacityCpuMillis: v.exactOptional(countSchema),
+  capacityMemoryBytes: v.exactOptional(countSchema),
+  freeCpuMillis: countSchema,
+  freeMemoryBytes: countSchema,
+  promises: v.exactOptional(countSchema),
+  condition: v.exactOptional(v.picklist(memberConditions)),
+  isNew: v.exactOptional(v.literal(true)),
+  block: v.exactOptional(blockSchema),
+  farBlock: v.exactOptional(blockSchema),
+  networks: v.exactOptional(
+    v.pipe(v.array(v.pipe(v.string(), v.maxLength(18))), v.maxLength(gossipedNetworksMax)),
+  ),
+  wireguard: v.exactOptional(wireguardSchema),
+  hasFirewall: v.exactOptional(v.literal(true)),
+  metricsListen: v.exactOptional(addressSchema),
+  keys: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
+  life: v.exactOptional(countSchema),
+  protocolVersions: v.tuple([countSchema, countSchema]),
+});
+
+export const memberRecordSchema = v.object({
+  id: idSchema,
+  name: v.pipe(v.string(), v.minLength(1), v.maxLength(253)),
+  addresses: v.pipe(v.array(addressSchema), v.minLength(1), v.maxLength(16)),
+  incarnation: countSchema,
+  status: statusSchema,
+  meta: memberMetaSchema,
+});
+
+const updateSchema = v.variant("kind", [
+  v.object({ kind: v.literal("alive"), record: memberRecordSchema }),
+  v.object({
+    kind: v.literal("suspect"),
+    id: idSchema,
+    incarnation: countSchema,
+    accuser: idSchema,
+    evidence: countSchema,
+  }),
+  v.object({
+    kind: v.literal("dead"),
+    id: idSchema,
+    incarnation: countSchema,
+    accuser: idSchema,
+    evidence: countSchema,
+  }),
+  v.object({ kind: v.literal("left"), id: idSchema, incarnation: countSchema }),
+]);
+
+const senderSchema = v.object({ id: idSchema, address: addressSchema });
+const envelope = { from: senderSchema, updates: v.pipe(v.array(updateSchema), v.maxLength(256)) };
+
+export const membershipMessageSchema = v.variant("kind", [
+  v.object({ ...envelope, kind: v.literal("ping"), target: idSchema, sequence: countSchema }),
+  v.object({ ...envelope, kind: v.literal("ack"), sequence: countSchema }),
+  v.object({ ...envelope, kind: v.literal("nack"), sequence: countSchema }),
+  v.object({
+    ...envelope,
+    kind: v.literal("ping-req"),
+    target: idSchema,
+    targetAddress: addressSchema,
+    sequence: countSchema,
+    pingTimeoutMs: millisSchema,
+  }),
+  v.object({ ...envelope, kind: v.literal("gossip") }),
+]);
+
+export const fullStateSchema = v.object({
+  from: senderSchema,
+  members: v.pipe(
+    v.array(
+      v.object({
+        record: memberRecordSchema,
+        evidence: countSchema,
+        goneForMs: v.pipe(v.number(), v.finite(), v.minValue(0)),
+      }),
+    ),
+    v.maxLength(8_192),
+  ),
+});

@@ -1,0 +1,323 @@
+/** Request and response schemas of the RPCs between nodes. */
+import { lockMethods } from "../stores/locks.ts";
+import * as v from "valibot";
+import { availabilitySchema, labelsSchema, marksChangeSchema, taintsSchema } from "../membership/messages.ts";
+import { expiringInviteSchema } from "../membership/invites.ts";
+import {
+  heldSchema,
+  receiptSchema,
+  requestIdSchema,
+  bySchema,
+  userChangeSchema,
+} from "../cohort/log-entries.ts";
+import { snapshotSchema } from "../cohort/consensus.ts";
+import {
+  callAnswerSchema,
+  charterSchema,
+  cohortRefSchema,
+  pinsSchema,
+  placementRequestSchema,
+  problemSchema,
+  refusalSchema,
+  reportSchema,
+  sharedVolumeSchema,
+  sharedVolumesSchema,
+  termsSchema,
+} from "../schemas/domain.ts";
+import { crashOutputResponseSchema, crashOutputRequestSchema } from "./crash-output.ts";
+import { heldTriesSchema, runKeySchema } from "./run-outputs.ts";
+import { jobStateSchema } from "../schemas/job.ts";
+import { keyChainSchema } from "../membership/key-chain.ts";
+import { knownNamespacesSchema } from "../cohort/directory.ts";
+import { packetTraceRequestSchema, packetStepsSchema } from "../network/packet-trace.ts";
+import { nodePastUsageSchema, pastUsageRequestSchema } from "../views/past-usage.ts";
+import {
+  countSchema,
+  deploymentNameSchema,
+  groupIdSchema,
+  idSchema,
+  millisSchema,
+  placeSchema,
+  promiseIdSchema,
+  textSchema,
+} from "../schemas/scalars.ts";
+import { copiesSchema, portsSchema, templateSchema } from "../schemas/template.ts";
+import { excerptRequestSchema, excerptResponseSchema } from "../views/watch.ts";
+import { movingMethods } from "./volume-moves.ts";
+import { storeMethods } from "../stores/methods.ts";
+
+/** A request for offers. */
+const callRequestSchema = placementRequestSchema;
+const callResponseSchema = callAnswerSchema;
+
+/**
+ * Asks a node to prepare for a replica before the award. The resources of the promise that it replaces count
+ * as free.
+ */
+const prepareRequestSchema = v.object({
+  deployment: idSchema,
+  volumes: v.exactOptional(sharedVolumesSchema),
+  template: templateSchema,
+  pins: v.exactOptional(pinsSchema),
+  replaces: promiseIdSchema,
+  name: v.exactOptional(deploymentNameSchema),
+  place: v.exactOptional(placeSchema),
+});
+const prepareResponseSchema = v.variant("kind", [
+  v.object({ kind: v.literal("ready") }),
+  v.object({ kind: v.literal("pulling") }),
+  v.object({ kind: v.literal("refusal"), refusal: refusalSchema }),
+  v.object({ kind: v.literal("fault"), detail: textSchema, image: v.exactOptional(textSchema) }),
+]);
+
+/** Promises awarded to one node. */
+const awardRequestSchema = v.object({
+  cohort: cohortRefSchema,
+  promises: v.pipe(v.array(termsSchema), v.maxLength(10_000)),
+  makesRoom: v.exactOptional(v.literal(true)),
+});
+const awardResponseSchema = v.array(
+  v.object({ promise: promiseIdSchema, refusal: v.exactOptional(refusalSchema) }),
+);
+
+/** Promises that their cohort no longer needs. */
+const releaseRequestSchema = v.object({
+  cohort: cohortRefSchema,
+  promises: v.array(promiseIdSchema),
+  reason: v.pipe(v.string(), v.maxLength(4_096)),
+});
+const releaseResponseSchema = v.object({
+  accepted: v.array(promiseIdSchema),
+  unknown: v.array(promiseIdSchema),
+});
+
+/** A new leader asks a node to report all its promises for the cohort. */
+const inquireRequestSchema = v.object({
+  cohort: cohortRefSchema,
+  /** Report everything again, with higher sequence numbers. */
+  isAnew: v.exactOptional(v.literal(true)),
+  /** The current copies of configs that are reloaded in place. */
+  copies: v.exactOptional(copiesSchema),
+});
+const inquireResponseSchema = v.object({
+  reports: v.array(reportSchema),
+  /** The node also runs replicas of the deployment for another lineage, which this cohort may still adopt. */
+  isPartial: v.exactOptional(v.literal(true)),
+});
+
+/**
+ * Status reports from a replica's node to its cohort. The response says whether the voter accepted them, or
+ * names the leader.
+ */
+const reportRequestSchema = v.object({ group: groupIdSchema, reports: v.array(reportSchema) });
+const reportResponseSchema = v.variant("kind", [
+  v.object({ kind: v.literal("taken") }),
+  v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
+  /** This node has no such group. */
+  v.object({ kind: v.literal("unknown-group") }),
+]);
+
+/** Asks to renew the leases of these promises. The response lists the granted ones. */
+const leaseRequestSchema = v.object({
+  group: groupIdSchema,
+  promises: v.pipe(v.array(promiseIdSchema), v.maxLength(10_000)),
+});
+const leaseResponseSchema = v.variant("kind", [
+  v.object({ kind: v.literal("granted"), promises: v.array(promiseIdSchema) }),
+  v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
+  v.object({ kind: v.literal("unknown-group") }),
+]);
+
+/** Asks a directory node which live cohort it knows for a deployment. */
+const cohortOfRequestSchema = v.object({ deployment: idSchema });
+/** `isNew` means that the node has just joined and may not have the record yet. */
+const cohortOfResponseSchema = v.object({
+  group: v.exactOptional(groupIdSchema),
+  isNew: v.exactOptional(v.literal(true)),
+});
+
+/**
+ * The leader tells a replica's node which reports are in the log, and which promises do not belong to the
+ * cohort.
+ */
+const acknowledgeRequestSchema = v.object({
+  cohort: cohortRefSchema,
+  acked: v.array(v.object({ promise: promiseIdSchema, seq: countSchema })),
+  unknown: v.array(promiseIdSchema),
+});
+
+/** A user's change, forwarded to the leader. */
+const changeRequestSchema = v.object({
+  group: groupIdSchema,
+  requestId: requestIdSchema,
+  change: userChangeSchema,
+  by: bySchema,
+  /** Set if another member already forwarded the request. A non-leader does not forward it again. */
+  isRelayed: v.boolean(),
+});
+const changeResponseSchema = v.variant("kind", [
+  v.object({ kind: v.literal("receipt"), receipt: receiptSchema }),
+  v.object({ kind: v.literal("problem"), problem: problemSchema }),
+  v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
+  v.object({ kind: v.literal("unknown-group") }),
+]);
+
+/** A bootstrap node creates a cohort. The voter makes the bootstrap snapshot durable before it responds. */
+const foundRequestSchema = v.object({
+  charter: charterSchema,
+  snapshot: snapshotSchema,
+  /** The node that gets the receiver's vote in the first term. */
+  lead: idSchema,
+});
+
+/** Asks which state a node still has of a deployment that has lost quorum. */
+const remainsRequestSchema = v.object({ deployment: idSchema });
+const remainsResponseSchema = v.object({
+  /** If the node is a member, its state with all its log entries applied. */
+  newest: v.exactOptional(
+    v.object({
+      group: groupIdSchema,
+      term: countSchema,
+      index: countSchema,
+      /** The commit index. Earlier releases omit it. */
+      decided: v.exactOptional(countSchema),
+      state: v.instance(Uint8Array),
+    }),
+  ),
+  held: heldSchema,
+});
+
+/** A request that only names a group, such as the one to discard a group whose bootstrap failed. */
+const groupRequestSchema = v.object({ group: groupIdSchema });
+
+const emptySchema = v.object({});
+
+/** Requests a view of a deployment or its cohort. The response holds the same JSON as the API. */
+const viewRequestSchema = v.object({
+  group: groupIdSchema,
+  what: v.picklist(["deployment", "cohort"]),
+});
+const viewResponseSchema = v.variant("kind", [
+  v.object({ kind: v.literal("view"), json: v.string() }),
+  v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
+  v.object({ kind: v.literal("unknown-group") }),
+]);
+
+const runsResponseSchema = v.variant("kind", [
+  v.object({ kind: v.literal("runs"), job: jobStateSchema }),
+  v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
+  v.object({ kind: v.literal("unknown-group") }),
+]);
+
+/** Asks whether the receiver's list of namespaces differs from the sender's. */
+const namespacesRequestSchema = v.object({ digest: v.pipe(v.string(), v.maxLength(64)) });
+/** Empty if the lists are equal. */
+const namespacesResponseSchema = v.object({ versions: v.exactOptional(knownNamespacesSchema) });
+
+/** Asks whether a node has a shared volume, or is assigned to have it. */
+const keepsVolumeRequestSchema = v.object({ volume: sharedVolumeSchema });
+const keepsVolumeResponseSchema = v.object({ isKept: v.boolean() });
+
+/** Converts a deployment's private volume into the shared volume of that name. */
+const shareVolumeRequestSchema = v.object({ deployment: idSchema, volume: sharedVolumeSchema });
+const shareVolumeResponseSchema = v.object({ isShared: v.boolean() });
+
+/** A response that carries a view as JSON text, such as the node's own promises. */
+const jsonResponseSchema = v.object({ json: v.string() });
+
+const containerNameSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(1_024));
+
+/** Restarts the containers of a promise in place. */
+const restartRequestSchema = v.object({
+  promise: promiseIdSchema,
+  /** If absent, all containers except the init containers. */
+  container: v.exactOptional(containerNameSchema),
+});
+const restartResponseSchema = v.object({ isHeld: v.boolean() });
+
+const availabilityRequestSchema = v.object({ availability: availabilitySchema });
+
+/** The node's labels and taints after the change, or the reason why it was rejected. */
+const marksResponseSchema = v.variant("ok", [
+  v.object({ ok: v.literal(true), value: v.object({ labels: labelsSchema, taints: taintsSchema }) }),
+  v.object({ ok: v.literal(false), error: problemSchema }),
+]);
+
+/** Asks for consent to rotate the keys identified by `mark`. With `isOver`, withdraws that request. */
+const agreeOnKeysRequestSchema = v.object({
+  mark: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
+  isOver: v.exactOptional(v.boolean()),
+});
+const agreeOnKeysResponseSchema = v.object({ isAgreed: v.boolean() });
+
+/** Optionally offers a key chain to adopt. The response is always the node's resulting chain. */
+const keysRequestSchema = v.object({ chain: v.exactOptional(keyChainSchema) });
+const keysResponseSchema = v.object({ chain: keyChainSchema });
+
+/** All RPCs between nodes, each with its wire name and its request and response schemas. */
+export const methods = {
+  call: { name: "placement.call", request: callRequestSchema, response: callResponseSchema },
+  award: { name: "promise.award", request: awardRequestSchema, response: awardResponseSchema },
+  release: { name: "promise.release", request: releaseRequestSchema, response: releaseResponseSchema },
+  restart: { name: "promise.restart", request: restartRequestSchema, response: restartResponseSchema },
+  prepare: { name: "promise.prepare", request: prepareRequestSchema, response: prepareResponseSchema },
+  inquire: { name: "promise.inquire", request: inquireRequestSchema, response: inquireResponseSchema },
+  report: { name: "cohort.report", request: reportRequestSchema, response: reportResponseSchema },
+  lease: { name: "cohort.lease", request: leaseRequestSchema, response: leaseResponseSchema },
+  ...lockMethods,
+  cohortOf: { name: "fleet.cohort-of", request: cohortOfRequestSchema, response: cohortOfResponseSchema },
+  acknowledge: { name: "promise.acknowledge", request: acknowledgeRequestSchema, response: emptySchema },
+  change: { name: "cohort.change", request: changeRequestSchema, response: changeResponseSchema },
+  found: { name: "cohort.found", request: foundRequestSchema, response: emptySchema },
+  abandon: { name: "cohort.abandon", request: groupRequestSchema, response: emptySchema },
+  remains: { name: "cohort.remains", request: remainsRequestSchema, response: remainsResponseSchema },
+  lead: { name: "cohort.lead", request: groupRequestSchema, response: emptySchema },
+  view: { name: "cohort.view", request: viewRequestSchema, response: viewResponseSchema },
+  runs: { name: "cohort.runs", request: groupRequestSchema, response: runsResponseSchema },
+  clock: { name: "node.clock", request: emptySchema, response: v.object({ wallMs: millisSchema }) },
+  excerpt: { name: "cohort.excerpt", request: excerptRequestSchema, response: excerptResponseSchema },
+  promises: { name: "node.promises", request: emptySchema, response: jsonResponseSchema },
+  lastWords: {
+    name: "node.last-words",
+    request: crashOutputRequestSchema,
+    response: crashOutputResponseSchema,
+  },
+  runTries: { name: "node.run-tries", request: runKeySchema, response: heldTriesSchema },
+  usage: { name: "node.usage", request: emptySchema, response: jsonResponseSchema },
+  pastUsage: { name: "node.past-usage", request: pastUsageRequestSchema, response: nodePastUsageSchema },
+  network: { name: "node.network", request: emptySchema, response: jsonResponseSchema },
+  portHolders: {
+    name: "node.port-holders",
+    request: v.object({ ports: portsSchema }),
+    response: v.object({ taken: v.array(v.object({ port: textSchema, holder: textSchema })) }),
+  },
+  namespaces: {
+    name: "fleet.namespaces",
+    request: namespacesRequestSchema,
+    response: namespacesResponseSchema,
+  },
+  packet: { name: "node.packet", request: packetTraceRequestSchema, response: packetStepsSchema },
+  volumes: { name: "node.volumes", request: emptySchema, response: jsonResponseSchema },
+  keepsVolume: {
+    name: "node.keeps-volume",
+    request: keepsVolumeRequestSchema,
+    response: keepsVolumeResponseSchema,
+  },
+  shareVolume: {
+    name: "node.share-volume",
+    request: shareVolumeRequestSchema,
+    response: shareVolumeResponseSchema,
+  },
+  ...movingMethods,
+  ...storeMethods,
+  invites: { name: "node.invites", request: emptySchema, response: jsonResponseSchema },
+  availability: { name: "node.availability", request: availabilityRequestSchema, response: emptySchema },
+  marks: { name: "node.marks", request: marksChangeSchema, response: marksResponseSchema },
+  agreeOnKeys: {
+    name: "fleet.agree-on-keys",
+    request: agreeOnKeysRequestSchema,
+    response: agreeOnKeysResponseSchema,
+  },
+  keys: { name: "fleet.keys", request: keysRequestSchema, response: keysResponseSchema },
+  takeBackInvite: { name: "node.take-back-invite", request: expiringInviteSchema, response: emptySchema },
+} as const;

@@ -1,0 +1,25 @@
+/** Schemas of relayed traffic: from the sender to a relay node, and from the relay to the destination. */
+import * as v from "valibot";
+import { bytesSchema, countSchema, idSchema, textSchema } from "../schemas/scalars.ts";
+
+/** Asks the receiver to relay a message. `name` is a method or a channel. */
+export const relayRequestSchema = v.object({
+  to: v.object({ id: idSchema, addresses: v.pipe(v.array(textSchema), v.maxLength(64)) }),
+  name: textSchema,
+  payload: bytesSchema,
+  timeoutMs: countSchema,
+});
+
+/** A message relayed on behalf of `from`. */
+export const relayedMessageSchema = v.object({ from: idSchema, name: textSchema, payload: bytesSchema });
+
+/** The result of a relayed call. */
+export const relayResponseSchema = v.variant("kind", [
+  v.object({ kind: v.literal("answer"), payload: bytesSchema }),
+  v.object({
+    kind: v.literal("failure"),
+    /** `remote` means that the destination returned an error, whose message is `detail`. */
+    code: v.picklist(["remote", "unreachable"]),
+    detail: v.string(),
+  }),
+]);

@@ -1,0 +1,11 @@
+/** The stream that carries the copy passes of one volume. The volume copier defines its content. */
+import * as v from "valibot";
+import { idSchema, nameSchema } from "../schemas/scalars.ts";
+
+export const volumeCopyMethod = "node.volume-copy";
+
+export const movingVolumeSchema = v.object({
+  move: v.pipe(v.string(), v.minLength(1), v.maxLength(96)),
+  owner: v.object({ deployment: idSchema, namespace: nameSchema, name: v.exactOptional(nameSchema) }),
+  volume: nameSchema,
+});

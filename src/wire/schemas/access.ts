@@ -1,0 +1,24 @@
+/** Schemas for access grants from peers, the disk and backups. */
+import * as v from "valibot";
+import { accountNameError } from "../../model/permissions/access.ts";
+import { roles } from "../../model/permissions/caller.ts";
+import { countSchema, nameSchema } from "./scalars.ts";
+
+export const accountSchema = v.pipe(
+  v.string(),
+  v.check((name) => accountNameError(name) === undefined, "expected the name of an account"),
+);
+
+/** A grant without its name. */
+export const grantFieldsSchema = v.object({
+  role: v.picklist(roles),
+  namespaces: v.exactOptional(v.pipe(v.array(nameSchema), v.minLength(1))),
+  sinceMs: countSchema,
+  by: v.pipe(v.string(), v.maxLength(256)),
+  token: v.exactOptional(
+    v.object({
+      sha256: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
+      expiresMs: v.exactOptional(countSchema),
+    }),
+  ),
+});

@@ -1,0 +1,271 @@
+/**
+ * Schemas of the shared domain types, for data from peers and from disk. Like all input, they have size
+ * limits.
+ */
+import { programsSchema } from "./programs.ts";
+import * as v from "valibot";
+import { addressFamilies } from "../../model/network/endpoints.ts";
+import { pinOrigins } from "../../model/images/pin.ts";
+import { refusalReasons } from "../../model/scheduling/offers.ts";
+import { problemCodes } from "../../model/problems/problem.ts";
+import { containerPhases, instancePhases } from "../../model/cohort/promise.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { updateOrders } from "../../model/deployment/update-policy.ts";
+import { helpsSchema } from "./advice.ts";
+import { jobSchema, jobStateSchema, runTermsSchema, sealedOutputSchema } from "./job.ts";
+import {
+  countSchema,
+  deploymentNameSchema,
+  groupIdSchema,
+  idSchema,
+  enumWithFallbackSchema,
+  millisSchema,
+  nameSchema,
+  placeSchema,
+  prerequisitesSchema,
+  promiseIdSchema,
+  textSchema,
+  reachEntries,
+} from "./scalars.ts";
+import { portsSchema, resourcesSchema, templateSchema, type FieldsOf } from "./template.ts";
+
+const updateSchema = v.object({
+  parallel: v.exactOptional(v.pipe(countSchema, v.minValue(1))),
+  watchMs: v.exactOptional(countSchema),
+  readyWithinMs: v.exactOptional(countSchema),
+  order: v.exactOptional(v.picklist(updateOrders)),
+  onFailure: v.exactOptional(v.literal("pause")),
+});
+
+const positiveSchema = v.pipe(countSchema, v.minValue(1));
+export const scaleSchema = v.object({ min: positiveSchema, max: positiveSchema, cpuPercent: positiveSchema });
+
+export const specSchema = v.object({
+  namespace: nameSchema,
+  name: nameSchema,
+  replicas: countSchema,
+  scale: v.exactOptional(scaleSchema),
+  template: templateSchema,
+  ...reachEntries,
+  programs: v.exactOptional(programsSchema),
+  application: v.exactOptional(nameSchema),
+  after: v.exactOptional(prerequisitesSchema),
+  update: v.exactOptional(updateSchema),
+  place: v.exactOptional(placeSchema),
+  guarantee: v.exactOptional(v.literal("exclusive")),
+  job: v.exactOptional(jobSchema),
+} satisfies FieldsOf<DeploymentSpec>);
+
+const referenceSchema = v.pipe(v.string(), v.maxLength(2_048));
+export const pinSchema = v.object({
+  image: referenceSchema,
+  digest: v.pipe(v.string(), v.regex(/^sha256:[0-9a-f]{64}$/)),
+  origin: enumWithFallbackSchema(pinOrigins, "unknown"),
+});
+export const pinsSchema = v.pipe(v.array(pinSchema), v.maxLength(128));
+
+export const termsSchema = v.object({
+  id: promiseIdSchema,
+  group: groupIdSchema,
+  deployment: idSchema,
+  namespace: nameSchema,
+  name: nameSchema,
+  epoch: countSchema,
+  replica: countSchema,
+  templateHash: v.pipe(v.string(), v.maxLength(128)),
+  template: templateSchema,
+  pins: v.exactOptional(pinsSchema),
+  keptImages: v.exactOptional(v.pipe(v.array(referenceSchema), v.maxLength(16_384))),
+  guarantee: v.exactOptional(v.literal("exclusive")),
+  portWaitMs: v.exactOptional(countSchema),
+  run: v.exactOptional(runTermsSchema),
+});
+
+export const phaseSchema = v.picklist(instancePhases);
+
+export const containerPhaseSchema = v.picklist(containerPhases);
+
+/** Maximum number of containers in a replica, including init containers. */
+const containersMax = 128;
+
+export const limitHitsSchema = v.object({
+  oomKills: countSchema,
+  refusedForks: countSchema,
+  atMs: millisSchema,
+});
+
+const containerReportSchema = v.object({
+  name: v.pipe(v.string(), v.maxLength(1_024)),
+  isInit: v.boolean(),
+  phase: containerPhaseSchema,
+  ready: v.boolean(),
+  restarts: countSchema,
+  exitCode: v.exactOptional(v.pipe(v.number(), v.integer())),
+  oomKilled: v.exactOptional(v.boolean()),
+  limitHits: v.exactOptional(limitHitsSchema),
+  lastEnd: v.exactOptional(textSchema),
+  needsChange: v.exactOptional(v.literal(true)),
+  message: v.exactOptional(textSchema),
+  imageDigest: v.exactOptional(v.pipe(v.string(), v.maxLength(256))),
+  pin: v.exactOptional(pinSchema),
+});
+
+export const containerReportsSchema = v.pipe(v.array(containerReportSchema), v.maxLength(containersMax));
+
+export const networkSchema = v.object({
+  ipv4: v.pipe(v.string(), v.ipv4()),
+  families: v.exactOptional(v.pipe(v.array(v.picklist(addressFamilies)), v.maxLength(2))),
+});
+
+export const reportedProblemsSchema = v.pipe(
+  v.array(
+    v.object({
+      id: textSchema,
+      message: textSchema,
+      next: v.exactOptional(textSchema),
+      sinceMs: millisSchema,
+    }),
+  ),
+  v.maxLength(64),
+);
+
+export const reportSchema = v.object({
+  promise: promiseIdSchema,
+  seq: countSchema,
+  phase: phaseSchema,
+  ready: v.boolean(),
+  restarts: countSchema,
+  exitCode: v.exactOptional(v.pipe(v.number(), v.integer())),
+  message: v.exactOptional(textSchema),
+  sinceMs: millisSchema,
+  imageDigest: v.exactOptional(v.pipe(v.string(), v.maxLength(256))),
+  chosenPorts: v.exactOptional(portsSchema),
+  network: v.exactOptional(networkSchema),
+  sealedOutput: v.exactOptional(sealedOutputSchema),
+  problems: v.exactOptional(reportedProblemsSchema),
+  containers: containerReportsSchema,
+});
+
+export const lineageSchema = v.object({ group: groupIdSchema, epoch: countSchema, founder: idSchema });
+
+export const cohortRefSchema = v.object({
+  group: groupIdSchema,
+  deployment: idSchema,
+  epoch: countSchema,
+  founder: v.exactOptional(idSchema),
+  first: v.exactOptional(lineageSchema),
+  term: v.optional(countSchema, 0),
+  voters: v.pipe(v.array(idSchema), v.maxLength(64)),
+  asOf: v.exactOptional(countSchema),
+  place: v.exactOptional(placeSchema),
+  groupsBefore: v.exactOptional(v.pipe(v.array(groupIdSchema), v.maxLength(64))),
+});
+
+/** `NAMESPACE/VOLUME`. */
+export const sharedVolumeSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(127));
+export const sharedVolumesSchema = v.pipe(v.array(sharedVolumeSchema), v.maxLength(1_024));
+
+export const placementRequestSchema = v.object({
+  deployment: idSchema,
+  count: countSchema,
+  resources: resourcesSchema,
+  ports: portsSchema,
+  images: v.pipe(v.array(v.pipe(v.string(), v.maxLength(1_024))), v.maxLength(128)),
+  volumes: v.exactOptional(sharedVolumesSchema),
+  holdsPorts: v.exactOptional(v.literal(true)),
+  paths: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(1_024))),
+  access: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(64))),
+  name: v.exactOptional(deploymentNameSchema),
+  place: v.exactOptional(placeSchema),
+});
+
+export const offerSchema = v.object({
+  node: idSchema,
+  slots: countSchema,
+  held: countSchema,
+  promises: countSchema,
+  free: resourcesSchema,
+  capacity: resourcesSchema,
+  hasImages: v.boolean(),
+  zone: v.exactOptional(nameSchema),
+  preferred: v.exactOptional(countSchema),
+});
+
+export const refusalSchema = v.object({
+  node: idSchema,
+  reason: enumWithFallbackSchema(refusalReasons, "policy"),
+  detail: textSchema,
+  free: v.exactOptional(resourcesSchema),
+  home: v.exactOptional(idSchema),
+  hasMoved: v.exactOptional(v.literal(true)),
+  displaces: v.exactOptional(v.object({ count: countSchema, rank: countSchema })),
+  madeRoomFor: v.exactOptional(deploymentNameSchema),
+  isMakingRoom: v.exactOptional(v.literal(true)),
+});
+
+const callRefusalSchema = v.object({ ...refusalSchema.entries, isClosed: v.exactOptional(v.literal(true)) });
+
+export const callAnswerSchema = v.variant("kind", [
+  v.object({ kind: v.literal("offer"), offer: offerSchema }),
+  v.object({ kind: v.literal("refusal"), refusal: callRefusalSchema }),
+]);
+
+const ancestorSchema = v.object({ group: groupIdSchema, specVersion: countSchema });
+/** A list of lineages, such as a cohort's ancestors. */
+export const lineSchema = v.pipe(v.array(ancestorSchema), v.maxLength(64));
+
+export const charterSchema = v.object({
+  deployment: idSchema,
+  namespace: nameSchema,
+  name: nameSchema,
+  group: groupIdSchema,
+  epoch: countSchema,
+  version: countSchema,
+  founder: idSchema,
+  voters: v.pipe(v.array(idSchema), v.maxLength(64)),
+  deleted: v.boolean(),
+  ancestry: v.exactOptional(
+    v.object({
+      first: v.exactOptional(lineageSchema),
+      line: lineSchema,
+    }),
+  ),
+  declaration: v.exactOptional(
+    v.object({
+      spec: specSchema,
+      templateHash: v.pipe(v.string(), v.maxLength(128)),
+      pins: v.exactOptional(pinsSchema),
+      specVersion: countSchema,
+      declaredMs: millisSchema,
+      job: v.exactOptional(jobStateSchema),
+      fallback: v.exactOptional(
+        v.object({
+          version: countSchema,
+          declaredMs: millisSchema,
+          templateHash: v.pipe(v.string(), v.maxLength(128)),
+          template: templateSchema,
+          pins: v.exactOptional(pinsSchema),
+          successor: v.object({ version: countSchema, declaredMs: millisSchema }),
+        }),
+      ),
+    }),
+  ),
+});
+
+export const problemSchema = v.object({
+  code: enumWithFallbackSchema(problemCodes, "unsupported"),
+  message: textSchema,
+  places: v.exactOptional(
+    v.array(
+      v.object({
+        file: v.exactOptional(v.string()),
+        line: v.exactOptional(v.number()),
+        column: v.exactOptional(v.number()),
+        path: v.exactOptional(v.string()),
+        message: textSchema,
+      }),
+    ),
+  ),
+  next: v.exactOptional(textSchema),
+  helps: v.exactOptional(helpsSchema),
+});

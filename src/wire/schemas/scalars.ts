@@ -1,0 +1,79 @@
+/**
+ * Schemas of the primitive values from which the domain types are built.
+ *
+ * Muster uses valibot because one schema gives both validation and the type, for 50 KB and a millisecond. zod
+ * would add 8 MB to a process that runs for months. ajv and typebox generate code from strings, which the
+ * binary forbids.
+ */
+import * as v from "valibot";
+import { milestones, prerequisitesMax } from "../../model/deployment/start-order.ts";
+import { priorities } from "../../model/scheduling/constraints.ts";
+import type { OpenEnum } from "../../model/open-enum.ts";
+import { storePrefix } from "../../model/storage/store.ts";
+
+export const idSchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected 32 hex digits"));
+export const groupIdSchema = v.pipe(
+  v.string(),
+  v.regex(/^[0-9a-f]{32}\.\d{1,10}\.[0-9a-f]{8}$/, "expected a group id"),
+);
+export const promiseIdSchema = v.pipe(
+  v.string(),
+  v.regex(/^[0-9a-f]{32}\.\d{1,10}\.[0-9a-f]{8}\/\d{1,12}$/, "expected a promise id"),
+);
+export const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+/** Wall-clock readings may be fractional or skewed; they only have to be finite. */
+export const millisSchema = v.pipe(v.number(), v.finite());
+export const textSchema = v.pipe(v.string(), v.maxLength(4_096));
+/** A DNS label, with room for the prefix that the name of a store's cohort has. */
+export const nameSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(63 + storePrefix.length));
+/** `NAMESPACE/NAME` or `NAMESPACE/*`. Checked loosely, because a newer release may allow other forms. */
+const callersSchema = v.pipe(v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(256))), v.maxLength(256));
+export const reachEntries = {
+  allow: v.exactOptional(callersSchema),
+  private: v.exactOptional(v.literal(true)),
+  aliases: v.exactOptional(
+    v.pipe(v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(253))), v.maxLength(256)),
+  ),
+};
+const constraintsSchema = v.pipe(
+  v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(512))),
+  v.maxLength(256),
+);
+export const placeSchema = v.object({
+  on: v.exactOptional(constraintsSchema),
+  prefer: v.exactOptional(constraintsSchema),
+  tolerate: v.exactOptional(constraintsSchema),
+  perNode: v.exactOptional(countSchema),
+  everywhere: v.exactOptional(v.literal(true)),
+  priority: v.exactOptional(v.picklist(priorities)),
+});
+/** `NAMESPACE/NAME`. */
+export const deploymentNameSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(127 + storePrefix.length));
+/** Keyed by `NAMESPACE/NAME`. */
+export const prerequisitesSchema = v.pipe(
+  v.record(deploymentNameSchema, v.picklist(milestones)),
+  v.check((after) => Object.keys(after).length <= prerequisitesMax),
+);
+export const bytesSchema = v.instance(Uint8Array);
+
+const enumValueSchema = v.pipe(v.string(), v.regex(/^[a-z][a-z-]{0,31}$/, "expected a word"));
+
+/**
+ * Returns an open enum schema, which accepts the listed values and keeps unknown ones from newer releases.
+ */
+export function openEnumSchema<const Words extends readonly string[]>(
+  _words: Words,
+): v.GenericSchema<unknown, OpenEnum<Words[number]>> {
+  return enumValueSchema;
+}
+
+/** Returns an enum schema that maps unknown values from newer releases to `other`. */
+export function enumWithFallbackSchema<const Words extends readonly string[]>(
+  words: Words,
+  other: Words[number],
+) {
+  return v.pipe(
+    enumValueSchema,
+    v.transform((word): Words[number] => words.find((known) => known === word) ?? other),
+  );
+}

@@ -1,0 +1,343 @@
+/**
+ * The single definition of a resolved replica template: its fields and the kind of each value. Validation
+ * depends on the source, so there are two rule sets. This file has the rules for peers and disk, and the API
+ * server has those for requests.
+ */
+import * as v from "valibot";
+import type { Probe, Probes } from "../../model/container/probe.ts";
+import {
+  anyPort,
+  networkModes,
+  ofMachine,
+  propagations,
+  protocols,
+  pullPolicies,
+  restartPolicies,
+  type ContainerTemplate,
+  type FileSpec,
+  type PortSpec,
+  type ReplicaTemplate,
+  type Resolvers,
+  type OneOff,
+} from "../../model/deployment/spec.ts";
+import { apiScopes } from "../../model/permissions/program.ts";
+import { countSchema, millisSchema, textSchema } from "./scalars.ts";
+import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from "../../model/storage/config.ts";
+
+/** A schema that accepts unknown input and produces a `T`. */
+export type Checked<T> = v.GenericSchema<unknown, T>;
+
+/** One schema for each kind of value. `what` describes the expected value in error messages. */
+export interface TemplateRules {
+  object<const Entries extends v.ObjectEntries>(
+    entries: Entries,
+  ): Checked<v.InferOutput<v.ObjectSchema<Entries, undefined>>>;
+  list<T>(what: string, item: Checked<T>): Checked<T[]>;
+  /** Containers of one replica. */
+  containers<T>(item: Checked<T>): Checked<T[]>;
+  /** A union of objects, discriminated by `kind`. */
+  kinds<const Options extends readonly v.GenericSchema[]>(
+    what: string,
+    options: Options,
+  ): Checked<v.InferOutput<Options[number]>>;
+  choice<const Options extends readonly string[]>(options: Options): Checked<Options[number]>;
+  readonly flag: Checked<boolean>;
+  /** True or absent. */
+  readonly mark: Checked<true>;
+
+  readonly text: Checked<string>;
+  readonly args: Checked<string[]>;
+  /** A program and its arguments. */
+  readonly program: Checked<string[]>;
+  readonly name: Checked<string>;
+  readonly image: Checked<string>;
+  readonly path: Checked<string>;
+  /** The path of a file inside a container. */
+  readonly target: Checked<string>;
+  /** A path inside a volume. */
+  readonly subpath: Checked<string>;
+  readonly user: Checked<string>;
+  readonly group: Checked<string>;
+  readonly signal: Checked<string>;
+  readonly capability: Checked<string>;
+  readonly volume: Checked<string>;
+  readonly runtime: Checked<string>;
+  readonly hostname: Checked<string>;
+  readonly extraHost: Checked<string>;
+  /** The IP address of a DNS server. */
+  readonly resolver: Checked<string>;
+  readonly domain: Checked<string>;
+  readonly resolverOption: Checked<string>;
+  readonly device: Checked<string>;
+  readonly httpPath: Checked<string>;
+  readonly content: Checked<string>;
+  readonly labels: Checked<Record<string, string>>;
+  readonly variables: Checked<ContainerTemplate["env"]>;
+  readonly headers: Checked<Record<string, string>>;
+  readonly ulimits: Checked<Record<string, string>>;
+  readonly sysctls: Checked<Record<string, string>>;
+
+  readonly port: Checked<number>;
+  readonly publishedPort: Checked<number>;
+  /** An IPv4 or IPv6 address of a machine. */
+  readonly address: Checked<string>;
+  readonly cpu: Checked<number>;
+  /** Bytes, or 0 for no limit. */
+  readonly memory: Checked<number>;
+  readonly size: Checked<number>;
+  /** The size of /dev/shm, which always has a limit. */
+  readonly sharedMemory: Checked<number>;
+  readonly pids: Checked<number>;
+  readonly mode: Checked<number>;
+  readonly logBytes: Checked<number>;
+  readonly logFiles: Checked<number>;
+  readonly delay: Checked<number>;
+  readonly span: Checked<number>;
+  readonly threshold: Checked<number>;
+  readonly stopTimeout: Checked<number>;
+}
+
+/**
+ * Requires a schema for every field of `T`, including optional ones, because a field without a schema would
+ * be silently dropped.
+ */
+export type FieldsOf<T> = Readonly<Record<keyof T, v.GenericSchema>>;
+
+const optional = v.exactOptional;
+
+export const configNameSchema = v.pipe(v.string(), v.regex(configNamePattern, `expected ${configNameRule}`));
+export const declinedSchema = v.object({ version: countSchema, setMs: millisSchema, cause: textSchema });
+export const copiesSchema: Checked<readonly ConfigCopy[]> = v.pipe(
+  v.array(
+    v.object({
+      name: configNameSchema,
+      version: countSchema,
+      setMs: millisSchema,
+      content: v.pipe(v.string(), v.maxLength(1_048_576)),
+      binary: optional(v.literal(true)),
+      secret: optional(v.literal(true)),
+      declined: optional(declinedSchema),
+    } satisfies FieldsOf<ConfigCopy>),
+  ),
+  v.maxLength(copiesMax),
+);
+
+export function portOf(is: TemplateRules): Checked<PortSpec> {
+  return is.object({
+    container: is.port,
+    published: optional(is.publishedPort),
+    local: optional(is.mark),
+    address: optional(is.address),
+    direct: optional(is.mark),
+    protocol: is.choice(protocols),
+  } satisfies FieldsOf<PortSpec>);
+}
+
+function actionsOf(is: TemplateRules) {
+  return {
+    exec: is.object({ kind: v.literal("exec"), command: is.program }),
+    http: is.object({
+      kind: v.literal("http"),
+      port: is.port,
+      path: is.httpPath,
+      scheme: is.choice(["http", "https"]),
+      headers: is.headers,
+    }),
+    tcp: is.object({ kind: v.literal("tcp"), port: is.port }),
+    grpc: is.object({ kind: v.literal("grpc"), port: is.port, service: is.text }),
+  };
+}
+
+function probeOf(is: TemplateRules): Checked<Probe> {
+  const { exec, http, tcp, grpc } = actionsOf(is);
+  return is.object({
+    action: is.kinds("an action of kind exec, http, tcp or grpc", [exec, http, tcp, grpc]),
+    initialDelayMs: is.delay,
+    periodMs: is.span,
+    timeoutMs: is.span,
+    successThreshold: is.threshold,
+    failureThreshold: is.threshold,
+  } satisfies FieldsOf<Probe>);
+}
+
+function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
+  const { exec, http } = actionsOf(is);
+  const probe = probeOf(is);
+  const { path: target } = is;
+  const mount = is.kinds("a mount of kind volume, bind or tmpfs", [
+    is.object({
+      kind: v.literal("volume"),
+      volume: is.volume,
+      target,
+      readOnly: is.flag,
+      cache: optional(is.mark),
+      perReplica: optional(is.mark),
+      shared: optional(is.mark),
+      subpath: optional(is.subpath),
+    }),
+    is.object({
+      kind: v.literal("bind"),
+      source: is.path,
+      target,
+      readOnly: is.flag,
+      propagation: optional(is.choice(propagations)),
+    }),
+    is.object({ kind: v.literal("tmpfs"), target, sizeBytes: is.size }),
+  ]);
+  const capabilities = is.list("capabilities", is.capability);
+  return is.object({
+    name: is.name,
+    image: is.image,
+    pull: is.choice(pullPolicies),
+    entrypoint: optional(is.args),
+    command: optional(is.args),
+    env: is.variables,
+    workingDirectory: optional(is.path),
+    user: optional(is.user),
+    resources: is.object({
+      cpuMillis: is.cpu,
+      memoryBytes: is.memory,
+      pids: is.pids,
+      ephemeralBytes: is.memory,
+      reservedCpuMillis: optional(is.cpu),
+      reservedMemoryBytes: optional(is.memory),
+    }),
+    ports: is.list("ports", portOf(is)),
+    probes: is.object({
+      startup: optional(probe),
+      readiness: optional(probe),
+      liveness: optional(probe),
+      asksImage: optional(is.mark),
+    } satisfies FieldsOf<Probes>),
+    preStop: optional(is.kinds("an action of kind exec or http", [exec, http])),
+    sidecar: optional(is.mark),
+    stopSignal: optional(is.signal),
+    capabilities: is.object({ add: capabilities, drop: capabilities }),
+    readOnlyRoot: is.flag,
+    allowNewPrivileges: is.flag,
+    userNamespace: is.flag,
+    init: optional(is.mark),
+    stdin: optional(is.mark),
+    terminal: optional(is.mark),
+    ulimits: optional(is.ulimits),
+    privileged: optional(is.mark),
+    allSystemCalls: optional(is.mark),
+    groups: optional(is.list("groups", is.group)),
+    devices: optional(is.list("devices", is.device)),
+    mounts: is.list("mounts", mount),
+    files: is.list(
+      "files",
+      is.object({
+        path: is.target,
+        content: optional(is.content),
+        binary: optional(is.mark),
+        mode: is.mode,
+        owner: optional(is.user),
+        secret: optional(is.mark),
+        from: optional(configNameSchema),
+        reload: optional(is.signal),
+      } satisfies FieldsOf<FileSpec>),
+    ),
+    logs: is.object({ fileBytes: is.logBytes, files: is.logFiles }),
+  } satisfies FieldsOf<ContainerTemplate>);
+}
+
+export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
+  const containers = is.containers(containerOf(is));
+  return is.object({
+    labels: is.labels,
+    initContainers: containers,
+    containers: v.pipe(containers, v.minLength(1, "expected a container")),
+    restart: is.choice(restartPolicies),
+    restartLimit: optional(is.threshold),
+    stopTimeoutMs: is.stopTimeout,
+    runtime: optional(is.runtime),
+    hostname: optional(is.hostname),
+    sharedMemoryBytes: optional(is.sharedMemory),
+    extraHosts: optional(is.list("hosts", is.extraHost)),
+    sysctls: optional(is.sysctls),
+    networkMode: optional(is.choice(networkModes)),
+    resolvers: optional(
+      is.object({
+        servers: optional(is.list("resolvers", is.resolver)),
+        domains: optional(is.list("domains", is.domain)),
+        options: optional(is.list("options", is.resolverOption)),
+      } satisfies FieldsOf<Resolvers>),
+    ),
+    pid: optional(is.choice([ofMachine])),
+    ipc: optional(is.choice([ofMachine])),
+    oneOff: optional(
+      is.object({ from: optional(is.name), replica: optional(countSchema) } satisfies FieldsOf<OneOff>),
+    ),
+    api: optional(is.choice(apiScopes)),
+    configs: optional(copiesSchema),
+  } satisfies FieldsOf<ReplicaTemplate>);
+}
+
+const port = v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(65_535));
+const argument = v.pipe(v.string(), v.maxLength(131_072));
+const word = v.pipe(v.string(), v.minLength(1), v.maxLength(1_024));
+const path = v.pipe(v.string(), v.maxLength(4_096), v.startsWith("/"));
+const args = v.pipe(v.array(argument), v.maxLength(4_096));
+const texts = v.record(v.string(), v.string());
+
+/**
+ * More permissive than the rules for API requests, but still bounded. A newer release may allow larger
+ * values, and its unknown fields are dropped.
+ */
+export const peerRules: TemplateRules = {
+  object: (entries) => v.object(entries),
+  list: (_what, item) => v.pipe(v.array(item), v.maxLength(256)),
+  containers: (item) => v.pipe(v.array(item), v.maxLength(64)),
+  kinds: (_what, options) => v.union(options),
+  choice: (options) => v.picklist(options),
+  flag: v.boolean(),
+  mark: v.literal(true),
+  text: v.string(),
+  args,
+  program: args,
+  name: word,
+  image: word,
+  path,
+  target: path,
+  subpath: v.pipe(v.string(), v.minLength(1), v.maxLength(4_096)),
+  user: word,
+  group: word,
+  signal: word,
+  capability: word,
+  volume: word,
+  runtime: word,
+  hostname: word,
+  extraHost: word,
+  resolver: word,
+  domain: word,
+  resolverOption: word,
+  device: path,
+  httpPath: v.pipe(v.string(), v.maxLength(4_096)),
+  content: v.pipe(v.string(), v.maxLength(1_048_576)),
+  labels: texts,
+  variables: v.record(v.string(), v.union([argument, v.object({ from: configNameSchema })])),
+  headers: texts,
+  ulimits: texts,
+  sysctls: texts,
+  port,
+  publishedPort: v.union([v.literal(anyPort), port]),
+  address: v.pipe(v.string(), v.ip()),
+  cpu: countSchema,
+  memory: countSchema,
+  size: countSchema,
+  sharedMemory: countSchema,
+  pids: countSchema,
+  mode: countSchema,
+  logBytes: countSchema,
+  logFiles: countSchema,
+  delay: countSchema,
+  span: countSchema,
+  threshold: countSchema,
+  stopTimeout: countSchema,
+};
+
+export const templateSchema = templateOf(peerRules);
+export const probeSchema = probeOf(peerRules);
+export const portsSchema = peerRules.list("ports", portOf(peerRules));
+export const resourcesSchema = v.object({ cpuMillis: countSchema, memoryBytes: countSchema });

@@ -1,0 +1,30 @@
+/** Schemas of the versions that a deployment waits for, in requests, log entries and listings. */
+import * as v from "valibot";
+import { prerequisitesMax } from "../../model/deployment/start-order.ts";
+import { listedCauseMax, versionStandings } from "../../model/deployment/update-order.ts";
+import { countSchema, deploymentNameSchema, enumWithFallbackSchema } from "./scalars.ts";
+
+const hashSchema = v.pipe(v.string(), v.maxLength(128));
+
+export const awaitedVersionsSchema = v.pipe(
+  v.record(
+    deploymentNameSchema,
+    v.object({ templateHash: hashSchema, epoch: countSchema, index: countSchema }),
+  ),
+  v.check((versions) => Object.keys(versions).length <= prerequisitesMax),
+);
+
+export const declaredOrderEntries = {
+  afterVersions: v.exactOptional(awaitedVersionsSchema),
+  runsAgain: v.exactOptional(v.literal(true)),
+};
+
+export const listedVersionSchema = v.object({
+  templateHash: hashSchema,
+  standing: enumWithFallbackSchema(versionStandings, "idle"),
+  writeIndex: countSchema,
+  heldHash: v.exactOptional(hashSchema),
+  failure: v.exactOptional(
+    v.object({ templateHash: hashSchema, cause: v.pipe(v.string(), v.maxLength(listedCauseMax)) }),
+  ),
+});

@@ -1,0 +1,43 @@
+/** Schemas of the RPCs to the members of a store's cohort. */
+import * as v from "valibot";
+import { requestIdSchema } from "../cohort/log-entries.ts";
+import { problemSchema } from "../schemas/domain.ts";
+import { countSchema, groupIdSchema, idSchema } from "../schemas/scalars.ts";
+import { storeChangeSchema, storeStateSchema, valueKeySchema } from "./values.ts";
+
+const redirectResponses = [
+  v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
+  v.object({ kind: v.literal("unknown-group") }),
+] as const;
+
+export const storeMethods = {
+  writeStore: {
+    name: "store.write",
+    request: v.object({ group: groupIdSchema, requestId: requestIdSchema, change: storeChangeSchema }),
+    response: v.variant("kind", [
+      v.object({ kind: v.literal("written"), version: countSchema, changed: v.boolean() }),
+      v.object({ kind: v.literal("problem"), problem: problemSchema }),
+      /** The write is in the log, but has not been replicated to a second machine yet. */
+      v.object({ kind: v.literal("uncopied") }),
+      ...redirectResponses,
+    ]),
+  },
+  readStore: {
+    name: "store.read",
+    request: v.object({
+      group: groupIdSchema,
+      /** Allows any member to respond from its local state. */
+      isStale: v.boolean(),
+      key: v.exactOptional(valueKeySchema),
+      prefix: v.exactOptional(valueKeySchema),
+      /** If false, the values are returned with empty contents. */
+      withContents: v.boolean(),
+      /** The leader omits the values if the store is still at this version. */
+      unlessVersion: v.exactOptional(countSchema),
+    }),
+    response: v.variant("kind", [
+      v.object({ kind: v.literal("read"), state: storeStateSchema, isDeleted: v.boolean() }),
+      ...redirectResponses,
+    ]),
+  },
+} as const;

@@ -1,0 +1,424 @@
+/**
+ * The single definition of the deployment, promise and usage views that nodes exchange. As for templates,
+ * there are two rule sets. The tolerant rules here parse data from peers, and the API's strict rules document
+ * exactly what this release sends.
+ */
+import * as v from "valibot";
+import type { Advice } from "../../model/problems/advice.ts";
+import { machineAccesses } from "../../model/permissions/machine-access.ts";
+import { memberStatuses } from "../../model/fleet/member.ts";
+import { pinOrigins, type Pin } from "../../model/images/pin.ts";
+import { containerPhases, instancePhases } from "../../model/cohort/promise.ts";
+import { obstacleKinds, type Obstacle, type Why } from "../../model/scheduling/unschedulable.ts";
+import { refusalReasons } from "../../model/scheduling/offers.ts";
+import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import type { DeploymentSpec, PortSpec } from "../../model/deployment/spec.ts";
+import type { OpenEnum } from "../../model/open-enum.ts";
+import type { NodeUsageView } from "../../model/usage/usage.ts";
+import {
+  rolloutStatuses,
+  versionOutcomes,
+  type FormerVersionView,
+  type RolloutView,
+} from "../../model/views.ts";
+import type {
+  CohortView,
+  ContainerView,
+  DeploymentView,
+  Freshness,
+  PromiseView,
+  ReplicaView,
+  VolumeView,
+} from "../../model/views.ts";
+import { helpsSchema } from "../schemas/advice.ts";
+import { jobViewOf } from "../schemas/job.ts";
+import { prerequisitesSchema, openEnumSchema } from "../schemas/scalars.ts";
+import { specSchema } from "../schemas/domain.ts";
+import { limitFieldsOf } from "../schemas/quota.ts";
+import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "../schemas/template.ts";
+
+export interface ViewRules {
+  readonly object: TemplateRules["object"];
+  word<const Words extends readonly string[]>(words: Words): Checked<OpenEnum<Words[number]>>;
+  /** A non-negative count. */
+  readonly count: Checked<number>;
+  readonly spec: Checked<DeploymentSpec>;
+  readonly prerequisites: Checked<Prerequisites>;
+  readonly port: Checked<PortSpec>;
+  readonly helps: Checked<readonly Advice[]>;
+}
+
+const optional = v.exactOptional;
+const text = v.string();
+const texts = v.array(text);
+const number = v.number();
+const flag = v.boolean();
+
+function described<T>(schema: Checked<T>, words: string): Checked<T> {
+  return v.pipe(schema, v.description(words));
+}
+
+export function freshnessOf(is: ViewRules): Checked<Freshness> {
+  return is.object({
+    source: is.word(["steward", "member", "charter"]),
+    node: text,
+    index: described(is.count, "The log index that the response reflects."),
+    note: optional(text),
+  } satisfies FieldsOf<Freshness>);
+}
+
+function pinOf(is: ViewRules): Checked<Pin> {
+  return is.object({
+    image: described(text, "The image reference as written in the spec."),
+    digest: described(
+      text,
+      "The digest that the tag resolved to. For a multi-platform image, the digest of its index.",
+    ),
+    origin: described(
+      v.picklist(pinOrigins),
+      "`node`: other machines may have another image under that name.",
+    ),
+  } satisfies FieldsOf<Pin>);
+}
+
+function containerViewOf(is: ViewRules): Checked<ContainerView> {
+  return is.object({
+    name: text,
+    isInit: flag,
+    phase: is.word(containerPhases),
+    ready: flag,
+    restarts: is.count,
+    exitCode: optional(v.pipe(number, v.safeInteger())),
+    oomKilled: optional(flag),
+    limitHits: optional(
+      described(
+        is.object({ oomKills: is.count, refusedForks: is.count, atMs: is.count }),
+        "Number of OOM kills and of forks denied by the pids limit since the container last started, and the time of the latest.",
+      ),
+    ),
+    lastEnd: optional(text),
+    message: optional(text),
+    needsChange: optional(v.literal(true)),
+    imageDigest: optional(text),
+    pin: optional(pinOf(is)),
+  } satisfies FieldsOf<ContainerView>);
+}
+
+function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
+  return is.object({
+    replica: is.count,
+    promise: text,
+    node: text,
+    nodeName: text,
+    phase: is.word([...instancePhases, "awarded", "broken", "releasing"]),
+    ready: flag,
+    restarts: is.count,
+    exitCode: optional(v.pipe(number, v.safeInteger())),
+    message: optional(text),
+    helps: optional(is.helps),
+    sinceMs: is.count,
+    templateHash: text,
+    address: text,
+    ipv4: optional(text),
+    misfit: optional(
+      described(
+        text,
+        "Why the replica's node no longer meets its placement constraints, such as `without disk=ssd`.",
+      ),
+    ),
+    wantedOn: optional(described(text, "With `misfit`, the machine that the deployment requests by name.")),
+    chosenPorts: optional(v.array(is.port)),
+    problems: optional(
+      described(
+        v.array(is.object({ id: text, message: text, next: optional(text), sinceMs: is.count })),
+        "The problems that its program reports.",
+      ),
+    ),
+    containers: v.array(containerViewOf(is)),
+  } satisfies FieldsOf<ReplicaView>);
+}
+
+function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
+  const version = {
+    version: described(is.count, "The number of the spec change that created this version."),
+    declaredMs: is.count,
+  };
+  return is.object({
+    ...version,
+    status: described(
+      is.word(rolloutStatuses),
+      "`done` means that the version has run in all replicas for a while.",
+    ),
+    failure: optional(
+      described(
+        is.object({
+          version: is.count,
+          templateHash: text,
+          cause: text,
+          wasHeld: optional(
+            described(v.literal(true), "The update never started, because a prerequisite failed."),
+          ),
+        }),
+        "The failure that paused this version, or the failure of the version that was rolled back to this one.",
+      ),
+    ),
+    former: v.array(
+      is.object({
+        ...version,
+        templateHash: text,
+        images: text,
+        contents: optional(text),
+        machineAccess: optional(
+          described(v.array(is.word(machineAccesses)), "The kinds of host access that this version has."),
+        ),
+        limits: optional(is.object(limitFieldsOf(is.count))),
+        reserved: optional(
+          described(
+            is.object({ cpuMillis: is.count, memoryBytes: is.count }),
+            "The resources that one replica reserves.",
+          ),
+        ),
+        configNames: optional(described(texts, "The configs and secrets that it uses.")),
+        ports: optional(described(v.array(is.port), "Its published ports.")),
+        pins: optional(v.array(pinOf(is))),
+        outcome: described(
+          is.word(versionOutcomes),
+          "`replaced` means that another version replaced this one before it ran in all replicas.",
+        ),
+        cause: optional(text),
+      } satisfies FieldsOf<FormerVersionView>),
+    ),
+  } satisfies FieldsOf<RolloutView>);
+}
+
+function commonRefusalFields(is: ViewRules) {
+  return {
+    nodes: described(texts, "The names of the nodes that refused."),
+    needs: optional(
+      described(
+        is.count,
+        "The amount that one replica needs: thousandths of a core for `cpu`, bytes for `memory`.",
+      ),
+    ),
+    most: optional(described(is.count, "The most that any of these nodes had free.")),
+    detail: text,
+  };
+}
+
+function whyOf(is: ViewRules): Checked<Why> {
+  return is.object({
+    replicas: described(
+      is.count,
+      "Number of replicas that cannot be scheduled for this reason; 0 if all are running and only an update is waiting.",
+    ),
+    reason: is.word([...refusalReasons, ...obstacleKinds]),
+    ...commonRefusalFields(is),
+    next: optional(text),
+  } satisfies FieldsOf<Why>);
+}
+
+export function obstacleOf(is: ViewRules): Checked<Obstacle> {
+  const ofData = { nodeName: text, replicas: v.array(is.count) };
+  return v.union([
+    is.object({ kind: v.literal("data-away"), ...ofData }),
+    is.object({ kind: v.literal("data-refused"), ...ofData, detail: text, isLasting: flag }),
+    is.object({ kind: v.literal("no-image"), nodeName: text, image: optional(text), detail: text }),
+    is.object({
+      kind: v.literal("no-place"),
+      reasons: texts,
+      isLasting: flag,
+      refusals: optional(v.array(is.object({ reason: is.word(refusalReasons), ...commonRefusalFields(is) }))),
+    }),
+  ]);
+}
+
+export function deploymentFieldsOf(is: ViewRules) {
+  return {
+    id: text,
+    namespace: text,
+    name: text,
+    spec: is.spec,
+    templateHash: text,
+    pins: optional(
+      described(v.array(pinOf(is)), "The digests to which the spec's tags resolve in this version."),
+    ),
+    status: is.word(["active", "deleting", "deleted"]),
+    running: is.count,
+    desired: is.count,
+    steward: optional(text),
+    voters: optional(described(texts, "Ids of the nodes that vote on the deployment's log.")),
+    tolerates: optional(
+      described(is.count, "Number of further voters that the deployment can lose before it loses quorum."),
+    ),
+    epoch: is.count,
+    replicas: v.array(replicaViewOf(is)),
+    homes: optional(
+      described(
+        v.array(is.object({ replica: is.count, node: text, nodeName: text })),
+        "The node that has the data of each replica, including replicas that are not running.",
+      ),
+    ),
+    unplaced: described(texts, "Why replicas cannot be scheduled, one line per reason."),
+    obstacles: optional(
+      described(
+        v.array(obstacleOf(is)),
+        "`unplaced` as structured data; absent while nodes are being asked for offers again.",
+      ),
+    ),
+    why: optional(described(v.array(whyOf(is)), "`obstacles` prepared for display, one entry per reason.")),
+    helps: optional(is.helps),
+    rollout: optional(rolloutViewOf(is)),
+    awaits: optional(
+      described(
+        is.prerequisites,
+        "The prerequisites in `after` that are not met yet; absent once the deployment has started.",
+      ),
+    ),
+    job: optional(jobViewOf(is)),
+    scale: optional(
+      is.object({
+        min: is.count,
+        max: is.count,
+        cpuPercent: is.count,
+        isOverloaded: optional(described(v.literal(true), "The load requires more replicas than `max`.")),
+        loadPercent: optional(
+          described(
+            is.count,
+            "Mean CPU usage over the last minute, as a percentage of the reserved CPU. Absent in a watch.",
+          ),
+        ),
+      }),
+    ),
+    awaitsInVain: optional(
+      described(
+        v.literal(true),
+        "A prerequisite has ended in another state, and will not reach its milestone without intervention.",
+      ),
+    ),
+    heldUpdate: optional(
+      described(
+        is.object({
+          templateHash: text,
+          declaredMs: is.count,
+          images: text,
+          desired: is.count,
+          peak: optional(
+            described(is.count, "With scale or job, the maximum number of simultaneous replicas."),
+          ),
+          limits: is.object(limitFieldsOf(is.count)),
+          machineAccess: optional(
+            described(v.array(is.word(machineAccesses)), "The kinds of host access that the update has."),
+          ),
+          configNames: optional(described(texts, "The configs and secrets that it uses.")),
+          awaits: is.prerequisites,
+          reasons: texts,
+        }),
+        "An update that is waiting for versions of other deployments. All other fields describe the version before it.",
+      ),
+    ),
+    freshness: freshnessOf(is),
+  } satisfies FieldsOf<DeploymentView>;
+}
+
+export function cohortViewOf(is: ViewRules): Checked<CohortView> {
+  return is.object({
+    deployment: text,
+    namespace: text,
+    name: text,
+    group: text,
+    epoch: is.count,
+    term: is.count,
+    steward: optional(text),
+    members: v.array(
+      is.object({
+        node: text,
+        name: text,
+        roles: v.array(is.word(["steward", "voter", "learner", "holder", "witness"])),
+        status: is.word([...memberStatuses, "unknown"]),
+        match: optional(is.count),
+      }),
+    ),
+    commitIndex: is.count,
+    tolerates: is.count,
+    note: optional(text),
+    freshness: freshnessOf(is),
+  } satisfies FieldsOf<CohortView>);
+}
+
+export function promiseViewOf(is: ViewRules): Checked<PromiseView> {
+  return is.object({
+    promise: text,
+    namespace: text,
+    name: text,
+    replica: is.count,
+    node: text,
+    nodeName: text,
+    phase: is.word(instancePhases),
+    assessment: is.word(["kept", "late", "broken"]),
+    restarts: is.count,
+    sinceMs: is.count,
+    message: optional(text),
+    resources: is.object({ cpuMillis: is.count, memoryBytes: is.count }),
+    unnamedData: optional(v.array(text)),
+  } satisfies FieldsOf<PromiseView>);
+}
+
+export function nodeUsageViewOf(is: ViewRules): Checked<NodeUsageView> {
+  return is.object({
+    node: text,
+    nodeName: text,
+    atMs: number,
+    machine: is.object({
+      cpuMicros: number,
+      cpuCount: is.count,
+      memoryBytes: is.count,
+      memoryTotalBytes: is.count,
+    }),
+    containers: v.array(
+      is.object({
+        namespace: text,
+        name: text,
+        replica: is.count,
+        container: text,
+        id: text,
+        cpuMicros: number,
+        memoryBytes: is.count,
+        memoryLimitBytes: is.count,
+        pids: is.count,
+        readBytes: is.count,
+        writtenBytes: is.count,
+        receivedBytes: is.count,
+        sentBytes: is.count,
+      }),
+    ),
+  } satisfies FieldsOf<NodeUsageView>);
+}
+
+export function volumeViewOf(is: ViewRules): Checked<VolumeView> {
+  return is.object({
+    namespace: text,
+    name: optional(text),
+    volume: text,
+    isInUse: flag,
+    bytes: optional(is.count),
+    usedAtMs: number,
+  } satisfies FieldsOf<VolumeView>);
+}
+
+export const peerViewRules: ViewRules = {
+  object: peerRules.object,
+  word: openEnumSchema,
+  count: number,
+  spec: specSchema,
+  prerequisites: prerequisitesSchema,
+  port: portOf(peerRules),
+  helps: helpsSchema,
+};
+
+export const deploymentViewSchema: Checked<DeploymentView> = peerViewRules.object(
+  deploymentFieldsOf(peerViewRules),
+);
+export const cohortViewSchema = cohortViewOf(peerViewRules);
+export const promiseViewsSchema = v.array(promiseViewOf(peerViewRules));
+export const nodeUsageViewSchema = nodeUsageViewOf(peerViewRules);
+export const volumeViewsSchema = v.array(volumeViewOf(peerViewRules));

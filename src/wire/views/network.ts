@@ -1,0 +1,156 @@
+/**
+ * Schemas of the network views that nodes exchange. With the API's strict rules, they also describe API
+ * responses.
+ */
+import * as v from "valibot";
+import {
+  packetPlaces,
+  type NameView,
+  type NodeNetworkView,
+  type TraceView,
+} from "../../model/network/network-views.ts";
+import { protocols } from "../../model/deployment/spec.ts";
+import type { Checked, FieldsOf } from "../schemas/template.ts";
+import { peerViewRules, type ViewRules } from "./deployments.ts";
+
+const text = v.string();
+
+function described<T>(schema: Checked<T>, words: string): Checked<T> {
+  return v.pipe(schema, v.description(words));
+}
+
+export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
+  return is.object({
+    node: text,
+    nodeName: text,
+    address: v.exactOptional(text),
+    block: v.exactOptional(
+      described(
+        text,
+        "The IPv4 subnet of the node's replicas; absent while the node is not part of the network.",
+      ),
+    ),
+    encryption: is.word(["none", "partly", "wireguard"]),
+    plain: v.exactOptional(
+      described(
+        v.array(is.object({ peer: v.exactOptional(text), reason: text })),
+        "Peers whose traffic is not encrypted, and why. An entry without a peer applies to all peers.",
+      ),
+    ),
+    mtuBytes: described(is.count, "Largest packet that a replica sends to one on another machine."),
+    roundTripMs: v.exactOptional(
+      described(v.number(), "Round-trip time through the tunnel, measured from the responding node."),
+    ),
+    silent: v.exactOptional(
+      described(
+        v.array(
+          is.object({
+            node: text,
+            nodeName: text,
+            address: text,
+            port: described(is.count, "The UDP port on that machine to which packets are sent."),
+            isHeard: described(
+              v.boolean(),
+              "Packets from that machine arrive, so only the path to it is blocked.",
+            ),
+          }),
+        ),
+        "Machines that do not respond through the tunnel.",
+      ),
+    ),
+    problems: described(
+      v.array(text),
+      "Why the node is not part of the network, or which machines it cannot reach and why.",
+    ),
+    helps: v.exactOptional(is.helps),
+    repairs: described(
+      v.array(is.object({ atMs: is.count, what: text })),
+      "Network settings that something else had removed or changed, and that Muster restored.",
+    ),
+    heldPorts: described(
+      v.array(
+        is.object({
+          port: is.count,
+          protocol: is.word(protocols),
+          address: v.exactOptional(described(text, "If absent, the port is published on every address.")),
+          namespace: text,
+          name: text,
+          holder: text,
+        }),
+      ),
+      "Published ports that something else holds on this node.",
+    ),
+    firewall: v.exactOptional(
+      described(
+        v.array(
+          is.object({
+            chain: described(text, "Family, table and chain."),
+            stopsIn: described(v.boolean(), "The chain blocks inbound traffic to published ports."),
+            stopsOut: described(
+              v.boolean(),
+              "The chain blocks traffic from replicas to destinations outside the fleet, or its replies.",
+            ),
+          }),
+        ),
+        "Firewall chains that drop or reject forwarded traffic; absent if none was found.",
+      ),
+    ),
+    addresses: v.exactOptional(
+      described(v.array(text), "All addresses of the machine at which others may reach it."),
+    ),
+  } satisfies FieldsOf<NodeNetworkView>);
+}
+
+export function nameViewOf(is: ViewRules): Checked<NameView> {
+  return is.object({
+    query: text,
+    from: described(text, "The namespace from which the name is resolved."),
+    records: v.array(is.object({ type: text, value: text })),
+    namespace: text,
+    name: text,
+    deployment: text,
+    others: v.exactOptional(
+      described(v.array(text), "Other deployments that share the name; absent if there are none."),
+    ),
+    callers: v.exactOptional(
+      described(
+        v.array(text),
+        "The callers in the querying namespace that are allowed to connect; absent if all are.",
+      ),
+    ),
+    replicas: v.array(is.object({ replica: is.count, nodeName: text, ipv4: text, ipv6: text })),
+    group: text,
+    index: described(is.count, "The log index that the response reflects."),
+    isFresh: described(v.boolean(), "False if the data is cached and may be out of date."),
+  } satisfies FieldsOf<NameView>);
+}
+
+export function traceViewOf(is: ViewRules): Checked<TraceView> {
+  return is.object({
+    from: text,
+    to: text,
+    paths: v.array(
+      is.object({
+        to: text,
+        nodeName: text,
+        passes: v.boolean(),
+        steps: described(
+          v.array(
+            is.object({
+              nodeName: text,
+              at: is.word([...packetPlaces, "agent"]),
+              passes: v.boolean(),
+              detail: text,
+              advice: v.exactOptional(text),
+              helps: v.exactOptional(is.helps),
+            }),
+          ),
+          "The steps of the path, up to the first that blocks the packet.",
+        ),
+      }),
+    ),
+    others: described(is.count, "Number of further replicas that were not traced."),
+  } satisfies FieldsOf<TraceView>);
+}
+
+export const nodeNetworkViewSchema = nodeNetworkViewOf(peerViewRules);

@@ -1,0 +1,55 @@
+/**
+ * Schemas for the last hour of resource usage: the RPC to one machine, and the API response that combines all
+ * machines.
+ */
+import * as v from "valibot";
+import {
+  pastSteps,
+  type OwnPast,
+  type PastUsageRequest,
+  type PastUsageView,
+} from "../../model/usage/past-usage.ts";
+import { countSchema } from "../schemas/scalars.ts";
+import type { Checked } from "../schemas/template.ts";
+import { peerViewRules, type ViewRules } from "./deployments.ts";
+
+const text = v.string();
+
+export const pastUsageRequestSchema: Checked<PastUsageRequest> = v.object({
+  namespaces: v.exactOptional(v.array(v.string())),
+  name: v.exactOptional(v.string()),
+  steps: countSchema,
+  containersMax: countSchema,
+});
+
+function pastFieldsOf(is: ViewRules) {
+  const figures = v.pipe(v.array(v.nullable(is.count)), v.maxLength(pastSteps));
+  const both = { cpuMillis: figures, memoryBytes: figures };
+  return {
+    machine: is.object(both),
+    containers: v.array(
+      is.object({ namespace: text, name: text, replica: is.count, container: text, ...both }),
+    ),
+    omitted: is.count,
+  };
+}
+
+export const nodePastUsageSchema: Checked<OwnPast> = v.object({
+  ageMs: countSchema,
+  ...pastFieldsOf(peerViewRules),
+});
+
+export function pastUsageOf(is: ViewRules): Checked<PastUsageView> {
+  const untilMs = v.pipe(
+    v.number(),
+    v.description("The end of the last step, by the responding node's clock."),
+  );
+  return is.object({
+    nodes: v.array(is.object({ node: text, nodeName: text, untilMs, stepMs: is.count, ...pastFieldsOf(is) })),
+    unreachable: v.array(text),
+    lacking: v.pipe(
+      v.array(text),
+      v.description("Nodes that run 0.1.0 and keep no usage history. Only an agent of 0.2.0 lists any."),
+    ),
+  });
+}
