@@ -18,7 +18,7 @@ import {
 } from "../src/addons/ingress/haproxy/buffers.ts";
 import { section } from "../src/addons/ingress/haproxy/syntax.ts";
 import { mustRun } from "../test/e2e/binary.ts";
-import { IngressLab, proxyByHand, selfSigned, defaultProxyTag } from "../test/e2e/entrance-lab.ts";
+import { IngressLab, proxyByHand, selfSigned, defaultProxyTag } from "../test/e2e/ingress-lab.ts";
 
 const { values } = parseArgs({
   options: {

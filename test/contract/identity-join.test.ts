@@ -16,7 +16,7 @@ import { createInvite, inviteTtlMsMax, parseInvite } from "../../src/node/identi
 import { joinFleet, JoinService, type JoinDial } from "../../src/node/identity/join.ts";
 import { InviteStore } from "../../src/node/identity/invite-store.ts";
 import { freePort } from "./free-port.ts";
-import { longTimeoutMs } from "./patience.ts";
+import { longTimeoutMs } from "./long-timeout.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 const handlers: TransportHandlers = {

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { decode, encode } from "dns-packet";
 import type { NameQuestion, NameReply, NameServer } from "../../src/ports/name-server.ts";
-import { longTimeoutMs } from "./patience.ts";
+import { longTimeoutMs } from "./long-timeout.ts";
 
 export interface NameServerHarness {
   readonly server: NameServer;

@@ -20,7 +20,7 @@ import { openKeyring } from "../../src/node/identity/own-keyring.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { TransportError, type PeerAddress } from "../../src/ports/transport.ts";
 import { waitFor } from "../wait-for.ts";
-import { longTimeout } from "./patience.ts";
+import { longTimeout } from "./long-timeout.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 

@@ -10,7 +10,7 @@ import type { PeerAddress, TransportHandlers } from "../../src/ports/transport.t
 import type { TlsIdentity } from "../../src/adapters/transports/tls/peer-check.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
 import { waitFor } from "../wait-for.ts";
-import { longTimeout } from "./patience.ts";
+import { longTimeout } from "./long-timeout.ts";
 import { codeOf } from "./transport-suite.ts";
 
 const isInside = process.env["MUSTER_TEST_NAMESPACE"] === "1";

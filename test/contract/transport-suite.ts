@@ -11,7 +11,7 @@ import {
   type TransportHandlers,
 } from "../../src/ports/transport.ts";
 import { waitFor } from "../wait-for.ts";
-import { longTimeout } from "./patience.ts";
+import { longTimeout } from "./long-timeout.ts";
 
 export interface SuiteNode {
   readonly transport: Transport;

@@ -10,7 +10,7 @@ import { rounds, runSeed } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { Fleet, retried, type Container } from "./fleet.ts";
-import { stateOf, type MachineState } from "./machine-picture.ts";
+import { stateOf, type MachineState } from "./machine-state.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);

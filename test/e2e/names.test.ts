@@ -9,7 +9,7 @@ import { defined } from "../../src/model/assert.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
-import { stateOf } from "./machine-picture.ts";
+import { stateOf } from "./machine-state.ts";
 import { Requests } from "./requests.ts";
 
 const missing = missingTools();

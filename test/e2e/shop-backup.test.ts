@@ -8,7 +8,7 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { guide, machineOf, query, type } from "./backup-guide.ts";
 import { rootPrograms } from "./debian-root.ts";
-import { IngressLab } from "./entrance-lab.ts";
+import { IngressLab } from "./ingress-lab.ts";
 import { examplePrograms } from "./example-images.ts";
 import { ShopLab, site, webManifest } from "./shop-lab.ts";
 

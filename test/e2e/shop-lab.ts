@@ -4,7 +4,7 @@ import { switchAddress4 } from "../../src/lab/switch.ts";
 import { GitRepository } from "../git-repository.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { clients, exampleOf, guide, machineOf, prepareGuide, type } from "./backup-guide.ts";
-import type { IngressLab } from "./entrance-lab.ts";
+import type { IngressLab } from "./ingress-lab.ts";
 import { exampleImages, pushExampleImages } from "./example-images.ts";
 import { type Fleet, registryHost } from "./fleet.ts";
 

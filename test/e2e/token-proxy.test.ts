@@ -10,7 +10,7 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, run } from "./binary.ts";
 import { accessibilityFaults, Browser, missingBrowser } from "./browser.ts";
-import { addressOf, authorityUrl, IngressLab, missingForIngress } from "./entrance-lab.ts";
+import { addressOf, authorityUrl, IngressLab, missingForIngress } from "./ingress-lab.ts";
 
 const missing = [...missingForIngress(), ...missingBrowser()];
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);

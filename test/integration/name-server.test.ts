@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { decode } from "dns-packet";
 import { addressIn, responseWith, hostResolverAddress, queryFor } from "../contract/name-server-suite.ts";
 import { waitFor } from "../wait-for.ts";
-import { longTimeoutMs } from "../contract/patience.ts";
+import { longTimeoutMs } from "../contract/long-timeout.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { makeNameServerRig, type Resolver } from "./name-server-rig.ts";
 

@@ -10,7 +10,7 @@ import {
 import { LineLogger } from "../../src/adapters/system/line-logger.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { SystemEntropy } from "../../src/adapters/system/system-entropy.ts";
-import { longTimeoutMs } from "../contract/patience.ts";
+import { longTimeoutMs } from "../contract/long-timeout.ts";
 import { helperCommand } from "./muster-command.ts";
 
 export const unpackCommand = helperCommand("internal-unpack", join(import.meta.dir, "unpack-child.ts"));

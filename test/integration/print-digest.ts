@@ -3,7 +3,7 @@
  * at startup.
  */
 import { parseReference } from "../../src/adapters/images/oci/reference.ts";
-import { openRegistryClient } from "./registry-speaker.ts";
+import { openRegistryClient } from "./registry-client.ts";
 
 const reference = parseReference(process.argv[2] ?? "");
 console.log(await openRegistryClient().client.digestOf(reference, new AbortController().signal));

@@ -8,7 +8,7 @@ import { connect as connectH2, type ClientHttp2Session } from "node:http2";
 import { connect, type TLSSocket } from "node:tls";
 import { createRng } from "../../../src/core/rng.ts";
 import { isLong, runSeed } from "../../rounds.ts";
-import type { ConnectionKind, Visits } from "./visitors.ts";
+import type { ConnectionKind, Visits } from "./client-load.ts";
 
 const [host = "", rootFile = "", streams = "", ...addresses] = process.argv.slice(2);
 const ca = await Bun.file(rootFile).text();

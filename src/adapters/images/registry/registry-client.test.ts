@@ -6,7 +6,7 @@ import { join } from "node:path";
 import {
   openRegistryClient,
   type RegistryClientOptions,
-} from "../../../../test/integration/registry-speaker.ts";
+} from "../../../../test/integration/registry-client.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import { sha256 } from "../oci/digest.ts";
 import { parseReference } from "../oci/reference.ts";

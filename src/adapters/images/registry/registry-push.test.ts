@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { openRegistryClient } from "../../../../test/integration/registry-speaker.ts";
+import { openRegistryClient } from "../../../../test/integration/registry-client.ts";
 import { runSeed } from "../../../../test/rounds.ts";
 import { createRng } from "../../../core/rng.ts";
 import { sha256 } from "../oci/digest.ts";

@@ -10,8 +10,8 @@ import { defined } from "../../src/model/assert.ts";
 import { rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun } from "./binary.ts";
-import { IngressLab, missingForIngress, proxyByHand, selfSigned, defaultProxyTag } from "./entrance-lab.ts";
-import { linesOf, siteManifest, visitsDuring } from "./ingress/visitors.ts";
+import { IngressLab, missingForIngress, proxyByHand, selfSigned, defaultProxyTag } from "./ingress-lab.ts";
+import { linesOf, siteManifest, visitsDuring } from "./ingress/client-load.ts";
 
 const missing = missingForIngress();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);

@@ -20,7 +20,7 @@ import { firstState } from "../../src/addons/ui/terminal/state.ts";
 import { step } from "../../src/addons/ui/terminal/step.ts";
 import { FleetWatcher } from "../../src/addons/ui/terminal/fleet-watcher.ts";
 import { userAt } from "../callers.ts";
-import { longTimeoutMs } from "../contract/patience.ts";
+import { longTimeoutMs } from "../contract/long-timeout.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
 

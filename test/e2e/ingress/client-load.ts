@@ -1,6 +1,6 @@
 /** A test site behind the ingress, and load from its clients. */
 import { join } from "node:path";
-import { addressOf, type IngressLab } from "../entrance-lab.ts";
+import { addressOf, type IngressLab } from "../ingress-lab.ts";
 
 /** The connection types: one per request, HTTP/1.1 keep-alive, HTTP/2, WebSocket and event stream. */
 export type ConnectionKind = "fresh" | "kept" | "h2" | "socket" | "events";

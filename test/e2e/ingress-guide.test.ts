@@ -9,7 +9,7 @@ import type { StoreView } from "../../src/model/storage/store.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, run, type Ran } from "./binary.ts";
-import { IngressLab, missingForIngress } from "./entrance-lab.ts";
+import { IngressLab, missingForIngress } from "./ingress-lab.ts";
 import { exampleImages, pushExampleImages } from "./example-images.ts";
 
 const missing = missingForIngress();

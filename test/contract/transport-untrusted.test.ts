@@ -15,7 +15,7 @@ import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts
 import { createRng } from "../../src/core/rng.ts";
 import { runSeed } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
-import { longTimeoutMs, longTimeout } from "./patience.ts";
+import { longTimeoutMs, longTimeout } from "./long-timeout.ts";
 import { codeOf, probeStranger } from "./transport-suite.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
