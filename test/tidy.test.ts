@@ -108,7 +108,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/linux/tar-",
     why: "an archive from a container is checked before it is unpacked",
   },
-  ...["cli", "doctor", "backup", "server/people", "lab"].map((folder) => ({
+  ...["cli", "doctor", "backup", "server/users", "lab"].map((folder) => ({
     from: `src/${folder}/`,
     to: "src/linux/run-program.ts",
     why: "it runs the machine's tools",
@@ -193,7 +193,7 @@ test("an add-on imports nothing of the agent, and a small one has at most 800 li
   const folders = importsOf("src/addons/table.ts").flatMap((path) => folderOf(path) ?? []);
   const breaches = folders.flatMap((folder) => {
     const files = code.filter((path) => folderOf(path) === folder && !isTest(path));
-    const allowed = /^src\/((model|format|api|client|applying)\/|addons\/shipped\.ts$)/;
+    const allowed = /^src\/((model|format|api|client|applying)\/|addons\/addon\.ts$)/;
     const lines = files.reduce(
       (sum, path) => sum + (textOf(path).match(/^(?! *(\/?\*|\/\/)).*\n/gm)?.length ?? 0),
       0,
@@ -204,7 +204,7 @@ test("an add-on imports nothing of the agent, and a small one has at most 800 li
           .filter((target) => folderOf(target) !== folder && !allowed.test(target))
           .map((target) => `${path} imports ${target}`),
       ),
-      ...(lines > 800 && !["entrance", "ui"].includes(folder)
+      ...(lines > 800 && !["ingress", "ui"].includes(folder)
         ? [`src/addons/${folder} has ${lines} lines`]
         : []),
     ];
@@ -253,7 +253,7 @@ Look a member up by its id. After you remove a call, lower its count in ${listed
     .filter((path) => path.startsWith("src/") && !isTest(path) && !path.includes("/testing/"))
     .flatMap((path) => {
       // A colon follows a declaration, not a call.
-      const calls = textOf(path).match(/\b(members|everybody)\(\)(?!:)/g)?.length ?? 0;
+      const calls = textOf(path).match(/\b(members|allKnownMembers)\(\)(?!:)/g)?.length ?? 0;
       return calls === 0 ? [] : [`${path} ${calls}`];
     });
   const lines = readFileSync(join(root, listed), "utf8").split("\n");
