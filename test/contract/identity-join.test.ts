@@ -288,7 +288,7 @@ test("join requests are limited in size and rate, and must prove possession of t
   expect(await ask(new TextEncoder().encode(forged))).toStartWith("refused");
   const startedAt = performance.now();
   const answers = await Promise.all(Array.from({ length: 25 }, () => ask(new Uint8Array([0xff]))));
-  expect(answers.filter((answer) => !answer.includes("cannot be read"))).toEqual([]);
+  expect(answers.filter((answer) => !answer.includes("is malformed"))).toEqual([]);
   expect(performance.now() - startedAt).toBeGreaterThan(1_000);
 });
 

@@ -295,7 +295,7 @@ test("a machine that was unknown during the rotation rejoins with an invite and 
   expect((await comeBack("n3")).identity).toEqual(n3.identity);
   expect(refusals).toEqual([expect.stringContaining("the fleet has forgotten this machine")]);
   saveIdentity(join(directory, "x"), await createFleet({ name: "home", nowMs: Date.now() }));
-  expect(await comeBack("x").catch(String)).toContain("the invite is for another fleet");
+  expect(await comeBack("x").catch(String)).toContain("the invite appears to be for a different fleet");
   const { identity } = await comeBack("n2");
   expect([identity.id, identity.chain]).toEqual([n2.identity.id, chain]);
   await n2.transport.close();

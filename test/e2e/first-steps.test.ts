@@ -105,7 +105,7 @@ describe.skipIf(isSkipped)("first steps", () => {
     const doctor = await without("doctor", "--data-dir", data);
     expect([doctor.code, doctor.out]).toEqual([1, expect.stringMatching(/^ {2}conmon: .*install/m)]);
     const flags = ["--data-dir", data, "--listen", "127.0.0.1:0"];
-    const why = "muster: cannot run conmon: it is not installed\nnext: muster doctor says what to install\n";
+    const why = "muster: cannot run conmon: it is not installed\nnext: muster doctor shows what to install\n";
     expect(await without("up", ...flags)).toEqual({ code: 1, out: "", errors: why });
     writeFileSync(join(data, "agent.log"), "what an earlier agent said\n");
     const detached = await without("up", "--detach", ...flags);

@@ -159,7 +159,7 @@ describe("a fleet of two", () => {
     const listed = await out("entrance");
     expect(listed).toMatch(/\nshop.example.org shop\/web:80 1\/1 until \S+ \(60d\) 300 2 3 17 ms 1.4 s\n/);
     for (const words of [
-      "shop.example.org:993 shop/web:993 1/1 (1 down) the replica's 2 ",
+      "shop.example.org:993 shop/web:993 1/1 (1 down) served by the replica 2 ",
       "on n2 the proxy reaches no replica of shop/web for shop.example.org:993: timed out",
       "new.example.org shop/web:80 1/1 waiting for certificate",
       "counters cover the last 5m to 10m",

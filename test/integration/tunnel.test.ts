@@ -242,7 +242,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
       [fabric, "link vx6 was gone", "ip", "link", "del", "vx6"],
       [fabric, "link vx6 was down", "ip", "link", "set", "vx6", "down"],
       // Peers expect the MAC address that is derived from the node ID.
-      [fabric, "link vx6 was another", "ip", "link", "set", "vx6", "address", "02:00:00:00:00:01"],
+      [fabric, "link vx6 had different settings", "ip", "link", "set", "vx6", "address", "02:00:00:00:00:01"],
       [fabric, "link vx6 had MTU 1000", "ip", "link", "set", "vx6", "mtu", "1000"],
       [fabric, "route to 10.208.4.0/23 was gone", "ip", "route", "flush", "dev", "vx6"],
       [fabric, "route to fd12:3456:0:2020", "ip", "-6", "route", "flush", "dev", "vx6"],
