@@ -1,5 +1,6 @@
 /** Client-side errors of `apply`. */
 import { CommandFailure } from "../client/failures.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 
 /** A decision that the caller must make by passing an option. */
 export type Question =
@@ -39,5 +40,5 @@ function messageOf(question: Question): string {
 
 /** Returns a usage error for invalid input from the caller. */
 export function usageError(message: string, next?: string): CommandFailure {
-  return new CommandFailure({ code: "usage", message, ...(next === undefined ? {} : { next }) });
+  return new CommandFailure({ code: "usage", message, ...omitUndefined({ next }) });
 }

@@ -3,6 +3,7 @@ import { readdir, realpath, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { namespaceDefault } from "../model/deployment/declaration.ts";
 import { ProblemError } from "../model/problems/problem.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 import { readAtMost } from "../client/bounded-input.ts";
 import { readCompose } from "../manifest/compose/compose.ts";
 import { isComposeText } from "../manifest/compose/files/detect.ts";
@@ -131,7 +132,7 @@ export async function readDeclarations(sources: readonly Source[], options: Read
   const architecture = await options.farArchitecture?.();
   const composed = readCompose(
     named.filter(isOfCompose).map(({ file = "-", text }) => ({ name: file, text })),
-    { envFiles, profiles, refusesUnset: isCheckout, ...(namespace === undefined ? {} : { namespace }) },
+    { envFiles, profiles, refusesUnset: isCheckout, ...omitUndefined({ namespace }) },
     {
       ...observedSurroundings(options, read),
       ...(architecture === undefined ? {} : { architecture, isOutside: true }),

@@ -7,6 +7,7 @@ import type { Declaration, DeclarationKind } from "../model/deployment/declarati
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import type { FilePlace, Problem } from "../model/problems/problem.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 import { parseName } from "../manifest/values/fields.ts";
 import { formatPlace, manifestProblem } from "../manifest/manifest.ts";
 import { readSource, type Fault, type SourceDocument } from "../manifest/yaml/source.ts";
@@ -46,7 +47,7 @@ export function parseManifests(
     faults.push(...source.faults);
     if (source.documents.length === 0 && source.faults.length === 0)
       faults.push({
-        ...(file === undefined ? {} : { file }),
+        ...omitUndefined({ file }),
         line: 1,
         column: 1,
         message: "there is no deployment in this file",

@@ -1,6 +1,7 @@
 /** Selects declarations by name. */
 import type { Declaration } from "../model/deployment/declaration.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 import type { Declared } from "./declared.ts";
 import { usageError } from "./failures.ts";
 
@@ -24,7 +25,7 @@ export function selectDeclarations(
       taken.add(other);
   return {
     declarations: declarations.filter((one) => taken.has(one)),
-    ...(composed === undefined ? {} : { composed }),
+    ...omitUndefined({ composed }),
   };
 }
 

@@ -4,6 +4,7 @@ import type { Route } from "../api/routes.ts";
 import type { ConfigKind } from "../model/storage/config.ts";
 import { contentOfBytes } from "../model/container/file-content.ts";
 import type { DiscardOption } from "../model/storage/unnamed-data.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 import type { ResponseOf, RequestOf } from "./http/calls.ts";
 
 type JsonRequest = <const R extends Route>(route: R, sent: RequestOf<R>) => Promise<ResponseOf<R>>;
@@ -49,7 +50,7 @@ export class ConfigsClient {
   ) {
     const body = {
       name,
-      ...(to === undefined ? {} : { to }),
+      ...omitUndefined({ to }),
       ...(discardUnnamed === true ? { discardUnnamed } : {}),
     };
     return this.#json(`POST /v1/${kind}s/:namespace/undo`, { key: { namespace }, body });

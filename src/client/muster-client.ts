@@ -31,6 +31,7 @@ import { oneSocket, type AgentConnection, type Connector } from "./connection/co
 import { declareHeaders, pinsHeaders, writeHeaders, type DeclareOptions } from "./http/write-headers.ts";
 import type { MoveRequest, MoveView } from "../model/storage/volume-move.ts";
 import { withoutPlaceholders } from "../model/deployment/listed-deployment.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 import { readKnown } from "./queries/known-views.ts";
 import { StoreClient } from "./store-client.ts";
 import { bufferedRequest } from "./http/buffered-request.ts";
@@ -172,7 +173,7 @@ export class MusterClient {
 
   /** Restarts one or all containers of a replica in place. */
   async restartReplica(key: DeploymentKey, replica: number, container?: string): Promise<void> {
-    const query = { replica, ...(container === undefined ? {} : { container }) };
+    const query = { replica, ...omitUndefined({ container }) };
     await this.#text("POST /v1/deployments/:namespace/:name/restart", { key, query });
   }
 
@@ -230,7 +231,7 @@ export class MusterClient {
     key: DeploymentKey,
     { follow, sinceIndex, tail, signal }: HistoryQuery,
   ): AsyncGenerator<HistoryEvent> {
-    const sent = { key, query: { follow, since: sinceIndex, ...(tail === undefined ? {} : { tail }) } };
+    const sent = { key, query: { follow, since: sinceIndex, ...omitUndefined({ tail }) } };
     let kind = "message";
     for await (const line of this.#lines("GET /v1/deployments/:namespace/:name/events", sent, signal)) {
       if (line === "") kind = "message";
@@ -269,7 +270,7 @@ export class MusterClient {
   }
 
   #logs(key: DeploymentKey, { signal, sinceMs, ...which }: LogQuery) {
-    const query = { ...which, ...(sinceMs === undefined ? {} : { since: sinceMs }) };
+    const query = { ...which, ...omitUndefined({ since: sinceMs }) };
     return this.#values("GET /v1/deployments/:namespace/:name/logs", { key, query }, signal);
   }
 
@@ -375,7 +376,7 @@ export class MusterClient {
   /** Traces a packet's path. Both ends must be a replica, a deployment or a node. */
   trace({ port, ...ends }: TraceRequest) {
     const { number, protocol = "tcp" } = port ?? {};
-    const query = { ...ends, protocol, ...(number === undefined ? {} : { port: number }) };
+    const query = { ...ends, protocol, ...omitUndefined({ port: number }) };
     return this.#json("GET /v1/network/trace", { query });
   }
 
@@ -408,7 +409,7 @@ export class MusterClient {
   }
 
   async removeVolume({ namespace, name }: VolumeKey, volume: string, { isOld = false } = {}): Promise<void> {
-    const query = { namespace, ...(name === undefined ? {} : { name }), volume };
+    const query = { namespace, ...omitUndefined({ name }), volume };
     await this.#text(isOld ? "DELETE /v1/volumes/old" : "DELETE /v1/volumes", { query });
   }
 

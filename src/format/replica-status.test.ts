@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { singleContainer } from "../model/deployment/template.ts";
 import type { ContainerReport } from "../model/cohort/promise.ts";
 import type { DeploymentView, ReplicaView } from "../model/views.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 import { waitsFor } from "./replica-status.ts";
 
 const template = singleContainer({ image: "nginx:1.27" });
@@ -32,7 +33,7 @@ function wordsOf(replica: Partial<ReplicaView>, runtime?: string): string | unde
     namespace: "default",
     name: "web",
     replicas: 1,
-    template: { ...template, ...(runtime === undefined ? {} : { runtime }) },
+    template: { ...template, ...omitUndefined({ runtime }) },
   };
   const view: DeploymentView = {
     id: "",

@@ -13,6 +13,7 @@ import { parseLabName, placeOf } from "./cli.ts";
 import { reportLabErrors } from "./failure.ts";
 import { Lab } from "./lab.ts";
 import { DeploymentObserver } from "./deployment-observer.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 
 const timeoutMsDefault = 60_000;
 const roundsMax = 10_000;
@@ -56,15 +57,7 @@ export function registerChaos(program: Program, context: CliContext): void {
       const kinds = victims.filter((kind) => chosen.includes(kind));
       const { json } = given;
       await reportLabErrors(async () => {
-        const lab = Lab.open(
-          placeOf(
-            {
-              ...(options.lab === undefined ? {} : { name: options.lab }),
-              ...(options.dir === undefined ? {} : { dir: options.dir }),
-            },
-            context.env,
-          ),
-        );
+        const lab = Lab.open(placeOf(omitUndefined({ name: options.lab, dir: options.dir }), context.env));
         await new DeploymentObserver(lab, key).mustExist();
         const waiting = { key, timeoutMs: options.timeout, signal: context.console.interrupted };
         await waitRestored(lab, waiting);

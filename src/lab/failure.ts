@@ -1,6 +1,7 @@
 /** Maps lab errors to CLI problem codes. */
 import { CommandFailure, type ReportedProblem } from "../client/failures.ts";
 import { LabError, type LabErrorInfo } from "./errors.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 
 const codes: Readonly<Record<LabErrorInfo["code"], ReportedProblem["code"]>> = {
   exists: "already-exists",
@@ -25,7 +26,7 @@ export async function reportLabErrors(run: () => Promise<void>): Promise<void> {
     throw new CommandFailure({
       code: codes[error.info.code],
       message: error.message,
-      ...(error.next === undefined ? {} : { next: error.next }),
+      ...omitUndefined({ next: error.next }),
     });
   }
 }

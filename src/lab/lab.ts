@@ -36,6 +36,7 @@ import {
   type Cut,
   type SwitchOptions,
 } from "./switch.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 
 export interface LabMachine {
   readonly name: string;
@@ -123,7 +124,7 @@ export class Lab {
       binary: [...binary],
       plainHttpRegistries: [...plainHttpRegistries],
       registryMirrors: [...registryMirrors],
-      ...(up.metricsListen === undefined ? {} : { metricsListen: up.metricsListen }),
+      ...omitUndefined({ metricsListen: up.metricsListen }),
       failureTimeoutFactor: up.failureTimeoutFactor,
     };
     writeLabFile(place.directory, file);

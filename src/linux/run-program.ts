@@ -1,3 +1,5 @@
+import { omitUndefined } from "../model/omit-undefined.ts";
+
 /** Runs a host tool or a child of this binary to completion and captures its output. No shell is involved. */
 export interface ProgramOptions {
   /** The complete standard input. */
@@ -36,8 +38,7 @@ export async function runProgram(
     ...others,
     stdio: [input === undefined ? "ignore" : Buffer.from(input), "pipe", "pipe"],
     killSignal: "SIGKILL",
-    ...(timeoutMs === undefined ? {} : { timeout: timeoutMs }),
-    ...(outputBytesMax === undefined ? {} : { maxBuffer: outputBytesMax }),
+    ...omitUndefined({ timeout: timeoutMs, maxBuffer: outputBytesMax }),
   });
   const [stdout, stderr, exitCode] = await Promise.all([
     child.stdout.text(),

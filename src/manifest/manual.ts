@@ -1,6 +1,7 @@
 /** Extracts the field documentation from the manifest schema. */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 import { containerEntries, longEntries, topEntries } from "./schemas/deployment-schema.ts";
 import { nearest } from "./validation/nearest.ts";
 import { ourNameOf } from "./validation/foreign-names.ts";
@@ -64,7 +65,7 @@ export function explain(
     field = next;
     ({ fields } = next);
   }
-  return ok({ ...(field === undefined ? {} : { field }), fields });
+  return ok({ ...omitUndefined({ field }), fields });
 }
 
 function unknownPath(
@@ -117,7 +118,7 @@ function manualsOf(entries: object, parent: string): readonly FieldManual[] {
         type: words.type,
         isRequired: !isOptional(schema),
         isList: inside.isList,
-        ...(absent === undefined ? {} : { default: absent }),
+        ...omitUndefined({ default: absent }),
         meaning: words.meaning,
         example: words.example,
         fields: inside.entries === undefined ? [] : manualsOf(inside.entries, path),

@@ -12,6 +12,7 @@ import { accessToken } from "./access-token.ts";
 import { ResponseValidator } from "./testing/response-harness.ts";
 import { createApi } from "./server.ts";
 import { containerResourcesDefault, singleContainer } from "../model/deployment/template.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 
 const token = "secret";
 const node = await createMemoryNode({
@@ -235,7 +236,7 @@ describe("requests", () => {
     ["POST", "/v1/status", undefined, 405],
     ["POST", "/v1/invites", JSON.stringify({ ttlMs: 31 * 86_400_000 }), 400],
   ])("%s %s is refused", async (method, path, body, status) => {
-    const response = await raw(path, { method, ...(body === undefined ? {} : { body }) });
+    const response = await raw(path, { method, ...omitUndefined({ body }) });
     expect(response.status).toBe(status);
     const { problem }: { problem: Problem } = JSON.parse(await response.text());
     expect(problem.message.length).toBeGreaterThan(0);

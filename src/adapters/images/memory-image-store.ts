@@ -14,6 +14,7 @@ import { formatMissingImage } from "../../model/images/missing-image.ts";
 import type { HealthCheck } from "../../model/container/health-check.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { PullPolicy } from "../../model/deployment/spec.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ImageError, type ImageExchange, type ImageStore, type ImageUse } from "../../ports/image-store.ts";
 
 /** A fake registry, shared by all nodes of a simulation. */
@@ -165,7 +166,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     const healthCheck = this.#registry.healthChecks.get(image.reference);
     return {
       ...this.#stored(image),
-      ...(healthCheck === undefined ? {} : { healthCheck }),
+      ...omitUndefined({ healthCheck }),
       platform: "memory/any",
       labels: {},
       exposedPorts: this.#registry.exposedPorts.get(image.reference) ?? [],

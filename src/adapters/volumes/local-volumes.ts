@@ -18,6 +18,7 @@ import { syncDirectory, writeDurably } from "../../linux/durable-file.ts";
 import { isErrno } from "../../linux/files.ts";
 import { KeyedLock } from "../../linux/keyed-lock.ts";
 import { idPattern, type DeploymentId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   type OwnedData,
   type StoredVolume,
@@ -108,7 +109,7 @@ export class LocalVolumes implements VolumeStore {
         const usedAtMs = released.get(volume) ?? Math.max(...uses.map(({ atMs }) => atMs));
         const path = join(parent, volume);
         const bytes = (await diskUsage([path], measureTimeoutMs)).get(path);
-        found.push({ owner, volume, usedAtMs, ...(bytes === undefined ? {} : { bytes }) });
+        found.push({ owner, volume, usedAtMs, ...omitUndefined({ bytes }) });
       }
     }
     return found;
@@ -151,7 +152,7 @@ export class LocalVolumes implements VolumeStore {
         await writeOwnerRecord(parent, {
           ...before,
           namespace,
-          ...(name === undefined ? {} : { name }),
+          ...omitUndefined({ name }),
           users,
         });
       } catch (error) {
@@ -253,7 +254,7 @@ export async function ownerOf(parent: string, deployment: DeploymentId): Promise
   const account = await readOwnerRecord(parent);
   if (account === undefined) return { deployment, namespace: "", name: deployment };
   const { namespace, name } = account;
-  return { deployment, namespace, ...(name === undefined ? {} : { name }) };
+  return { deployment, namespace, ...omitUndefined({ name }) };
 }
 
 /** Reads the owner file. Returns undefined if it is missing or was truncated by a power loss. */

@@ -23,6 +23,7 @@ import { ControllerState } from "./controller-state.ts";
 import { listeningOf } from "./listening.ts";
 import { OwnersStore, ownersText } from "../../client/ingress/owners-store.ts";
 import { blockOf, has } from "../../model/ingress/owners.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ProxyProblems } from "./proxy-problems.ts";
 import { keepReporting, type Report } from "./reports.ts";
 import { serveStatus } from "./status-server.ts";
@@ -91,7 +92,7 @@ class IngressController {
   async run(): Promise<void> {
     const { signal } = this.#running;
     const port = this.#options.statusPort;
-    await serveStatus(() => this.#status(), { signal, ...(port === undefined ? {} : { port }) });
+    await serveStatus(() => this.#status(), { signal, ...omitUndefined({ port }) });
     await Promise.all([
       this.#followRoutes(),
       this.#syncOwners(),
@@ -275,7 +276,7 @@ class IngressController {
           ...(site.kind === "redirect" ? {} : { port: site.port }),
           ...(site.kind === "tls" ? { listen: site.listen } : {}),
           ...blockOf(owners, claim),
-          ...(counters === undefined ? {} : { counters }),
+          ...omitUndefined({ counters }),
         },
       ];
     });
@@ -293,8 +294,7 @@ class IngressController {
           : certificateStatus(this.#served, host, Date.now()),
       ),
       isOrdering: this.#isOrdering,
-      ...(this.#served.fault === undefined ? {} : { storeFault: this.#served.fault }),
-      ...(this.#driver.fault === undefined ? {} : { proxyFault: this.#driver.fault }),
+      ...omitUndefined({ storeFault: this.#served.fault, proxyFault: this.#driver.fault }),
       ...(counted === undefined ? {} : { countedMs: counted.countedMs }),
     };
   }

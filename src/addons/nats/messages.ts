@@ -6,6 +6,7 @@ import { createHash } from "node:crypto";
 import type { NodeEvent } from "../../client/streams/node-events.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { EventLine } from "../../model/watch/stream.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export interface Message {
   readonly subject: string;
@@ -56,13 +57,13 @@ export function deploymentMessage(
   return message(idOf(deployment, bookmark, "missed"), {
     deployment,
     kind: "missed",
-    ...(bookmark === undefined ? {} : { bookmark }),
+    ...omitUndefined({ bookmark }),
   });
 }
 
 export function nodeMessage(prefix: string, event: NodeEvent, machine: NodeView | undefined): Message {
   const { node, nodeName, kind, atMs } = event;
-  const body = { ...event, ...(machine === undefined ? {} : { machine }) };
+  const body = { ...event, ...omitUndefined({ machine }) };
   return { subject: subjectOf(prefix, "machine", nodeName, kind), id: idOf(node, kind, atMs), body };
 }
 

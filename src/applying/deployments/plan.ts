@@ -22,6 +22,7 @@ import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./port-
 import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import { keepingNumber } from "../../model/deployment/autoscaling.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export interface DeploymentChange {
   readonly kind: "deployment";
@@ -201,7 +202,7 @@ export function changeOf(
     name: spec.name,
     desired: spec.replicas,
     images: formatImages(spec.template),
-    ...(spec.job === undefined ? {} : { job: spec.job }),
+    ...omitUndefined({ job: spec.job }),
   } as const;
   if (view === undefined) return { ...about, action: "create", replaced: 0, fields: [] };
   const isOther = isOtherVersion(spec, view, tags);

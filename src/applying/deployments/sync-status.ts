@@ -5,6 +5,7 @@
 import { hashAlone } from "../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./plan.ts";
@@ -79,7 +80,7 @@ export async function syncStatusOf(
         ? "same"
         : "other-fields",
     fields: fields.map(({ path }) => path),
-    ...(failure === undefined ? {} : { failure }),
+    ...omitUndefined({ failure }),
   };
 }
 

@@ -9,6 +9,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { versionContents } from "../../model/deployment/template.ts";
 import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView, RolloutView } from "../../model/views.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { formatAge } from "../../format/duration.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { waitsFor } from "../../format/replica-status.ts";
@@ -90,7 +91,7 @@ export function registerRollout(program: Program, context: CliContext): void {
     .option("--wait", "wait until all replicas run that version")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action((name, { to }, command) =>
-      changeRollout(name, command.optsWithGlobals(), { kind: "undo", ...(to === undefined ? {} : { to }) }),
+      changeRollout(name, command.optsWithGlobals(), { kind: "undo", ...omitUndefined({ to }) }),
     );
   rollout
     .command("pause")

@@ -21,6 +21,7 @@ import { replicaTarget } from "../terminal/target.ts";
 import { isSameName } from "../../model/fleet/member.ts";
 import { isKnown, unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import type { DiscardOption } from "../../model/storage/unnamed-data.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import { formatSize } from "./image-format.ts";
@@ -223,8 +224,7 @@ export class Mover {
         await this.move({
           namespace,
           name,
-          ...(replica === undefined ? {} : { replica }),
-          ...(from === undefined ? {} : { from }),
+          ...omitUndefined({ replica, from }),
         });
     }
   }
@@ -245,9 +245,9 @@ export class Mover {
     };
     const request = {
       ...target,
-      ...(to === undefined ? {} : { to }),
+      ...omitUndefined({ to }),
       ...(discardUnnamed === true ? { discardUnnamed } : {}),
-      ...(within === undefined ? {} : { withinMs: within }),
+      ...omitUndefined({ withinMs: within }),
     };
     const watch = {
       signal: console.interrupted,

@@ -6,6 +6,7 @@ import { parseHost } from "../../model/ingress/site-values.ts";
 import { ingressKey } from "../../model/ingress/status.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { sanitize } from "../../model/sanitize.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { lacksIssuer, readPair, type ReadPair } from "../../addons/ingress/certificates/pem.ts";
 import {
   namesCovering,
@@ -85,7 +86,7 @@ async function pairOfInput(host: string, { console }: CliContext): Promise<ReadP
   throw new ProblemError({
     code: "invalid-request",
     message: `invalid certificate input: ${pair.fault}`,
-    ...(pair.next === undefined ? {} : { next: pair.next }),
+    ...omitUndefined({ next: pair.next }),
   });
 }
 

@@ -3,6 +3,7 @@ import { siteValues } from "../../model/ingress/site-values.ts";
 import { refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { IngressControllers } from "../../client/ingress/controllers.ts";
 import { declarerOf, nameRows, notesOf, type NameRow } from "../../client/ingress/overview.ts";
 import { readIngress } from "../../client/ingress/reading.ts";
@@ -82,7 +83,7 @@ async function readStatus(
     machines: (reading.kind === "read" ? reading.ingressControllers : []).map((one) => {
       if ("silence" in one) return { node: one.node, silence: one.silence };
       const { isOrdering, countedMs } = one.status;
-      return { node: one.node, isOrdering, ...(countedMs === undefined ? {} : { countedMs }) };
+      return { node: one.node, isOrdering, ...omitUndefined({ countedMs }) };
     }),
     troubles: ingressProblems(concerned, names, reading, Date.now()),
     notes: notesOf(reading),

@@ -10,6 +10,7 @@ import {
 import { hasNamespace, roles, type Role } from "../../model/permissions/caller.ts";
 import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/permissions/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { formatAge, formatDuration } from "../../format/duration.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -49,7 +50,7 @@ export function registerAccess(program: Program, context: CliContext): void {
         role,
         ...(typed.length === 0 ? {} : { namespaces: typed }),
         ...(token && { token }),
-        ...(expires === undefined ? {} : { ttlMs: expires }),
+        ...omitUndefined({ ttlMs: expires }),
       });
       // Standard output contains only the token, so that it can be piped.
       await show(context, flags, change, () => (token ? `${change.token}\n` : formatChange(change)));

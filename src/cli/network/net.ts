@@ -1,5 +1,6 @@
 import { formatHostPort } from "../../model/network/host-port.ts";
 import type { NetworkView, NodeNetworkView } from "../../model/network/network-views.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatConnectivityProblems } from "../../format/connectivity.ts";
 import { formatSymptom } from "../../format/deployment-status.ts";
@@ -22,7 +23,7 @@ export function registerNet(program: Program, context: CliContext): void {
       parsePacketPort,
     )
     .action(async (from, to, { port }, command) =>
-      showTrace(context, command.optsWithGlobals(), { from, to, ...(port === undefined ? {} : { port }) }),
+      showTrace(context, command.optsWithGlobals(), { from, to, ...omitUndefined({ port }) }),
     );
   net.option("--node", "show only the node that serves the request").action(async (options, command) => {
     const flags = command.optsWithGlobals();

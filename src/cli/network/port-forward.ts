@@ -4,6 +4,7 @@ import { InvalidArgumentError } from "commander";
 import type { ExecSession } from "../../model/container/exec.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { specProblem } from "../../model/permissions/confinement.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { connect, type Program } from "../root.ts";
@@ -73,7 +74,7 @@ async function listen(
   { console }: CliContext,
 ): Promise<Server> {
   const server = createServer({ allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
-    const opened = client.forward(key, { port: remote, ...(replica === undefined ? {} : { replica }) });
+    const opened = client.forward(key, { port: remote, ...omitUndefined({ replica }) });
     opened
       .then((session) => join(socket, session))
       .catch((error: unknown) => {

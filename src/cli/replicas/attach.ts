@@ -1,4 +1,5 @@
 import { mainContainer } from "../../model/deployment/template.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { parseName } from "../../manifest/values/fields.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -33,7 +34,7 @@ export function registerAttach(program: Program, context: CliContext): void {
       const terminal = container.terminal === true ? context.console.terminal : undefined;
       const session = await client.attach(
         key,
-        { container: container.name, ...(replica === undefined ? {} : { replica }) },
+        { container: container.name, ...omitUndefined({ replica }) },
         terminal?.size(),
       );
       const passesInput = container.stdin === true && options.stdin;

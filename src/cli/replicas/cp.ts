@@ -1,6 +1,7 @@
 import type { ContainerChoice } from "../../api/containers.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { parseName } from "../../manifest/values/fields.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -25,10 +26,8 @@ export function registerCp(program: Program, context: CliContext): void {
       const from = parseCopyEndpoint(source, given.namespace);
       const to = parseCopyEndpoint(target, given.namespace);
       const client = connect(given, context);
-      const choiceOf = ({ target: { replica } }: InContainer): ContainerChoice => ({
-        ...(replica === undefined ? {} : { replica }),
-        ...(options.container === undefined ? {} : { container: options.container }),
-      });
+      const choiceOf = ({ target: { replica } }: InContainer): ContainerChoice =>
+        omitUndefined({ replica, container: options.container });
       let bytes: number;
       if (from.kind === "container" && to.kind !== "container")
         bytes = await copyOut(client, { from, to, choice: choiceOf(from) }, context).catch(failIfBroken);

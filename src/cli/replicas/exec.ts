@@ -5,6 +5,7 @@ import { connect, type Program } from "../root.ts";
 import { attachConsole, failAsBroken } from "./session-console.ts";
 import { replicaTarget } from "../terminal/target.ts";
 import { parseVariable } from "../terminal/variables.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export function registerExec(program: Program, context: CliContext): void {
   program
@@ -25,10 +26,7 @@ export function registerExec(program: Program, context: CliContext): void {
     .action(async (name, args, options, command) => {
       const given = command.optsWithGlobals();
       const { key, replica } = replicaTarget(name, given.namespace);
-      const choice = {
-        ...(replica === undefined ? {} : { replica }),
-        ...(options.container === undefined ? {} : { container: options.container }),
-      };
+      const choice = omitUndefined({ replica, container: options.container });
       const terminal = options.tty === true ? context.console.terminal : undefined;
       if (options.tty === true && terminal === undefined)
         throw usageFailure("-t needs a terminal for input and output", "omit -t in scripts");
@@ -36,8 +34,7 @@ export function registerExec(program: Program, context: CliContext): void {
         args,
         env: options.env.flat().map(([variable, value]) => `${variable}=${value}`),
         ...(terminal === undefined ? {} : { terminal: terminal.size() }),
-        ...(options.user === undefined ? {} : { user: options.user }),
-        ...(options.workdir === undefined ? {} : { workingDirectory: options.workdir }),
+        ...omitUndefined({ user: options.user, workingDirectory: options.workdir }),
       });
       const end = await attachConsole(session, context, {
         terminal,

@@ -3,6 +3,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
 import { ProblemError, withNext } from "../../model/problems/problem.ts";
 import type { Outcome } from "../../model/outcome.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { followLogsOfAll, readLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
 import { parseVersion } from "../../manifest/values/fields.ts";
 import { allOf, allOption, nameUnlessAll } from "../deployments/all-flag.ts";
@@ -60,8 +61,7 @@ export function registerLogs(program: Program, context: CliContext): void {
         throw usageFailure("--run selects one run of one job", "remove --previous and --all");
       const query = {
         signal: context.console.interrupted,
-        ...(options.tail === undefined ? {} : { tail: options.tail }),
-        ...(options.since === undefined ? {} : { sinceMs: options.since }),
+        ...omitUndefined({ tail: options.tail, sinceMs: options.since }),
       };
       if (name === undefined) await showAll(context, query, flags);
       else await showOne(context, name, { query, flags });
@@ -77,11 +77,9 @@ async function showOne(
   const which: LogQuery = {
     ...query,
     follow: flags.follow === true,
-    ...(replica === undefined ? {} : { replica }),
-    ...(flags.container === undefined ? {} : { container: flags.container }),
+    ...omitUndefined({ replica, container: flags.container }),
     ...(flags.previous === undefined ? {} : { previous: true }),
-    ...(flags.ofVersion === undefined ? {} : { version: flags.ofVersion }),
-    ...(flags.run === undefined ? {} : { run: flags.run }),
+    ...omitUndefined({ version: flags.ofVersion, run: flags.run }),
   };
   const output = new BufferedOutput(context.console);
   try {

@@ -2,6 +2,7 @@
 import { ProblemError } from "../../model/problems/problem.ts";
 import { OpenQuestion } from "../../applying/failures.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   AgentUnreachable,
   CommandFailure,
@@ -54,7 +55,7 @@ export class RunFailure extends Error {
 }
 
 export function usageFailure(message: string, next?: string): CommandFailure {
-  return new CommandFailure({ code: "usage", message, ...(next === undefined ? {} : { next }) });
+  return new CommandFailure({ code: "usage", message, ...omitUndefined({ next }) });
 }
 
 export interface FailureReport {

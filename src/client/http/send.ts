@@ -2,6 +2,7 @@
 import type { Route } from "../../api/routes.ts";
 import type { ExecSession } from "../../model/container/exec.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { targetOf, type RequestOf } from "./calls.ts";
 import { openSession } from "../exec-client.ts";
 import { idempotencyOf } from "../connection/failover.ts";
@@ -44,9 +45,8 @@ export async function send<const R extends Route>(
         // Bun automatically resends a PUT or DELETE when a reused connection breaks.
         keepalive: idempotencyOf(route, options.headers) !== "once",
         ...(body === undefined ? {} : { body: JSON.stringify(body) }),
-        ...(archive === undefined ? {} : { body: archive }),
-        ...(content === undefined ? {} : { body: content }),
-        ...(options.signal === undefined ? {} : { signal: options.signal }),
+        ...omitUndefined({ body: archive }),
+        ...omitUndefined({ body: content, signal: options.signal }),
       },
     );
     response = await unlessHung(way, answer);

@@ -1,3 +1,5 @@
+import { omitUndefined } from "../../model/omit-undefined.ts";
+
 /**
  * A `fetch` that bypasses Bun's limit of 256 concurrent requests, which only an environment variable at
  * startup can raise. A followed stream would occupy a slot forever, so it uses `node:http`, which has no such
@@ -25,7 +27,7 @@ export async function unqueuedFetch(url: string, { unix, ...rest }: UnqueuedRequ
       method,
       headers: { host: "muster", ...headers },
     };
-    request({ ...options, agent: false, ...(signal === undefined ? {} : { signal }) }, (answer) =>
+    request({ ...options, agent: false, ...omitUndefined({ signal }) }, (answer) =>
       resolve(new Response(Readable.toWeb(answer), { status: answer.statusCode ?? 502 })),
     )
       .on("error", reject)

@@ -7,6 +7,7 @@ import * as v from "valibot";
 import { AgentUnreachable, CommandFailure } from "../failures.ts";
 import { formatSshCommand, type Host } from "./host.ts";
 import type { Login, RunResult } from "./login.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export interface RemoteCommand<T> {
   /** The arguments after `muster`. */
@@ -130,7 +131,7 @@ function failureOf(
     /(data )?directory with --data-dir$/,
     "socket in the host: ssh://USER@MACHINE/DATA-DIR/muster.sock",
   );
-  const told = { ...problem, message, ...(next === undefined ? {} : { next }) };
+  const told = { ...problem, message, ...omitUndefined({ next }) };
   if (problem.code === "unreachable") return new AgentUnreachable({ ...told, code: "unreachable" });
   return new CommandFailure({ ...told, code: problem.code === "usage" ? "usage" : "failed" });
 }

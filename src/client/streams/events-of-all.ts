@@ -4,6 +4,7 @@
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { byTime, historyOf } from "./events-one-by-one.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { NodeEventTracker, type NodeEvent } from "./node-events.ts";
@@ -44,7 +45,7 @@ export class EventsOfAll {
 
   /** Yields past events in time order, then the dead nodes, and with `follow` new events as they occur. */
   async *read({ namespace, follow, ...resuming }: AllEventsQuery): AsyncGenerator<FleetEvent> {
-    const request = { kinds: ["event", "node"], ...(namespace === undefined ? {} : { namespace }) } as const;
+    const request = { kinds: ["event", "node"], ...omitUndefined({ namespace }) } as const;
     let past: FleetEvent[] | undefined = [];
     for await (const line of watchFleet(this.#client, request, resuming)) {
       const told: FleetEvent[] = [];

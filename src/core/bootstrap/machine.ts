@@ -10,6 +10,7 @@
 import { assert, defined, unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
 import { groupIdOf, type NodeId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Instant, Machine } from "../machine.ts";
 import {
   bootstrapDefaults,
@@ -238,8 +239,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       ...{ deployment, namespace, name, group, epoch, founder, voters, deleted: false },
       // Matches the version that the first leader computes.
       version: 1 + (declaration?.specVersion ?? 0),
-      ...(ancestry === undefined ? {} : { ancestry }),
-      ...(declaration === undefined ? {} : { declaration }),
+      ...omitUndefined({ ancestry, declaration }),
     };
   }
 

@@ -18,6 +18,7 @@ import { versionsAmong, waitingFor } from "./dependencies.ts";
 import type { CohortState } from "./state.ts";
 import { formatImages } from "../../model/deployment/template.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { StoreState } from "./store/state.ts";
 
 export interface BootstrapParams {
@@ -142,7 +143,7 @@ function declaredState(params: BootstrapParams): CohortState {
     rollout: undefined,
     relations: undefined,
     job: params.lastRun && jobRestored(params.lastRun, templateHash, params.atMs),
-    ...(params.store === undefined ? {} : { store: params.store }),
+    ...omitUndefined({ store: params.store }),
     history: [
       {
         ...stamp,

@@ -2,6 +2,7 @@
 import { withoutOutput } from "../../model/jobs/job-state.ts";
 import type { Charter, CharterDeclaration, Fallback } from "../../model/cohort/charter.ts";
 import { pinsField } from "../../model/images/pin.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { CohortState } from "./state.ts";
 import { isReturn, lastThatRan } from "./versions/versions.ts";
 
@@ -28,7 +29,7 @@ export function charterWithDeclaration(state: CohortState): Charter {
     ...charter,
     version: versionWithDeclaration(state),
     ...(relations === undefined ? {} : { ancestry: first === undefined ? { line } : { first, line } }),
-    ...(declaration === undefined ? {} : { declaration }),
+    ...omitUndefined({ declaration }),
   };
 }
 

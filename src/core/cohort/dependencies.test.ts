@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { endpointsOf } from "./endpoints.ts";
 import { decodeState, encodeState } from "./state-codec.ts";
 import { Harness, running, specOf } from "./testing/harness.ts";
@@ -71,7 +72,7 @@ test("a waiting deployment that is applied again waits for its new dependencies"
       requestId: `r${++requests}`,
       change: {
         kind: "declare",
-        spec: { ...specOf(2, image), ...(order === undefined ? {} : { after: order }) },
+        spec: { ...specOf(2, image), ...omitUndefined({ after: order }) },
         templateHash: image,
         createOnly: false,
       },

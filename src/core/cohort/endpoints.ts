@@ -10,6 +10,7 @@ import { reachOf } from "../../model/network/reach.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import { isOccupying, isRunning, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { listedCauseMax, type ListedVersion } from "../../model/deployment/update-order.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { causeOfRun, progressOfJob, runOfTemplate } from "./jobs/progress.ts";
 import { hasFailedDependency } from "./dependencies.ts";
 import { portsClaimedField } from "./port-claims.ts";
@@ -72,7 +73,7 @@ function listedVersion(state: CohortState): ListedVersion {
   const failure = failureOf(state, standing);
   return {
     ...{ templateHash, standing, writeIndex },
-    ...(heldHash === undefined ? {} : { heldHash }),
+    ...omitUndefined({ heldHash }),
     ...(failure === undefined
       ? {}
       : { failure: { templateHash: failure.templateHash, cause: failure.cause.slice(0, listedCauseMax) } }),

@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Refusal } from "../../model/scheduling/offers.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { createSpreadPolicy } from "../placement/policy.ts";
 import { createRng } from "../rng.ts";
 import { CohortMachine } from "./machine.ts";
@@ -327,7 +328,7 @@ describe("requests", () => {
     const told = (seq: number, wellness: readonly [boolean, string?][]): readonly boolean[] => {
       const containers = wellness.map(([ready, message], index) => ({
         ...{ name: `c${index}`, isInit: false, phase: "running" as const, ready, restarts: 0 },
-        ...(message === undefined ? {} : { message }),
+        ...omitUndefined({ message }),
       }));
       const well = { promise: "g/1", seq, phase: "running" as const, ready: false, restarts: 0, sinceMs: 1 };
       harness.feed({ kind: "report", node: "b", reports: [{ ...well, message: "c0: cold", containers }] });

@@ -21,6 +21,7 @@ import type { CohortEffect, CohortInput, VoterChange } from "./messages.ts";
 import type { CohortOptions } from "./options.ts";
 import type { PlacementPolicy } from "./scheduling/placement-policy.ts";
 import { groupsBefore } from "../../model/cohort/ancestry.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { Proposals } from "./leader/proposals.ts";
 import { pauseNote } from "./versions/apply-rollout.ts";
 import { outageWarning } from "./versions/outage.ts";
@@ -320,11 +321,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         deployment,
         epoch,
         founder,
-        ...(first === undefined ? {} : { first }),
+        ...omitUndefined({ first }),
         term: steward.term,
         voters,
         asOf: state.index,
-        ...(place === undefined ? {} : { place }),
+        ...omitUndefined({ place }),
         ...(before.length === 0 ? {} : { groupsBefore: before }),
       },
       options: this.#options,

@@ -9,6 +9,7 @@ import type { Relations } from "../../model/cohort/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
 import type { CohortState, PromiseRecord, RequestOutcome } from "./state.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { HeldUpdate } from "./versions/held-update.ts";
 
 export interface EncodedState extends Omit<
@@ -73,13 +74,12 @@ export function encodeState({
     ...state,
     ...(closed.size === 0 ? {} : { closed: [...closed] }),
     ...(replacements.size === 0 ? {} : { replacements: [...replacements] }),
-    ...(rollout === undefined ? {} : { rollout }),
+    ...omitUndefined({ rollout }),
     ...(pins.size === 0 ? {} : { pins: [...pins] }),
-    ...(relations === undefined ? {} : { relations }),
-    ...(job === undefined ? {} : { job }),
+    ...omitUndefined({ relations, job }),
     ...(Object.keys(awaits).length === 0 ? {} : { awaits }),
     ...(Object.keys(awaitedVersions).length === 0 ? {} : { awaitedVersions }),
-    ...(heldUpdate === undefined ? {} : { heldUpdate }),
+    ...omitUndefined({ heldUpdate }),
     format: 1,
     steward: state.steward ?? null,
     promises: [...state.promises.values()],

@@ -3,6 +3,7 @@
  * leads, and resends them until they are acked.
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Instant } from "../machine.ts";
 import { EndpointChangeLog } from "./change-log.ts";
 import { RetransmitQueue } from "./retransmit-queue.ts";
@@ -106,7 +107,7 @@ export class Publisher {
     this.#leads.delete(group);
     this.#unannounced.delete(group);
     for (const node of lead.followers.keys()) this.#retransmits.acknowledged(node, group);
-    const message = { kind: "hearsay", group, ...(steward === undefined ? {} : { steward }) } as const;
+    const message = { kind: "hearsay", group, ...omitUndefined({ steward }) } as const;
     return lead.followers.size === 0 ? [] : [{ kind: "send", to: [...lead.followers.keys()], message }];
   }
 

@@ -4,6 +4,7 @@
  */
 import { isDeposedBy, type Charter } from "../../model/cohort/charter.ts";
 import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
 import type { EndpointsOptions } from "./options.ts";
@@ -292,7 +293,7 @@ export class Subscriber {
 
   #changed({ deployment }: Watch, debt?: PendingAck): void {
     if (debt !== undefined) this.#pendingAcks.set(debt.group, debt);
-    this.#effects.push({ kind: "changed", deployment, ...(debt === undefined ? {} : { debt }) });
+    this.#effects.push({ kind: "changed", deployment, ...omitUndefined({ debt }) });
   }
 
   #reply(to: NodeId, { took, ask, leave }: Replies): void {

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { Move } from "../../model/storage/volume-move.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { stageOf } from "./departure.ts";
 import { emptyMoveRecords, type MoveRecords } from "./move-records.ts";
 import { MovingMachine } from "./machine.ts";
@@ -59,7 +60,7 @@ class Pair {
 
   begin(withinMs?: number): this {
     this.target.feed({ kind: "expect", move });
-    this.source.feed({ kind: "depart", move, ...(withinMs === undefined ? {} : { withinMs }) });
+    this.source.feed({ kind: "depart", move, ...omitUndefined({ withinMs }) });
     return this;
   }
 

@@ -3,6 +3,7 @@
  * flight. docs/internals/protocols/moving.md describes the protocol and the invariants M1 to M7.
  */
 import type { MoveSet, Move } from "../../model/storage/volume-move.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { arrivalAfter, pollIntervalMs, isAccepted, type Arrival } from "./arrival.ts";
 import {
@@ -173,7 +174,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
         return {
           move,
           step: isRevocable(one) ? "prepare" : step,
-          ...(reason === undefined ? {} : { reason }),
+          ...omitUndefined({ reason }),
         };
       }),
       arrivals: [...this.#arrivals.values()].filter(isAccepted).map(({ move, step }) => ({ move, step })),
@@ -195,7 +196,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
       times.push(dueAt !== undefined && dueAt > now ? dueAt : now + retryMs);
       if (dueAt === undefined || dueAt > now) continue;
       this.#departures.set(id, { ...departure, dueAt: undefined });
-      effects.push({ kind: "step", step, move, ...(reason === undefined ? {} : { reason }) });
+      effects.push({ kind: "step", step, move, ...omitUndefined({ reason }) });
     }
     for (const [id, arrival] of this.#arrivals) {
       const { move, step, dueAt } = arrival;

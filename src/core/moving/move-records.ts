@@ -1,6 +1,7 @@
 /** The records of data moves that a node persists, and the forwardings derived from them. */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MoveSet, MoveSetVolume, Move } from "../../model/storage/volume-move.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 /** The source's steps, in order. `undo` follows a failure before `decide`, or a refusal at `decide`. */
 export const departureSteps = [
@@ -63,7 +64,7 @@ export function forwardingsOf({ cargo: moveSet, to }: Move): readonly Forwarding
   const ofVolumes = volumes.map((one): Forwarding => {
     const shared = one.owner.name === undefined ? `${one.owner.namespace}/${one.volume}` : undefined;
     const epoch = epochs.find(({ volume }) => volume === shared)?.epoch;
-    return { key: volumeKey(one), to, ...(epoch === undefined ? {} : { epoch }) };
+    return { key: volumeKey(one), to, ...omitUndefined({ epoch }) };
   });
   const ofSlots = parties
     .filter(({ deployment }) => volumes.some(({ owner }) => owner.deployment === deployment))

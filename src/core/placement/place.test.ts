@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import type { Offer, PlacementRequest } from "../../model/scheduling/offers.ts";
 import type { Place, Site } from "../../model/scheduling/constraints.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { createRng } from "../rng.ts";
 import type { PromiseRow, PromiseTableSummary } from "./promise-table.ts";
 import { assign, sample } from "./choose.ts";
@@ -29,7 +30,7 @@ function promiseTableOf(
 
 function requestOf(place: Place | undefined, count = 1): PlacementRequest {
   const needs = { resources: none, ports: [], images: [] };
-  return { deployment: "web", name: "shop/web", count, ...needs, ...(place === undefined ? {} : { place }) };
+  return { deployment: "web", name: "shop/web", count, ...needs, ...omitUndefined({ place }) };
 }
 
 function answerTo(promiseTable: PromiseTableSummary, place: Place | undefined, count = 1): string | number {

@@ -29,6 +29,7 @@ import { deploymentName, type Resources } from "../../model/deployment/spec.ts";
 import { displacedBy } from "./preemption.ts";
 import { freeOf, isFixed, portsInUse, promisesMax, type PromiseTableSummary } from "./promise-table.ts";
 import { needsOf, type PortNeeds } from "../../model/deployment/template.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 /**
  * Adds preemption details to a refusal: which replicas would have to be evicted, and which deployment
@@ -43,7 +44,7 @@ function withDisplacement(table: PromiseTableSummary, refusal: Refusal, request:
     ...(gone === undefined
       ? {}
       : { displaces: { count: gone.length, rank: Math.max(0, ...gone.map(({ place }) => rankOf(place))) } }),
-    ...(madeRoomFor === undefined ? {} : { madeRoomFor }),
+    ...omitUndefined({ madeRoomFor }),
   };
 }
 
@@ -82,7 +83,7 @@ export function quote(
       free,
       capacity: table.capacity,
       hasImages,
-      ...(zone === undefined ? {} : { zone }),
+      ...omitUndefined({ zone }),
       ...(preferred === 0 ? {} : { preferred }),
     },
   };
@@ -113,7 +114,7 @@ export function admit(table: PromiseTableSummary, terms: PromiseTerms, place?: P
       ...needsOf(terms.template),
       deployment: terms.deployment,
       name: deploymentName(terms),
-      ...(place === undefined ? {} : { place }),
+      ...omitUndefined({ place }),
     })
   );
 }

@@ -6,6 +6,7 @@ import { SupervisorMachine } from "./machine.ts";
 import type { SupervisorEffect, SupervisorInput } from "./protocol.ts";
 import { supervisorDefaults } from "./options.ts";
 import { probeOf as probeOfCheck } from "../../model/container/health-check.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { Harness, cohort } from "./testing/harness.ts";
 import { containerOf, probeOf, replicaOf, simulatedTerms } from "./testing/simulated-terms.ts";
 
@@ -409,7 +410,7 @@ describe("a restart requested by a user", () => {
     kind: "restart",
     promise: "g/1",
     cause: "asked for",
-    ...(container === undefined ? {} : { container }),
+    ...omitUndefined({ container }),
   });
 
   test("restarts running containers regardless of their exit code", () => {

@@ -11,6 +11,7 @@
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { Bookmark, Excerpt, LineId } from "../../model/watch/status-update.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 /** Maximum number of lineages in a bookmark. It exceeds the number of ancestors that a cohort remembers. */
 export const marksMax = 12;
@@ -61,7 +62,7 @@ export function parseBookmark(text: string): Bookmark {
       lineage,
       count: Number(count),
       isEnd: end !== undefined,
-      ...(trail === undefined ? {} : { trail }),
+      ...omitUndefined({ trail }),
     });
   }
   return marks.slice(-marksMax);

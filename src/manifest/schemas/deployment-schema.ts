@@ -20,6 +20,7 @@ import { canonicalSpec, containerRows, deploymentRows, replicaRows } from "../ta
 import { expected, field, issuePath, parsedText } from "./text-schemas.ts";
 import { orderConflict } from "./update-schema.ts";
 import { scaleConflict } from "../../model/deployment/autoscaling.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { hasReplicasWithScale } from "./scale-schema.ts";
 
 /** The top-level fields of every manifest. */
@@ -116,7 +117,7 @@ type AddIssue = (info: {
 function addConflicts(spec: { readonly template: ReplicaTemplate }, at: At, addIssue: AddIssue): void {
   for (const { path, message } of conflictsOf(spec.template, at)) {
     const items = issuePath(spec, path);
-    addIssue({ message, ...(items === undefined ? {} : { path: items }) });
+    addIssue({ message, ...omitUndefined({ path: items }) });
   }
 }
 
@@ -144,7 +145,7 @@ const longSchema = v.pipe(
       if (container.name === undefined && !isAlone) {
         const path = issuePath(fields, ["containers", index, "name"]);
         const message = "name is missing: it is required when there are several containers";
-        addIssue({ message, ...(path === undefined ? {} : { path }) });
+        addIssue({ message, ...omitUndefined({ path }) });
       }
       return containerOf(container.name ?? mainContainerName, container);
     });
@@ -170,7 +171,7 @@ function scaleCheck(written: unknown) {
       ? ["replicas", "cannot be combined with scale, which sets the number of replicas: leave it out"]
       : ["scale", scaleConflict(dataset.value)];
     const path = issuePath(dataset.value, [name]);
-    if (message !== undefined) addIssue({ message, ...(path === undefined ? {} : { path }) });
+    if (message !== undefined) addIssue({ message, ...omitUndefined({ path }) });
   });
 }
 
@@ -183,7 +184,7 @@ function jobCheck(written: unknown) {
       : [];
     for (const { path, message } of [...own, ...jobConflicts(dataset.value)]) {
       const items = issuePath(dataset.value, path);
-      addIssue({ message, ...(items === undefined ? {} : { path: items }) });
+      addIssue({ message, ...omitUndefined({ path: items }) });
     }
   });
 }
@@ -201,25 +202,25 @@ export const deploymentSchema = (namespace: string) =>
         const path = issuePath(dataset.value, ["replicas"]);
         const message =
           "cannot be combined with place.everywhere, which runs one replica on each node: leave it out";
-        addIssue({ message, ...(path === undefined ? {} : { path }) });
+        addIssue({ message, ...omitUndefined({ path }) });
       }
       const unplaceable = place === undefined ? undefined : placeConflict(place, { namespace: own, name });
       if (unplaceable !== undefined) {
         const path = issuePath(dataset.value, ["place", "on"]);
-        addIssue({ message: unplaceable, ...(path === undefined ? {} : { path }) });
+        addIssue({ message: unplaceable, ...omitUndefined({ path }) });
       }
       for (const conflict of orderConflicts(after, { namespace: own, name })) {
         const path = issuePath(dataset.value, ["after", conflict.name]);
-        addIssue({ message: conflict.message, ...(path === undefined ? {} : { path }) });
+        addIssue({ message: conflict.message, ...omitUndefined({ path }) });
       }
       for (const { path, message } of hostConflicts(dataset.value)) {
         const items = issuePath(dataset.value, path);
-        addIssue({ message, ...(items === undefined ? {} : { path: items }) });
+        addIssue({ message, ...omitUndefined({ path: items }) });
       }
       const conflict = orderConflict(dataset.value, dataset.value.template);
       if (conflict === undefined) return;
       const path = issuePath(dataset.value, ["update", "order"]);
-      addIssue({ message: conflict, ...(path === undefined ? {} : { path }) });
+      addIssue({ message: conflict, ...omitUndefined({ path }) });
     }),
     v.transform((spec) => canonicalSpec({ namespace, ...withRestartOfJob(spec) })),
   );

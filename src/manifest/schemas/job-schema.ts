@@ -14,6 +14,7 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { parseSchedule } from "../../model/jobs/schedule.ts";
 import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { isTimeZone } from "../../model/jobs/calendar.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
 import type { Conflict } from "../validation/conflicts.ts";
 import { nearest } from "../validation/nearest.ts";
@@ -142,10 +143,9 @@ export const jobForm: Form<JobSpec | undefined> = {
     v.pipe(
       jobFields,
       v.transform(({ schedule, timeLimit, startWithin, ...rest }): JobSpec => ({
-        ...(schedule === undefined ? {} : { schedule }),
+        ...omitUndefined({ schedule }),
         ...rest,
-        ...(timeLimit === undefined ? {} : { timeLimitMs: timeLimit }),
-        ...(startWithin === undefined ? {} : { startWithinMs: startWithin }),
+        ...omitUndefined({ timeLimitMs: timeLimit, startWithinMs: startWithin }),
       })),
     ),
   ),

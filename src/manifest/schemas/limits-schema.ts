@@ -4,6 +4,7 @@ import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import type { ContainerResources, LogLimits } from "../../model/deployment/spec.ts";
 import { pidsDefault } from "../../model/deployment/template.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
 import { parsePids, parseUlimit } from "../values/container.ts";
 import { logFilesMax, parseLogFiles } from "../values/fields.ts";
@@ -72,8 +73,7 @@ const resourcesSchema = v.pipe(
     memoryBytes: memory,
     pids,
     ephemeralBytes: disk,
-    ...(cpuReservation === undefined ? {} : { reservedCpuMillis: cpuReservation }),
-    ...(memoryReservation === undefined ? {} : { reservedMemoryBytes: memoryReservation }),
+    ...omitUndefined({ reservedCpuMillis: cpuReservation, reservedMemoryBytes: memoryReservation }),
   })),
 );
 

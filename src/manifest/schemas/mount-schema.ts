@@ -4,6 +4,7 @@ import { exactBytes } from "../../format/bytes.ts";
 import { ok } from "../../model/outcome.ts";
 import { visibleContent } from "../../model/container/secret-file.ts";
 import type { FileSpec, Mount } from "../../model/deployment/spec.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { order } from "../canonical.ts";
 import { closedObject } from "../validation/check.ts";
 import {
@@ -132,7 +133,7 @@ const longMount = v.pipe(
         ...(cache ? { cache } : {}),
         ...(perReplica ? { perReplica } : {}),
         ...(shared ? { shared } : {}),
-        ...(subpath === undefined ? {} : { subpath }),
+        ...omitUndefined({ subpath }),
       };
     }
     if (subpath !== undefined) addIssue({ message: "has subpath, which applies only to volumes" });
@@ -140,7 +141,7 @@ const longMount = v.pipe(
     if (bind !== undefined)
       return {
         ...{ kind: "bind", source: bind, target, readOnly },
-        ...(propagation === undefined ? {} : { propagation }),
+        ...omitUndefined({ propagation }),
       };
     if (readOnly) addIssue({ message: "is a tmpfs, which cannot be read-only: leave readOnly out" });
     return { kind: "tmpfs", target, sizeBytes: tmpfs ?? 0 };
@@ -244,13 +245,12 @@ const fileSchema = v.pipe(
   }),
   v.transform(({ path, content, binary, mode, owner, secret, from, reload }): FileSpec => ({
     path,
-    ...(content === undefined ? {} : { content }),
+    ...omitUndefined({ content }),
     ...(binary ? { binary } : {}),
     mode,
-    ...(owner === undefined ? {} : { owner }),
+    ...omitUndefined({ owner }),
     ...(secret ? { secret } : {}),
-    ...(from === undefined ? {} : { from }),
-    ...(reload === undefined ? {} : { reload }),
+    ...omitUndefined({ from, reload }),
   })),
 );
 
@@ -281,11 +281,11 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
   if (mount.kind === "bind")
     return {
       ...{ target, bind: mount.source, readOnly },
-      ...(mount.propagation === undefined ? {} : { propagation: mount.propagation }),
+      ...omitUndefined({ propagation: mount.propagation }),
     };
   return {
     ...{ target, volume: mount.volume, readOnly },
-    ...(mount.subpath === undefined ? {} : { subpath: mount.subpath }),
+    ...omitUndefined({ subpath: mount.subpath }),
     ...(mount.cache === true ? { cache: "true" } : {}),
     ...(mount.perReplica === true ? { perReplica: "true" } : {}),
     ...(mount.shared === true ? { shared: "true" } : {}),

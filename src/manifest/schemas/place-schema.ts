@@ -9,6 +9,7 @@ import {
 } from "../../model/scheduling/constraints.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { uniqueSorted } from "../canonical.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseFlag } from "../values/container.ts";
@@ -208,7 +209,7 @@ export function canonicalPlace(
     ...(on.length === 0 ? {} : { on: uniqueSorted(on.map(full)) }),
     ...(prefer.length === 0 ? {} : { prefer: [...new Set(prefer.map(full))] }),
     ...(tolerate.length === 0 ? {} : { tolerate: uniqueSorted(tolerate) }),
-    ...(perNode === undefined ? {} : { perNode }),
+    ...omitUndefined({ perNode }),
     ...(everywhere === true ? { everywhere } : {}),
     ...(priority === "normal" ? {} : { priority }),
   };

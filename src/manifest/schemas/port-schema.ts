@@ -1,6 +1,7 @@
 /** Schema and flags for container ports. */
 import * as v from "valibot";
 import { protocols, type PortSpec } from "../../model/deployment/spec.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { order } from "../canonical.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseFlag } from "../values/container.ts";
@@ -72,9 +73,9 @@ const portSchema = shortOrLong(
     }),
     v.transform(({ container, published, local, address, direct, protocol }): PortSpec => ({
       container,
-      ...(published === undefined ? {} : { published }),
+      ...omitUndefined({ published }),
       ...(local ? { local } : {}),
-      ...(address === undefined ? {} : { address }),
+      ...omitUndefined({ address }),
       ...(direct ? { direct } : {}),
       protocol,
     })),
@@ -114,7 +115,7 @@ function shortestPort(port: PortSpec): Written {
     container: `${container}`,
     published: `${published}`,
     ...(local === undefined ? {} : { local: "true" }),
-    ...(address === undefined ? {} : { address }),
+    ...omitUndefined({ address }),
     ...(protocol === "tcp" ? {} : { protocol }),
     direct: "true",
   };

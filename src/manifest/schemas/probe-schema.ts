@@ -3,6 +3,7 @@ import * as v from "valibot";
 import { formatDuration } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Probe, ProbeAction, Probes, StopHook } from "../../model/container/probe.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseHttpTarget, parseThreshold } from "../values/container.ts";
 import { headerNamePattern, httpPathPattern, parsePortNumber, spanMsMax } from "../values/fields.ts";
@@ -262,9 +263,9 @@ export const probesSchema = v.pipe(
     ),
   }),
   v.transform(({ startup, readiness, liveness }): Probes => ({
-    ...(startup === undefined ? {} : { startup }),
+    ...omitUndefined({ startup }),
     ...(readiness === undefined ? {} : readiness === fromImage ? { asksImage: true } : { readiness }),
-    ...(liveness === undefined ? {} : { liveness }),
+    ...omitUndefined({ liveness }),
   })),
 );
 

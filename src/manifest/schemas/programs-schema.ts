@@ -7,6 +7,7 @@ import {
   programsMax,
 } from "../../model/deployment/programs.ts";
 import type { Json, Programs } from "../../model/deployment/programs.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isJson } from "../../wire/schemas/programs.ts";
 import { order } from "../canonical.ts";
 import { describe } from "../validation/check.ts";
@@ -27,8 +28,7 @@ function programsOf(read: (given: unknown) => unknown) {
       const programs = new Map<string, Json>();
       for (const [key, written] of Object.entries(given)) {
         const path = issuePath(given, [key]);
-        const fail = (message: string): void =>
-          addIssue({ message, ...(path === undefined ? {} : { path }) });
+        const fail = (message: string): void => addIssue({ message, ...omitUndefined({ path }) });
         const [name, value] = [programName(key), read(written)];
         if (!fullNamePattern.test(name)) fail(`${describe(key)} is not of the form NAME or NAMESPACE/NAME`);
         else if (programs.has(name)) fail(`${name} is listed twice`);

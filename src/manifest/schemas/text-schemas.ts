@@ -1,6 +1,7 @@
 /** Schema building blocks for values that arrive as strings, and the documentation attached to fields. */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { describe } from "../validation/check.ts";
 import { envNamePattern, listLengthMax, textLengthMax, invalidTextReason } from "../values/fields.ts";
 
@@ -139,7 +140,7 @@ export function namedValues<Other>(
         const input = dataset.value;
         const fail = (key: string | number, value: unknown, message: string): void => {
           const path = issuePath(input, [key]);
-          addIssue({ message, input: value, ...(path === undefined ? {} : { path }) });
+          addIssue({ message, input: value, ...omitUndefined({ path }) });
         };
         const add = (name: string, value: string, key: string | number): void => {
           if (!pattern.test(name)) fail(key, value, `${describe(name)} is not a valid ${what} name`);

@@ -10,6 +10,7 @@ import {
   updateOrders,
   type UpdatePolicy,
 } from "../../model/deployment/update-policy.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
 import { spanMsMax } from "../values/fields.ts";
 import { parseDuration } from "../values/quantity.ts";
@@ -96,10 +97,7 @@ export function canonicalUpdate(update: {
 }): Pick<DeploymentSpec, "update"> {
   const { parallel, watchMs, readyWithinMs, order, onFailure } = update;
   const policy: UpdatePolicy = {
-    ...(parallel === undefined ? {} : { parallel }),
-    ...(watchMs === undefined ? {} : { watchMs }),
-    ...(readyWithinMs === undefined ? {} : { readyWithinMs }),
-    ...(order === undefined ? {} : { order }),
+    ...omitUndefined({ parallel, watchMs, readyWithinMs, order }),
     ...(onFailure === "pause" ? { onFailure } : {}),
   };
   return Object.keys(policy).length === 0 ? {} : { update: policy };

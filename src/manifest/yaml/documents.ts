@@ -15,6 +15,7 @@ import {
   type YAMLError,
 } from "yaml";
 import type { FilePlace } from "../../model/problems/problem.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { readText } from "./decoding.ts";
 
 /** Maximum length of the input, in UTF-16 units. */
@@ -35,7 +36,7 @@ export function parseDocuments(
   const placeAt = (offset: number): FilePlace => {
     const { line, col } = lines.linePos(offset);
     // The line counter has no lines for an empty text.
-    return { ...(file === undefined ? {} : { file }), line: Math.max(1, line), column: Math.max(1, col) };
+    return { ...omitUndefined({ file }), line: Math.max(1, line), column: Math.max(1, col) };
   };
   const nothing = (offset: number, message: string) => ({
     ...{ parsed: [], placeAt },

@@ -5,6 +5,7 @@
 import { creationEpochOf, type Ancestor, type Ancestry, type Charter } from "./charter.ts";
 import type { GroupId } from "../ids.ts";
 import type { InstanceReport } from "./promise.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 /** A cohort's record of the other lineages. */
 export interface Relations extends Ancestry {
@@ -63,7 +64,7 @@ export function hasMet(relations: Relations | undefined, one: Ancestor): Relatio
   const { line = [], met = [], first } = relations ?? {};
   const others = met.filter(({ group }) => group !== one.group);
   return {
-    ...(first === undefined ? {} : { first }),
+    ...omitUndefined({ first }),
     line,
     met: [...others, { group: one.group, specVersion: one.specVersion }].slice(-rememberedMax),
   };

@@ -10,6 +10,7 @@ import { reachChanges, type Reach } from "../network/reach.ts";
 import { programsDigestOf, type Programs } from "./programs.ts";
 import type { DeploymentView } from "../views.ts";
 import { formatScale, type Scale } from "./autoscaling.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 /**
  * A template's hash identifies the running version. A rolling restart replaces all replicas without changing
@@ -115,8 +116,8 @@ export function parseVersionTag(tag: string): SpecVersion | undefined {
     ...(allow === undefined ? {} : { allow: allow.split(",") }),
     ...(mark === undefined ? {} : { private: true }),
     ...(aliases === undefined ? {} : { aliases: aliases.split(",") }),
-    ...(after === undefined ? {} : { after }),
+    ...omitUndefined({ after }),
     ...(place === undefined ? {} : { place: parsePlaceText(place) }),
-    ...(programsDigest === undefined ? {} : { programsDigest }),
+    ...omitUndefined({ programsDigest }),
   };
 }

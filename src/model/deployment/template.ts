@@ -17,6 +17,7 @@ import {
   type SharedSettings,
 } from "./spec.ts";
 import { formatCopy, isReloaded } from "../storage/config.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
@@ -282,7 +283,7 @@ export function callNeedsOf(spec: {
     ...(volumes.length === 0 ? {} : { volumes }),
     ...(paths.length === 0 ? {} : { paths }),
     name: deploymentName(spec),
-    ...(spec.place === undefined ? {} : { place: spec.place }),
+    ...omitUndefined({ place: spec.place }),
   };
 }
 

@@ -4,6 +4,7 @@
  */
 import type { DeploymentName } from "../ids.ts";
 import { isReached, type Milestone, type Standing } from "./start-order.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 /** A prerequisite's version, as returned by the write that declared it. */
 export interface AwaitedVersion {
@@ -35,7 +36,7 @@ export interface DeclaredOrder {
 export function orderOf({ afterVersions, runsAgain }: DeclaredOrder): DeclaredOrder {
   return {
     ...(afterVersions === undefined || Object.keys(afterVersions).length === 0 ? {} : { afterVersions }),
-    ...(runsAgain === undefined ? {} : { runsAgain }),
+    ...omitUndefined({ runsAgain }),
   };
 }
 

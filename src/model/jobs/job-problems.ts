@@ -2,6 +2,7 @@
 import type { DeploymentName } from "../ids.ts";
 import type { JobView, Run } from "./job.ts";
 import type { DeploymentProblem } from "../problems/diagnosis.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 export type RunAtWork = Pick<Run, "number" | "begunMs" | "completed" | "completions" | "skipped">;
 
@@ -62,8 +63,7 @@ export function problemsOfRuns(
     const { number, begunMs, completed, completions, skipped } = working;
     found.push({
       ...{ kind: "run-overdue", number, completed, completions, nowMs },
-      ...(skipped === undefined ? {} : { skipped }),
-      ...(begunMs === undefined ? {} : { begunMs }),
+      ...omitUndefined({ skipped, begunMs }),
       needs: "attention",
       helps: [logs, { kind: "end-run", deployment }],
     });
@@ -80,8 +80,7 @@ export function problemsOfRuns(
     const { number, result, reason, exitCode } = failed;
     found.push({
       ...{ kind: "run-failed", number, result },
-      ...(reason === undefined ? {} : { reason }),
-      ...(exitCode === undefined ? {} : { exitCode }),
+      ...omitUndefined({ reason, exitCode }),
       needs: "attention",
       helps: working === undefined ? [logs, again] : [list],
     });
@@ -90,7 +89,7 @@ export function problemsOfRuns(
     const { number, result, reason, dueMs } = unmet;
     found.push({
       ...{ kind: "run-missed", number, result, dueMs },
-      ...(reason === undefined ? {} : { reason }),
+      ...omitUndefined({ reason }),
       needs: "attention",
       helps: working === undefined ? [list, again] : [list],
     });

@@ -1,5 +1,6 @@
 /** The host address and port of a published port. */
 import type { PortSpec, Protocol } from "../deployment/spec.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 export interface HostPort {
   readonly port: number;
@@ -14,8 +15,7 @@ export function placeOf({ published = 0, protocol, address, local }: PortSpec): 
   return {
     port: published,
     protocol,
-    ...(address === undefined ? {} : { address }),
-    ...(local === undefined ? {} : { local }),
+    ...omitUndefined({ address, local }),
   };
 }
 

@@ -3,6 +3,7 @@
  * replaces no replica.
  */
 import type { DeploymentName } from "../ids.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 /** A deployment, such as `shop/web`, or all of a namespace: `shop/*`. */
 export type Caller = string;
@@ -28,11 +29,7 @@ export const aliasesMax = 64;
 
 /** Returns only the Reach fields of a larger object. */
 export function reachOf({ allow, private: isPrivate, aliases }: Reach): Reach {
-  return {
-    ...(allow === undefined ? {} : { allow }),
-    ...(isPrivate === undefined ? {} : { private: isPrivate }),
-    ...(aliases === undefined ? {} : { aliases }),
-  };
+  return omitUndefined({ allow, private: isPrivate, aliases });
 }
 
 /**

@@ -19,6 +19,7 @@ import { problemsOfReports, type ReportedSymptom } from "./reported-problems.ts"
 import { portsOf } from "../deployment/template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
 import type { WatchedDeployment } from "../watch/stream.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 /**
  * What a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
@@ -413,7 +414,7 @@ function about(replica: ReplicaView, container?: ContainerView): OfReplica {
     nodeName,
     restarts,
     ...named(replica, container),
-    ...(message === undefined ? {} : { message }),
+    ...omitUndefined({ message }),
   };
 }
 

@@ -4,6 +4,7 @@
  */
 import type { ReplicaTemplate } from "../deployment/spec.ts";
 import { canOverlap, dataVolumesOf, needsImages } from "../deployment/template.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 export interface Outline {
   /** Init containers come first. Empty if the runtime uses no images. */
@@ -30,7 +31,7 @@ export function outlineOf(template: ReplicaTemplate): Outline {
     })),
     dataVolumes: dataVolumesOf(template),
     canOverlap: canOverlap(template),
-    ...(networkMode === undefined ? {} : { networkMode }),
+    ...omitUndefined({ networkMode }),
     ...(template.oneOff === undefined ? {} : { isOneOff: true }),
   };
 }

@@ -7,6 +7,7 @@ import type { Place } from "../scheduling/constraints.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate, Resources } from "../deployment/spec.ts";
 import { reservationOf } from "../deployment/template.ts";
 import { isAutoscaled } from "../deployment/autoscaling.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 /** The resources on which a container can have a limit. */
 export const limitedResources = ["cpuMillis", "memoryBytes"] as const;
@@ -115,7 +116,7 @@ export function limitsOf({ containers, initContainers }: ReplicaTemplate): Repli
 export function demandOf(spec: DeploymentSpec): Demand {
   const { name, template, place } = spec;
   const replicas = isAutoscaled(spec) ? spec.scale.max : replicasAtOnce(spec);
-  return { name, replicas, limits: limitsOf(template), ...(place === undefined ? {} : { place }) };
+  return { name, replicas, limits: limitsOf(template), ...omitUndefined({ place }) };
 }
 
 export function useOf({ name, replicas, limits }: Demand): DeploymentUse {

@@ -18,6 +18,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { protocolOfSpec } from "../../model/fleet/protocol.ts";
 import type { Problem } from "../../model/problems/problem.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
@@ -228,7 +229,7 @@ class BootstrapNode {
     const { place } = state.spec;
     const cohort = {
       ...{ group, deployment, epoch, founder, term: bootstrapTerm, voters },
-      ...(place === undefined ? {} : { place }),
+      ...omitUndefined({ place }),
     };
     for (const [node, promises] of firstAwards(state))
       peers.call(node, methods.award, { cohort, promises }, bootstrapTimeoutMs).catch((error: unknown) => {

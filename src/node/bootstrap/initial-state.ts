@@ -24,6 +24,7 @@ import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import { placementRequestFor, type OfferResults } from "./request-offers.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { sourceDataNode } from "./one-off-data.ts";
 import type { StoreState } from "../../core/cohort/store/state.ts";
 
@@ -160,10 +161,7 @@ export function initialState(
       ? initialCohortState({
           ...{ group, deployment, epoch, founder, voters, spec, templateHash, requestId },
           ...{ places, homes, lead, atMs, ...pinsField(pins), ...byField(by) },
-          ...(hasBegun === undefined ? {} : { hasBegun }),
-          ...(lastRun === undefined ? {} : { lastRun }),
-          ...(store === undefined ? {} : { store }),
-          ...(afterVersions === undefined ? {} : { afterVersions }),
+          ...omitUndefined({ hasBegun, lastRun, store, afterVersions }),
         })
       : recoveredState(left.state.homes.size > 0 ? left.state : { ...left.state, homes }, {
           ...{ group, epoch, founder, voters, lead, atMs, cause: left.cause },

@@ -11,6 +11,7 @@ import { branchOf } from "../../model/cohort/ancestry.ts";
 import { unreachable } from "../../model/assert.ts";
 import { shortId, type GroupId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Transport } from "../../ports/transport.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
@@ -125,7 +126,7 @@ async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAdd
     templateHash,
     ...pinsField(pins.get(templateHash)),
     isDeleted: status !== "active",
-    ...(state.job === undefined ? {} : { job: state.job }),
+    ...omitUndefined({ job: state.job }),
   };
   return proposeTo(ports, to, { requestId, change: { ...met, from: branchOf(state), declared } });
 }

@@ -39,6 +39,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import { behindProblem, protocolOfCopies } from "../../model/fleet/protocol.ts";
 import type { Confinement } from "../../model/permissions/confinement.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { replacementProblem, type PromisesOn } from "./data-loss-check.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { DeploymentRequests } from "../requests/deployments/deployment-requests.ts";
@@ -273,7 +274,7 @@ function usersIn(views: readonly ListedDeployment[], config: string): readonly C
     return {
       name,
       version: copy.version,
-      ...(copy.declined === undefined ? {} : { declined: copy.declined }),
+      ...omitUndefined({ declined: copy.declined }),
     };
   });
 }

@@ -16,6 +16,7 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeUsageView, UsageView } from "../../model/usage/usage.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { Forwards, type ForwardsPorts } from "./forwards.ts";
@@ -175,7 +176,7 @@ export class Containers implements ContainersApi {
     confinement?: Confinement,
   ): Promise<Outcome<void, Problem>> {
     const isHeld = ({ replica: { phase } }: ChosenContainer): boolean => phase !== "broken";
-    const choice = { replica, ...(container === undefined ? {} : { container }) };
+    const choice = { replica, ...omitUndefined({ container }) };
     return this.#withContainer(
       key,
       { ...choice, ...confinement },
@@ -188,7 +189,7 @@ export class Containers implements ContainersApi {
             message: "cannot restart the replica: its restart policy is never",
             ...advise`${{ kind: "restart", deployment: name }} replaces all replicas`,
           });
-        const request = { promise, ...(container === undefined ? {} : { container }) };
+        const request = { promise, ...omitUndefined({ container }) };
         const answer = await this.#ports.peers.call(node, methods.restart, request, restartTimeoutMs);
         if (!answer.isHeld) throw new ProblemError(replicaMovedProblem(nodeName));
       },

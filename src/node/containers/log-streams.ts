@@ -21,6 +21,7 @@ import { inBatches } from "../peers/batches.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { asUnreachable } from "./failures.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { noReplica, runOf, unknownContainer } from "./chosen-container.ts";
 import { Channel, MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -292,9 +293,7 @@ export function rangeOf({
 }: Pick<LogQuery, "follow" | "sinceMs" | "container"> & { readonly tail?: number | undefined }): Range {
   return {
     follow,
-    ...(tail === undefined ? {} : { tail }),
-    ...(sinceMs === undefined ? {} : { sinceMs }),
-    ...(container === undefined ? {} : { container }),
+    ...omitUndefined({ tail, sinceMs, container }),
   };
 }
 

@@ -22,6 +22,7 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import type { PullPolicy } from "../../model/deployment/spec.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { imagesOf } from "../../model/deployment/template.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   ImageError,
   type ImageErrorInfo,
@@ -102,9 +103,7 @@ export class NodeImages implements ImagesApi {
 
   async *load(path: string, { name }: { readonly name?: string }): AsyncGenerator<ImageEvent> {
     yield* withProgress(this.#clock, async (signal, onProgress) =>
-      this.#recordAdded(
-        await this.#images.load(path, { signal, onProgress, ...(name === undefined ? {} : { name }) }),
-      ),
+      this.#recordAdded(await this.#images.load(path, { signal, onProgress, ...omitUndefined({ name }) })),
     );
   }
 

@@ -13,6 +13,7 @@ import {
   type PastUsageQuery,
   type PastUsageView,
 } from "../../model/usage/past-usage.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
@@ -125,8 +126,7 @@ function requestOf(
   // The lower bound of 30 accounts for the space that a container's names take in the response.
   const containersMax = Math.ceil(responseStepsMax / Math.max(steps, 30) / machines);
   return {
-    ...(namespaces === undefined ? {} : { namespaces }),
-    ...(name === undefined ? {} : { name }),
+    ...omitUndefined({ namespaces, name }),
     steps,
     containersMax,
   };

@@ -9,6 +9,7 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -28,9 +29,7 @@ export async function previousLogs(
   const question = {
     deployment: view.id,
     epoch: view.epoch,
-    ...(templateHash === undefined ? {} : { templateHash }),
-    ...(replica === undefined ? {} : { replica }),
-    ...(container === undefined ? {} : { container }),
+    ...omitUndefined({ templateHash, replica, container }),
   };
   const { answers, unreachable } = await queryMembers(members, ({ id }) =>
     peers.call(id, methods.lastWords, question, queryTimeoutMs),

@@ -6,6 +6,7 @@ import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export interface AwaitedPorts {
   follow(deployment: DeploymentId): void;
@@ -77,7 +78,7 @@ function notify({ group, names }: Waiting, followed: Followed): void {
   const other = { kind: "other", deployment, standing: standingOf(followed) } as const;
   if (followed.endpoints === undefined) return group.feed(other);
   const { epoch, index, version } = followed.endpoints;
-  group.feed({ ...other, heard: { epoch, index, ...(version === undefined ? {} : { version }) } });
+  group.feed({ ...other, heard: { epoch, index, ...omitUndefined({ version }) } });
 }
 
 /** Returns the dependencies that a first start or a held update is waiting for. */

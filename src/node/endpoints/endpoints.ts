@@ -21,6 +21,7 @@ import {
 import { createRng } from "../../core/rng.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
@@ -257,7 +258,7 @@ export class Following {
       kind: "hearsay",
       group: id,
       ...(state === undefined ? {} : { piece: fullUpdateOf(listingOf(state)) }),
-      ...(steward === undefined ? {} : { steward }),
+      ...omitUndefined({ steward }),
     });
   }
 }

@@ -13,6 +13,7 @@ import { issueNodeCertificate } from "./certificates.ts";
 import { keyChainSchema } from "../../wire/membership/key-chain.ts";
 import { defined } from "../../model/assert.ts";
 import { forgottenIn, type KeyChain } from "../../model/fleet/key-chain.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   fingerprintOf,
   issuerOf,
@@ -234,12 +235,12 @@ async function completeJoin(
           rootPem: answer.rootPem,
           issuingKeyPem: answer.issuingKeyPem,
           datagramKey: new Uint8Array(Buffer.from(answer.datagramKey, "hex")),
-          ...(answer.chain === undefined ? {} : { chain: answer.chain }),
+          ...omitUndefined({ chain: answer.chain }),
         })
       : await rejoin(dataDirectory, joined.known, answer);
   // The first member is the one that responded, so the dialled address is known to reach it.
   const [first, ...others] = answer.members;
-  const admittedBy = { address: joined.address, ...(answer.name === undefined ? {} : { name: answer.name }) };
+  const admittedBy = { address: joined.address, ...omitUndefined({ name: answer.name }) };
   if (first === undefined) return { identity, members: [], admittedBy };
   const addresses = [...new Set([joined.address, ...first.addresses])];
   return { identity, members: [{ id: first.id, addresses }, ...others], admittedBy };
@@ -326,7 +327,7 @@ export class JoinService {
       issuingKeyPem,
       datagramKey: Buffer.from(datagramKey).toString("hex"),
       ...(chain.changes.length > 0 ? { chain: v.parse(keyChainSchema, chain) } : {}),
-      ...(this.#name === undefined ? {} : { name: this.#name }),
+      ...omitUndefined({ name: this.#name }),
       members: this.#ports.members().map(({ id, addresses }) => ({ id, addresses: [...addresses] })),
     };
     if (this.#ports.chain() !== chain)

@@ -18,6 +18,7 @@ import {
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { TransportError } from "../../ports/transport.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
@@ -155,7 +156,7 @@ export class MoveRequests implements MovesApi {
     );
     const { withinMs } = request;
     departures.undertakings.set(id, { request, plan, bytes });
-    await ledger.take({ kind: "depart", move, ...(withinMs === undefined ? {} : { withinMs }) });
+    await ledger.take({ kind: "depart", move, ...omitUndefined({ withinMs }) });
     const departure = ledger.machine.departures.get(id);
     if (departure !== undefined) return this.#ports.viewOf(departure);
     // A concurrent request won. The target polls for this move, finds none, and drops it.
@@ -235,7 +236,7 @@ export class MoveRequests implements MovesApi {
     for (const { id, name } of fitting.toSorted((a, b) => compareOffers(a.offers, b.offers))) {
       const move = { ...begun, to: id };
       const { refusal } = await peers
-        .call(id, methods.expectMove, { move, ...(bytes === undefined ? {} : { bytes }) }, askTimeoutMs)
+        .call(id, methods.expectMove, { move, ...omitUndefined({ bytes }) }, askTimeoutMs)
         .catch((error: unknown) => ({ refusal: errorMessage(error) }));
       if (refusal === undefined) return move;
       reasons.push(`${name}: ${refusal}`);

@@ -7,6 +7,7 @@ import { arrivalSteps, type ArrivalStep } from "../../core/moving/move-records.t
 import type { NodeStatusOf, Step } from "../../core/moving/protocol.ts";
 import { volumeLabel, type MoveSetVolume, type MoveView } from "../../model/storage/volume-move.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import { VolumeCopies } from "../containers/volume-copies.ts";
@@ -141,11 +142,10 @@ export class Moving {
       deployments: moveSet.parties.map(({ name, slots }) => ({ name, replicas: slots })),
       ...{ from, fromName: nodeNameOf(this.#ports.view, from), to, toName: nodeNameOf(this.#ports.view, to) },
       stage: stageOf(departure),
-      ...(bytes === undefined ? {} : { bytes }),
+      ...omitUndefined({ bytes }),
       sentBytes: transfer?.sentBytes ?? 0,
       passes: passes.length,
-      ...(passMs === undefined ? {} : { passMs }),
-      ...(reason === undefined ? {} : { reason }),
+      ...omitUndefined({ passMs, reason }),
     };
   }
 }

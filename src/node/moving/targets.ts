@@ -8,6 +8,7 @@ import type { Offer } from "../../model/scheduling/offers.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { callNeedsOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -61,7 +62,7 @@ export async function offersOf(
  */
 function needsAmong({ spec }: DeploymentView, { views }: Plan) {
   const { volumes: _volumes, place, ...needs } = callNeedsOf(spec);
-  if (place?.on === undefined) return { ...needs, ...(place === undefined ? {} : { place }) };
+  if (place?.on === undefined) return { ...needs, ...omitUndefined({ place }) };
   const { on, ...rest } = place;
   const left = on.filter((constraint) => !views.some((one) => constraint === `runs=${deploymentName(one)}`));
   return { ...needs, place: left.length === 0 ? rest : { ...rest, on: left } };
@@ -95,8 +96,7 @@ export async function pullImages(
       ...{ deployment: view.id, template: view.spec.template, ...pinsField(view.pins) },
       // No promise has the number 0, so no existing promise's resources are counted as free.
       replaces: `${view.id}.0.00000000/0`,
-      ...(name === undefined ? {} : { name }),
-      ...(place === undefined ? {} : { place }),
+      ...omitUndefined({ name, place }),
     };
     while (!signal.aborted) {
       const response = await peers.call(node, methods.prepare, request, askTimeoutMs);

@@ -33,6 +33,7 @@ import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { OwnLabels } from "../fleet/node-settings/own-labels.ts";
 import { isStore } from "../../model/storage/store.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
   readonly membership: Pick<
@@ -109,8 +110,7 @@ export class FleetRequests implements FleetApi {
       uptimeMs: Math.round(clock.now() - this.#startedAt),
       fleet: fleetPrefix,
       members: { alive: counted.alive, suspect: counted.suspect, dead: counted.dead },
-      ...(refusal === undefined ? {} : { refusal }),
-      ...(admittedBy === undefined ? {} : { admittedBy }),
+      ...omitUndefined({ refusal, admittedBy }),
       promises: promiseTable.held().length,
       groups: groups.all().length,
       rssBytes: residentBytes(),

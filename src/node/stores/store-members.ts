@@ -10,6 +10,7 @@ import { WriteRate } from "../../core/cohort/store/write-rate.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { storeKeyOf } from "../../model/storage/store.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Group } from "../cohorts/group.ts";
@@ -157,5 +158,5 @@ function refusalOf(state: CohortState | undefined, change: StoreChange): Problem
 }
 
 function notSteward({ steward }: Group) {
-  return { kind: "not-steward", ...(steward === undefined ? {} : { steward }) } as const;
+  return { kind: "not-steward", ...omitUndefined({ steward }) } as const;
 }

@@ -5,6 +5,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { MachineLane } from "./machine-lane.ts";
 import { Turn } from "./turn.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 const logger: Logger = {
   error: () => {},
@@ -81,7 +82,7 @@ function rig(onFailure?: (error: unknown) => void): {
       machine: echo,
       timeout: "timeout",
       work: () => ({ kind: "do", run: () => {} }),
-      ...(onFailure === undefined ? {} : { onFailure }),
+      ...omitUndefined({ onFailure }),
     },
   );
   return { clock, turn, echo, lane };

@@ -6,6 +6,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { StatusUpdate } from "../../model/watch/status-update.ts";
 import { outlineOf } from "../../model/problems/template-outline.ts";
 import type { WatchedDeployment } from "../../model/watch/stream.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
 import { withoutRestart } from "../cohorts/specs/restart-label.ts";
 import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
@@ -30,7 +31,7 @@ export function statusUpdateOf(
     images: containers.map(({ image }) => image),
     ports: containers.flatMap(({ ports }) => ports),
     labels,
-    ...(spec.programs === undefined ? {} : { programs: spec.programs }),
+    ...omitUndefined({ programs: spec.programs }),
     outline: outlineOf(spec.template),
   };
   const { epoch, firstEpoch } = originOf(state, state.relations?.first);

@@ -3,6 +3,7 @@ import { originOf } from "../../core/watch/position.ts";
 import { namespaceIn, type DirectoryLookup, type HistoryRead } from "../../core/watch/protocol.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Excerpt } from "../../model/watch/status-update.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import { indexRefOf, namespacesRef } from "../fleet/directory/charter-records.ts";
@@ -57,7 +58,7 @@ export class WatchQueries {
     bookmark,
     tail,
   }: HistoryRead): Promise<Excerpt | undefined> {
-    const request = { group: statusUpdate.group, bookmark, ...(tail === undefined ? {} : { tail }) };
+    const request = { group: statusUpdate.group, bookmark, ...omitUndefined({ tail }) };
     return this.#ports.peers.call(node, methods.excerpt, request, queryTimeoutMs).then(
       ({ excerpt }) => excerpt,
       () => undefined,

@@ -1,5 +1,6 @@
 /** Endpoints for the responding node and its fleet. */
 import { ProblemError } from "../../model/problems/problem.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   availabilityBody,
   downSchema,
@@ -71,7 +72,7 @@ export const fleetEndpoints = [
     handle: ({ api, caller: { name, role, namespaces, program } }) => ({
       caller: name,
       role,
-      ...(namespaces === undefined ? {} : { namespaces }),
+      ...omitUndefined({ namespaces }),
       node: api.fleet.status().name,
       ...program,
     }),

@@ -4,6 +4,7 @@ import { programName } from "../../model/deployment/programs.ts";
 import { hasRole, type Caller } from "../../model/permissions/caller.ts";
 import * as v from "valibot";
 import { watchKinds, type WatchLine, type WatchRequest } from "../../model/watch/stream.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import type { Checked, FieldsOf } from "../../wire/schemas/template.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
@@ -158,9 +159,7 @@ function watch(call: {
   if (named?.includes("route") !== true) {
     if (program !== undefined) throw invalid("program can be used only with the kind route");
     const kinds = named?.filter((kind) => kind !== "route");
-    return flattenBatches(
-      valueOf(api.watch.open({ ...given, ...(kinds === undefined ? {} : { kinds }), signal })),
-    );
+    return flattenBatches(valueOf(api.watch.open({ ...given, ...omitUndefined({ kinds }), signal })));
   }
   if (given.namespace !== undefined || given.tail !== undefined)
     throw invalid("namespace and tail cannot be used with the kind route");

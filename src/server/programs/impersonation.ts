@@ -11,6 +11,7 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { accountPattern, formatCaller, covers, type Grant } from "../../model/permissions/access.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import { tokenHeader, unknownTokenProblem } from "../../model/permissions/token.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { asHeader } from "../http/requests.ts";
 
@@ -35,7 +36,7 @@ export class Impersonation {
     if (grant === undefined) return this.#program;
     const { name, role, namespaces } = grant;
     if (!this.#authorized.has(name)) this.#authorized.set(name, { grant, withdrawn: new AbortController() });
-    return { name, role, ...(namespaces === undefined ? {} : { namespaces }), through: this.#program.name };
+    return { name, role, ...omitUndefined({ namespaces }), through: this.#program.name };
   }
 
   /**

@@ -7,6 +7,7 @@ import { ownImage } from "../../model/images/own-image.ts";
 import * as v from "valibot";
 import type { Outcome } from "../../model/outcome.ts";
 import { anyPort } from "../../model/deployment/spec.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { portOf, templateOf, type TemplateRules } from "../../wire/schemas/template.ts";
 import { closedObject, describe } from "../../manifest/validation/check.ts";
 import { conflictsOf } from "../../manifest/validation/conflicts.ts";
@@ -60,7 +61,7 @@ function parsedMap(parse: NamedParser) {
         if (outcome.ok && outcome.value === value) continue;
         const path = issuePath(dataset.value, [name]);
         const message = outcome.ok ? `must be written as ${describe(outcome.value)}` : outcome.error;
-        addIssue({ message, ...(path === undefined ? {} : { path }) });
+        addIssue({ message, ...omitUndefined({ path }) });
       }
     }),
   );
@@ -152,7 +153,7 @@ export const templateSchema = v.pipe(
     if (!dataset.typed) return;
     for (const { path, message } of conflictsOf(dataset.value, (list, index) => [list, index])) {
       const items = issuePath(dataset.value, path);
-      addIssue({ message, ...(items === undefined ? {} : { path: items }) });
+      addIssue({ message, ...omitUndefined({ path: items }) });
     }
   }),
   v.transform(canonicalTemplate),

@@ -3,6 +3,7 @@ import * as v from "valibot";
 import { runProgram, type ProgramResult } from "../../../linux/run-program.ts";
 import { parseJson } from "../../../wire/encoding/json.ts";
 import { findPlugin, type CniNetwork, type CniPlugin } from "./cni-network.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 export interface CniTarget {
   readonly id: string;
@@ -65,7 +66,7 @@ export class CniPlugins {
     // `capabilities` is addressed to the runtime and is not passed to the plugin.
     const { capabilities: _, ...own } = plugin;
     const { name, cniVersion } = network;
-    const request = { ...own, name, cniVersion, ...(result === undefined ? {} : { prevResult: result }) };
+    const request = { ...own, name, cniVersion, ...omitUndefined({ prevResult: result }) };
     const end = await runProgram([findPlugin(plugin.type, this.#directories)], {
       env: {
         PATH: process.env["PATH"],

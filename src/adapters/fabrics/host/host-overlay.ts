@@ -10,6 +10,7 @@ import { errorMessage } from "../../../model/error-message.ts";
 import { nodeAddress } from "../../../model/network/address.ts";
 import { defined } from "../../../model/assert.ts";
 import type { DeploymentId, DeploymentName } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type {
@@ -182,7 +183,7 @@ export class HostOverlay implements Overlay {
     const state = this.#parts?.tunnel.state();
     const { repairs } = this.#ports.fabric.upkeep;
     return {
-      ...(this.#problem === undefined ? {} : { problem: this.#problem }),
+      ...omitUndefined({ problem: this.#problem }),
       problems: state?.problems ?? [],
       ways: state?.ways ?? [],
       encryption: state?.encryption ?? "none",

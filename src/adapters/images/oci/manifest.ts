@@ -5,6 +5,7 @@ import * as v from "valibot";
 import type { ImageConfig } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import type { HealthCheck } from "../../../model/container/health-check.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { parseHealthCheck } from "./health-check.ts";
 import { isDigest } from "./reference.ts";
 
@@ -172,7 +173,7 @@ export function parseConfig(bytes: Uint8Array, manifest: Manifest, reference: st
       ...(typeof parsed.created === "string" ? { created: parsed.created } : {}),
       labels: run?.Labels ?? {},
       exposedPorts: Object.keys(run?.ExposedPorts ?? {}),
-      ...(healthCheck === undefined ? {} : { healthCheck }),
+      ...omitUndefined({ healthCheck }),
     },
   };
 }

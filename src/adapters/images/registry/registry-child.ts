@@ -9,6 +9,7 @@
 import { writeSync } from "node:fs";
 import * as v from "valibot";
 import type { PullProgress } from "../../../model/images/image.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { parseJson } from "../../../wire/encoding/json.ts";
@@ -158,7 +159,7 @@ function failureOf(error: unknown): Failure {
   const { name, message } = error instanceof Error ? error : new Error(String(error));
   if (error instanceof ImageError) return { name, message, info: error.info };
   const code = error instanceof Error && "code" in error ? String(error.code) : undefined;
-  return { name, message, ...(code === undefined ? {} : { code }) };
+  return { name, message, ...omitUndefined({ code }) };
 }
 
 /** Forwards log entries to the agent. */

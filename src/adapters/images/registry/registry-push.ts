@@ -1,6 +1,7 @@
 /** Pushes images to registries (OCI distribution-spec 1.1): the blobs first, then the manifest. */
 import { defined } from "../../../model/assert.ts";
 import type { PullProgress } from "../../../model/images/image.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import { Semaphore } from "../../../linux/semaphore.ts";
 import { type Descriptor, mediaTypeOf } from "../oci/manifest.ts";
@@ -74,7 +75,7 @@ export class RegistryPush {
     const scope = {
       signal,
       actions: "pull,push",
-      ...(from === undefined ? {} : { alsoFrom: from }),
+      ...omitUndefined({ alsoFrom: from }),
     } as const;
     // An interrupted upload restarts from the beginning; the registry cleans up the partial one.
     await this.#session.retry(destination, signal, async () => {

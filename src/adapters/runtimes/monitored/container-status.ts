@@ -6,6 +6,7 @@ import type { ContainerStatus } from "../../../ports/container-runtime.ts";
 import { readMeta, readPid, type BundlePaths } from "./bundle/layout.ts";
 import { oomKills, type CgroupTree } from "./cgroups/cgroups.ts";
 import { pidExists, livesInCgroup, livesWithArgument } from "./processes.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 const killedBySignal9 = 137;
 
@@ -31,7 +32,7 @@ export function containerStatus(
       phase: "exited" as const,
       exitCode,
       oomKilled,
-      ...(message === undefined ? {} : { message }),
+      ...omitUndefined({ message }),
     };
   };
   const early = ended();

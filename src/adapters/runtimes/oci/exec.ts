@@ -3,6 +3,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../linux/run-program.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
 import { endedSession } from "../failed-exec-session.ts";
 import { readPid, type BundlePaths } from "../monitored/bundle/layout.ts";
@@ -155,7 +156,7 @@ function execProcess(id: string, paths: BundlePaths, request: ExecRequest): obje
     ...(user ? { user, capabilities: effectiveCapabilities(user.uid, base.capabilities) } : {}),
     args: request.args,
     env: execEnvironment(base.env, request),
-    ...(request.workingDirectory === undefined ? {} : { cwd: request.workingDirectory }),
+    ...omitUndefined({ cwd: request.workingDirectory }),
   };
 }
 

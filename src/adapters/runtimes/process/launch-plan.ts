@@ -1,6 +1,7 @@
 /** Converts a container spec to a launch request, or to an error message for the user. */
 import type { ExecRequest } from "../../../model/container/exec.ts";
 import { treeNeedsOf } from "../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import { resolveImageUser } from "../monitored/process-config/image-user.ts";
 import {
@@ -52,7 +53,7 @@ export function launchRequestOf(
       ...user.ids,
       capabilities: granted.names.map(capabilityNumber),
       noNewPrivileges: spec.allowNewPrivileges !== true,
-      ...(spec.networkNamespace === undefined ? {} : { networkNamespace: spec.networkNamespace }),
+      ...omitUndefined({ networkNamespace: spec.networkNamespace }),
       rlimits: ulimits.limits.map(({ number, soft, hard }) => [number, `${soft}`, `${hard}`]),
       limits: {
         cpuMillis: spec.cpuMillis,

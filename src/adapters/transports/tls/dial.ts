@@ -5,6 +5,7 @@ import { parseAddress } from "./address.ts";
 import { Connection, type ConnectionEvents } from "./connection.ts";
 import { decodeText, frameTypes, type Message } from "./frames.ts";
 import { certificateName } from "./peer-check.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 export interface DialFailure {
   /**
@@ -64,7 +65,7 @@ export function dial(options: DialOptions, events: DialEvents): () => void {
   const fail: Fail = (kind, detail, verdict) => {
     if (!end()) return;
     socket?.terminate();
-    events.failed({ kind, detail, ...(verdict === undefined ? {} : { verdict }) });
+    events.failed({ kind, detail, ...omitUndefined({ verdict }) });
   };
   const ready = (): void => {
     if (connection !== undefined && end()) events.connected(connection);

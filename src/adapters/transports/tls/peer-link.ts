@@ -6,6 +6,7 @@
  * because an earlier TCP connect would miss it while in SYN backoff.
  */
 import type { NodeId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { TransportError, type Address, type Duplex } from "../../../ports/transport.ts";
 import { ClientSession, postQueueBytesMax, type PendingResponse } from "./client-session.ts";
 import type { Connection } from "./connection.ts";
@@ -309,7 +310,7 @@ export class PeerLink {
           code: "identity",
           peer,
           detail: failure.detail,
-          ...(failure.verdict === undefined ? {} : { verdict: failure.verdict }),
+          ...omitUndefined({ verdict: failure.verdict }),
         });
       case "unreachable":
         return new TransportError(`the peer cannot be reached: ${failure.detail}`, {

@@ -8,6 +8,7 @@
 import type { Client } from "acme-client";
 import { readAtMost } from "../../../client/bounded-input.ts";
 import { sanitize } from "../../../model/sanitize.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { retryAfterMs } from "./decide.ts";
 import { codeOf } from "./dns.ts";
 import type { Settings } from "./parameters.ts";
@@ -112,7 +113,7 @@ export class Authority {
     const client = new (await loadAcme()).Client({
       directoryUrl: authority,
       accountKey: this.#accountKey,
-      ...(binding === undefined ? {} : { externalAccountBinding: binding }),
+      ...omitUndefined({ externalAccountBinding: binding }),
     });
     // In the pinned version of acme-client, every request goes through this method.
     Object.assign(Reflect.get(client, "http"), { request: this.#request.bind(this) });

@@ -5,6 +5,7 @@
  * validations per host per hour.
  */
 import type { CertificateObstacle } from "../../../model/ingress/status.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { dayMs, isOverdue, certificateCommand } from "./served.ts";
 import type { Stored } from "./stored.ts";
 
@@ -115,7 +116,7 @@ function orderStep(name: NameFacts, all: OrderContext): Step {
     if (failed === undefined) return { isExpected: true };
     const { why, next, dnsFailure = why } = failed;
     const message = dnsFailure === why ? why : `${why}; DNS-01 failed too: ${dnsFailure}`;
-    return { obstacle: { message, ...(next === undefined ? {} : { next }), retryAtMs: dueMs } };
+    return { obstacle: { message, ...omitUndefined({ next }), retryAtMs: dueMs } };
   }
   if (all.pause !== undefined) return { obstacle: all.pause };
   const queue = pending === undefined ? queued(all.placedMs, action === "blind") : undefined;

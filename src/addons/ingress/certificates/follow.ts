@@ -8,6 +8,7 @@ import type { StoreFault } from "../../../model/ingress/status.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { storeName, type StoreKey } from "../../../model/storage/store.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { RunContext } from "../../addon.ts";
 import { Mirror } from "./store-cache.ts";
 import { settingsOf } from "./parameters.ts";
@@ -59,7 +60,7 @@ export async function followCertificates(
         pairs: pairsOf(mirror.all("own"), mirror.all("ordered")),
         certified: { uploaded: mirror.all("own").map(({ host }) => host), current },
         notes: new Map(mirror.get("notes")?.byHost),
-        ...(fault === undefined ? {} : { fault }),
+        ...omitUndefined({ fault }),
       });
     }
   }

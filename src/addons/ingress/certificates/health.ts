@@ -2,6 +2,7 @@
 import type { Site } from "../../../model/ingress/site.ts";
 import type { ProgramProblem } from "../../../model/problems/reported-problems.ts";
 import type { Gauge } from "../../../model/usage/program-gauge.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { hostsNeedingCertificates } from "./challenges.ts";
 import { whyUnissuable } from "./decide.ts";
 import { problemAfterMs } from "./notes.ts";
@@ -53,7 +54,7 @@ export class CertificateHealth {
 
 const textsOf = ({ message, next }: Pick<ProgramProblem, "message" | "next">) => ({
   message,
-  ...(next === undefined ? {} : { next }),
+  ...omitUndefined({ next }),
 });
 
 /** Returns the certificate that clients of the host get, with the name that it is stored under. */

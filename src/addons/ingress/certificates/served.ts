@@ -1,5 +1,6 @@
 /** Selects the certificate to serve for each host, and describes its status. */
 import type { CertificateObstacle, CertificateStatus, StoreFault } from "../../../model/ingress/status.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Certified } from "./challenges.ts";
 import type { Stored } from "./stored.ts";
 
@@ -87,7 +88,7 @@ export function pairFor({ pairs }: Served, host: string): Pair | undefined {
 export function certificateStatus(served: Served, host: string, nowMs: number): CertificateStatus {
   const pair = pairFor(served, host);
   const obstacle = pair?.source === "own" ? expiryWarning(served, host, pair, nowMs) : served.notes.get(host);
-  const status = { host, ...(obstacle === undefined ? {} : { obstacle }) };
+  const status = { host, ...omitUndefined({ obstacle }) };
   if (pair === undefined) return status;
   const { source, notBeforeMs, notAfterMs } = pair;
   return { ...status, served: { notBeforeMs, notAfterMs, isOwn: source === "own" } };

@@ -9,6 +9,7 @@ import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 import { watchBeatMs, type WatchRequest } from "../../../model/watch/stream.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { commandPrefixesOf } from "../command-prefixes.ts";
 import { IngressPoller } from "../ingress-poller.ts";
 import type { FleetLine, DashboardUser } from "../page-messages.ts";
@@ -101,7 +102,7 @@ class WatchSession {
     const request: WatchRequest = {
       kinds: ["deployment", "node", "event", "usage"],
       tail: eventsKept,
-      ...(namespace === undefined ? {} : { namespace }),
+      ...omitUndefined({ namespace }),
     };
     const onBreak = (failure: Error): void => this.#markDisconnected(problemFor(this.#access, failure));
     const cache = this.#cache;

@@ -12,6 +12,7 @@ import {
 import { ingressProblems, type IngressProblem } from "../../../client/ingress/problems.ts";
 import { ingressName } from "../../../model/ingress/status.ts";
 import type { WatchedDeployment } from "../../../model/watch/stream.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { DeploymentRow, ProblemRow } from "./deployment-row.ts";
 import type { DashboardState } from "./dashboard-state.ts";
 
@@ -79,7 +80,7 @@ function problemRows(problems: readonly IngressProblem[]): readonly ProblemRow[]
       what: alike.length === 0 ? what : `${what}, and ${alike.length} more`,
       next,
       helps: [],
-      ...(command === undefined ? {} : { command }),
+      ...omitUndefined({ command }),
     } as const;
   });
 }

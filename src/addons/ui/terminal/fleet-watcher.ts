@@ -3,6 +3,7 @@ import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 import type { WatchKind } from "../../../model/watch/stream.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { DashboardOptions } from "../dashboard-options.ts";
 import { IngressPoller } from "../ingress-poller.ts";
 import { eventsKeptMax, networkEveryMs, DashboardState } from "../state/dashboard-state.ts";
@@ -71,7 +72,7 @@ export class FleetWatcher {
     const ticks = setInterval(() => this.#disconnect !== undefined && changed(), 1_000);
     const lines = watchFleet(
       client,
-      { kinds, tail: eventsKeptMax, ...(namespace === undefined ? {} : { namespace }) },
+      { kinds, tail: eventsKeptMax, ...omitUndefined({ namespace }) },
       {
         signal,
         onBreak: ({ problem }) => {

@@ -7,6 +7,7 @@ import { formatBytes } from "../../../format/bytes.ts";
 import { formatCpu } from "../../../format/cpu.ts";
 import { formatIpv4Range } from "../../../model/network/ipv4-range.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { defaultRange } from "../../../node/network/blocks/address-blocks.ts";
 import type { NodeOptions } from "../../../node/options.ts";
 import { usersDirectoryDefault } from "../../../api/socket-names.ts";
@@ -124,10 +125,9 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
   return {
     ...same,
     dataDirectory,
-    ...(invite === undefined ? {} : { invite }),
+    ...omitUndefined({ invite }),
     labels: labelsOf(config),
-    ...(cpu === undefined ? {} : { cpuMillis: cpu }),
-    ...(memory === undefined ? {} : { memoryBytes: memory }),
+    ...omitUndefined({ cpuMillis: cpu, memoryBytes: memory }),
     ...recoveryOf(recoverAfter),
     selfCommand: childCommand(),
     registryMirrors: mirrorsOf(config),

@@ -12,6 +12,7 @@ import { MusterClient } from "../../../client/muster-client.ts";
 import type { RestoredFleet } from "../../../backup/restored-fleet.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { shortId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { readSetting } from "../../terminal/input.ts";
@@ -137,7 +138,7 @@ async function start(
     );
   if (isDetached) {
     const invite = origins.get("invite") === "flag" ? config.invite : undefined;
-    await startDetached(context, { ...given, ...(invite === undefined ? {} : { invite }) }, socketPath);
+    await startDetached(context, { ...given, ...omitUndefined({ invite }) }, socketPath);
   } else await serve(context, given, socketPath, { config, isMember, restored });
 }
 

@@ -18,6 +18,7 @@ import {
   type Charter,
 } from "../../../model/cohort/charter.ts";
 import type { GroupId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";
 import type { LocalCohortState, LineageChange, LineageState, Member } from "./protocol.ts";
@@ -225,7 +226,7 @@ function isRelatedHere(
   const relations = member?.applied?.relations;
   const ancestry = relations ?? (own?.first === undefined ? undefined : { first: own.first, line: [] });
   const before = [...groupsBefore(relations), ...(own?.groupsBefore ?? [])];
-  return isRelated({ group, ...(ancestry === undefined ? {} : { ancestry }) }, before, holding);
+  return isRelated({ group, ...omitUndefined({ ancestry }) }, before, holding);
 }
 
 /**

@@ -15,6 +15,7 @@ import { groupIdOf, type NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { LineageChange, LineageState } from "../recovery/protocol.ts";
 
 export const deployment = "d".repeat(32);
@@ -58,7 +59,7 @@ export function charterOf(log: OutlineLog): Charter {
       deleted,
       version: index,
     },
-    ...(relations === undefined ? {} : { ancestry: relations }),
+    ...omitUndefined({ ancestry: relations }),
     ...(deleted ? {} : { declaration: { spec, specVersion, templateHash: "t", declaredMs: 0 } }),
   };
 }

@@ -3,6 +3,7 @@
  */
 import type { Calendar, JobSpec } from "../../../model/jobs/job.ts";
 import type { JobState, Task, ActiveRun } from "../../../model/jobs/job-state.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import { lossOf } from "../fleet.ts";
 import type { Leases } from "../leader/leases.ts";
@@ -106,9 +107,9 @@ export class JobController {
     const { lastMs, nextMs } = this.#calendar({ schedule: times, timeZone }, fromMs);
     return {
       ...{ kind: "due", schedule, nowMs: fromMs },
-      ...(wasMs === undefined ? {} : { wasMs }),
+      ...omitUndefined({ wasMs }),
       ...(isDue ? { runMs: Math.max(wasMs, lastMs ?? wasMs) } : {}),
-      ...(nextMs === undefined ? {} : { nextMs }),
+      ...omitUndefined({ nextMs }),
     };
   }
 }

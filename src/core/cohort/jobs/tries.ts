@@ -12,6 +12,7 @@ import {
   type PromiseTerms,
 } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Draft } from "../log/draft.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { amendRun, closeRun, jobOf, runWithResult } from "./runs.ts";
@@ -49,8 +50,7 @@ function follow(draft: Draft, work: ActiveRun, before: Task, reports: readonly I
   const exitCode = end.result === "lost" ? undefined : promise?.exitCode;
   amendRun(draft, work.number, ({ exitCode: _exitCode, ...run }) => ({
     ...run,
-    ...(exitCode === undefined ? {} : { exitCode }),
-    ...(sealedOutput === undefined ? {} : { sealedOutput }),
+    ...omitUndefined({ exitCode, sealedOutput }),
     ...("reason" in end ? { reason: end.reason } : { completed: run.completed + 1 }),
   }));
   if (!("reason" in end)) return complete(draft, work, slot);
@@ -148,7 +148,7 @@ export function termsOfTry(
   const timeLimitMs = job?.work?.settings.timeLimitMs;
   const run = {
     ...{ number: working.number, dueMs: working.dueMs, completion: task.completion, try: task.failed + 1 },
-    ...(timeLimitMs === undefined ? {} : { timeLimitMs }),
+    ...omitUndefined({ timeLimitMs }),
   };
   const withRunVariables = (one: ContainerTemplate): ContainerTemplate => ({
     ...one,

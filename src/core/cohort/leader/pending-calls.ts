@@ -14,6 +14,7 @@ import { earlier, type StewardStep } from "./steward-step.ts";
 import { keptImages, lacksPins, pinsOfAward } from "../versions/pins.ts";
 import { portWaitOf } from "../versions/port-wait.ts";
 import { reloadedCopies } from "../../../model/storage/config.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CohortCommand } from "../log/commands.ts";
 
 interface Sent {
@@ -250,6 +251,6 @@ export function termsOf(state: CohortState, promise: PromiseRecord): PromiseTerm
     ...termsOfTry(state, promise, template),
     ...pinsField(pinsOfAward(state, promise.templateHash, template)),
     ...(kept.length === 0 ? {} : { keptImages: kept }),
-    ...(state.spec.guarantee === undefined ? {} : { guarantee: state.spec.guarantee }),
+    ...omitUndefined({ guarantee: state.spec.guarantee }),
   };
 }

@@ -8,6 +8,7 @@ import { limitHitsOverMs, formatLimitHits, type LimitHits } from "../../../model
 import type { InstancePhase, InstanceReport } from "../../../model/cohort/promise.ts";
 import { unreachable } from "../../../model/assert.ts";
 import { keepsData } from "../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { StewardChange } from "./commands.ts";
 import { note, slotsWithout, type Draft } from "./draft.ts";
 import { isFilling } from "../scheduling/filling.ts";
@@ -111,12 +112,14 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
     restarts: report.restarts,
     sinceMs: report.sinceMs,
     containers: report.containers,
-    ...(report.exitCode === undefined ? {} : { exitCode: report.exitCode }),
-    ...(report.message === undefined ? {} : { message: report.message }),
-    ...(report.imageDigest === undefined ? {} : { imageDigest: report.imageDigest }),
-    ...(report.chosenPorts === undefined ? {} : { chosenPorts: report.chosenPorts }),
-    ...(report.network === undefined ? {} : { network: report.network }),
-    ...(report.problems === undefined ? {} : { problems: report.problems }),
+    ...omitUndefined({
+      exitCode: report.exitCode,
+      message: report.message,
+      imageDigest: report.imageDigest,
+      chosenPorts: report.chosenPorts,
+      network: report.network,
+      problems: report.problems,
+    }),
   });
   if (promise.isLeftBehind !== true) recordDataNode(draft, promise, report.phase);
   const kind = historyKindOf(report.phase);

@@ -35,6 +35,7 @@ import { storeKeyOf } from "../../../model/storage/store.ts";
 import { changeStore } from "../store/change.ts";
 import { emptyStore, type StoreChange } from "../store/state.ts";
 import { hasDeclined, withCopies, type ConfigCopy } from "../../../model/storage/config.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { isHashTaken, takeCopies, withKeptCopies } from "../versions/config-copies.ts";
 import { undoTarget } from "../versions/undo.ts";
 
@@ -213,7 +214,7 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
   const versions = versionsAmong(change.afterVersions, spec.after);
   if (isUpdate && !isWaiting(draft) && Object.keys(versions).length > 0) {
     draft.awaitedVersions = versions;
-    holdUpdate(draft, { spec, ...version, ...(isConfined === undefined ? {} : { isConfined }) });
+    holdUpdate(draft, { spec, ...version, ...omitUndefined({ isConfined }) });
     const desired = keepingNumber(draft.spec, keptSpread(draft.spec, spec)).replicas;
     return ok({ ...receiptOf(draft, true), templateHash: version.templateHash, desired });
   }

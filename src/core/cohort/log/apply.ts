@@ -7,6 +7,7 @@ import { helpsField } from "../../../model/problems/advice.ts";
 import { unreachable } from "../../../model/assert.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import {
   applyAnswer,
   applyAward,
@@ -137,7 +138,7 @@ function applyUnplaced(draft: Draft, { key, reasons, obstacles, helps }: CohortS
   draft.unplaced = {
     key,
     reasons: [...reasons],
-    ...(obstacles === undefined ? {} : { obstacles }),
+    ...omitUndefined({ obstacles }),
     ...helpsField(helps),
   };
   if (!hasChanged) return;

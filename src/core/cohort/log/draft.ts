@@ -5,6 +5,7 @@ import { byField, type HistoryEvent, type HistoryKind } from "../../../model/coh
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { awardedHash } from "../../../model/deployment/spec-version.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { isWantedSlot } from "../slots.ts";
 import {
   brokenMax,
@@ -138,10 +139,10 @@ export function note(
     kind: line.kind,
     actor: draft.actor,
     ...byField(draft.by),
-    ...(node === undefined ? {} : { node }),
+    ...omitUndefined({ node }),
     ...(about === undefined ? {} : { replica: about.replica, promise: about.id }),
     cause: line.cause.slice(0, causeMax),
-    ...(line.heardMs === undefined ? {} : { heardMs: line.heardMs }),
+    ...omitUndefined({ heardMs: line.heardMs }),
     ...helpsField(line.helps),
   });
 }
@@ -181,7 +182,7 @@ export function closeDraft(draft: Draft): CohortState {
     awaits: draft.awaits,
     awaitedVersions: draft.awaitedVersions,
     heldUpdate: draft.heldUpdate,
-    ...(draft.locks === undefined ? {} : { locks: draft.locks }),
+    ...omitUndefined({ locks: draft.locks }),
     homes: draft.homes,
     closed: draft.closed,
     replacements: draft.replacements,

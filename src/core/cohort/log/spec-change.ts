@@ -1,6 +1,7 @@
 /** Replaces the desired spec: chooses its slots and records the previous version. */
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { keepsData } from "../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { isAvailableIn, slotsWithout, type Draft } from "./draft.ts";
 import { applyDependencies } from "../dependencies.ts";
 import { slotsThatRan } from "../versions/past-runs.ts";
@@ -139,7 +140,7 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
     ...(next?.outcome === "ran" ? { hasRun: true } : {}),
     // A pause caused by a failure does not carry over, because the next version is the fix.
     ...(isPaused === true && !hasFailed && resumes !== true ? { isPaused } : {}),
-    ...(failure === undefined ? {} : { failure }),
+    ...omitUndefined({ failure }),
     former: boundedVersions([...former, gone]),
   };
 }

@@ -15,6 +15,7 @@ import type { Refusal } from "../../../model/scheduling/offers.ts";
 import { isEverywhere, misfit, preference } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName } from "../fleet.ts";
 import type { PreparationAnswer } from "../messages.ts";
@@ -102,7 +103,7 @@ export class Preparation {
         ...pinsField(state.pins.get(templateHash)),
         ...(volumes.length === 0 ? {} : { volumes }),
         name: deploymentName(spec),
-        ...(spec.place === undefined ? {} : { place: spec.place }),
+        ...omitUndefined({ place: spec.place }),
       });
     }
     this.#request = request;

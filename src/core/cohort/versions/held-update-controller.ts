@@ -4,6 +4,7 @@
 import type { DeploymentName } from "../../../model/ids.ts";
 import { formatWaiting } from "../../../model/deployment/start-order.ts";
 import { verdictOn, type ReportedVersion, type Verdict } from "../../../model/deployment/update-order.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import { missingMs } from "../dependencies.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
@@ -61,7 +62,7 @@ export class HeldUpdateController {
         versions,
         reached,
         reasons,
-        ...(failure === undefined ? {} : { failure }),
+        ...omitUndefined({ failure }),
       });
     return againAt;
   }

@@ -3,6 +3,7 @@ import { defined } from "../../../model/assert.ts";
 import type { UpdatePolicy } from "../../../model/deployment/update-policy.ts";
 import type { Place } from "../../../model/scheduling/constraints.ts";
 import { canOverlap, singleContainer } from "../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { Harness, running, specOf } from "../testing/harness.ts";
 
@@ -16,7 +17,7 @@ function prepare(harness: Harness): Harness {
 }
 
 function declare(harness: Harness, image: string, replicas = 2, update?: UpdatePolicy): Harness {
-  const spec = { ...specOf(replicas, image), ...(update === undefined ? {} : { update }) };
+  const spec = { ...specOf(replicas, image), ...omitUndefined({ update }) };
   const change = { kind: "declare", spec, templateHash: image, createOnly: false } as const;
   return harness.feed({ kind: "request", requestId: `${image}/${replicas}`, change });
 }

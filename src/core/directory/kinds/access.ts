@@ -11,6 +11,7 @@
 import * as v from "valibot";
 import type { Grant } from "../../../model/permissions/access.ts";
 import { roles } from "../../../model/permissions/caller.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { accountSchema, grantFieldsSchema } from "../../../wire/schemas/access.ts";
 import { countSchema, nameSchema } from "../../../wire/schemas/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
@@ -67,7 +68,7 @@ function intersectGrants(a: Given, b: Given): Given {
   const { role, sinceMs, by } = roles.indexOf(a.role) <= roles.indexOf(b.role) ? a : b;
   const namespaces = a.namespaces?.filter((one) => b.namespaces?.includes(one) ?? true) ?? b.namespaces;
   const { token } = (a.token?.expiresMs ?? Infinity) <= (b.token?.expiresMs ?? Infinity) ? a : b;
-  return { role, ...(namespaces === undefined ? {} : { namespaces }), sinceMs, by, ...(token && { token }) };
+  return { role, ...omitUndefined({ namespaces }), sinceMs, by, ...(token && { token }) };
 }
 
 function latestPerWriter(changes: readonly Change[]): readonly Change[] {

@@ -5,6 +5,7 @@ import type { Probe } from "../../../model/container/probe.ts";
 import type { InstancePhase } from "../../../model/cohort/promise.ts";
 import { containerIdAt, endpointIdOf } from "../containers/container-ids.ts";
 import type { ProblemReport } from "../../../model/problems/reported-problems.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import type { PromiseEntry, ContainerEntry, ObservedEndpoint } from "../protocol.ts";
 import type { Lease } from "./lease.ts";
@@ -202,7 +203,7 @@ export function setExit(
   replacePart(instance, part, {
     ...entry,
     lastEnd: end.cause,
-    ...(end.exitCode === undefined ? {} : { exitCode: end.exitCode }),
+    ...omitUndefined({ exitCode: end.exitCode }),
     ...(end.oomKilled ? { oomKilled: true } : {}),
   });
   if (isSidecar(part) || (part.isInit && end.exitCode === 0)) return;

@@ -31,6 +31,7 @@ import { noteReported, resend, stoppedReport } from "./report.ts";
 import { Tombstones } from "./tombstones.ts";
 import { canOverlap, portNeedsOf, requestOf } from "../../../model/deployment/template.ts";
 import { newerCopiesFor, withCopies } from "../../../model/storage/config.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 export class PromiseTable {
   readonly #options: SupervisorOptions;
@@ -374,7 +375,7 @@ function heldPromise({ terms, cohort, desired }: PromiseEntry): HeldPromise {
     replica: terms.replica,
     holder: `${terms.namespace}/${terms.name}`,
     resources: requestOf(terms.template),
-    ...(cohort.place === undefined ? {} : { place: cohort.place }),
+    ...omitUndefined({ place: cohort.place }),
     ...(canOverlap(terms.template) ? {} : { isBound: true }),
     ...(desired === "released" ? { isGoing: true } : {}),
     ...portNeedsOf(terms.template),

@@ -2,6 +2,7 @@
 import type { Instant } from "../../machine.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import { absentSeq, type ContainerReport, type InstanceReport } from "../../../model/cohort/promise.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import {
   updateEntry,
   updateContainerEntry,
@@ -28,12 +29,9 @@ export function reportOf(entry: PromiseEntry): InstanceReport {
     phase,
     ready,
     restarts: containers.reduce((sum, { starts }) => sum + Math.max(0, starts - 1), 0),
-    ...(exitCode === undefined ? {} : { exitCode }),
-    ...(message === undefined ? {} : { message }),
+    ...omitUndefined({ exitCode, message }),
     sinceMs,
-    ...(imageDigest === undefined ? {} : { imageDigest }),
-    ...(chosenPorts === undefined ? {} : { chosenPorts }),
-    ...(network === undefined ? {} : { network }),
+    ...omitUndefined({ imageDigest, chosenPorts, network }),
     ...(reported === undefined || entry.desired === "released" ? {} : { problems: reported.problems }),
     containers: isStopping || phase === "stopped" ? [] : containerReports(entry),
   };
@@ -51,14 +49,16 @@ function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
     phase: container.phase,
     ready: container.ready,
     restarts: Math.max(0, container.starts - 1),
-    ...(container.exitCode === undefined ? {} : { exitCode: container.exitCode }),
-    ...(container.oomKilled === undefined ? {} : { oomKilled: container.oomKilled }),
-    ...(container.limitHits === undefined ? {} : { limitHits: container.limitHits }),
-    ...(container.lastEnd === undefined ? {} : { lastEnd: container.lastEnd }),
-    ...(container.message === undefined ? {} : { message: container.message }),
-    ...(container.needsChange === undefined ? {} : { needsChange: container.needsChange }),
-    ...(container.imageDigest === undefined ? {} : { imageDigest: container.imageDigest }),
-    ...(container.pin === undefined ? {} : { pin: container.pin }),
+    ...omitUndefined({
+      exitCode: container.exitCode,
+      oomKilled: container.oomKilled,
+      limitHits: container.limitHits,
+      lastEnd: container.lastEnd,
+      message: container.message,
+      needsChange: container.needsChange,
+      imageDigest: container.imageDigest,
+      pin: container.pin,
+    }),
   }));
 }
 
@@ -104,7 +104,7 @@ export function viewOf(instance: Instance): PromiseEntryView {
     desired,
     containers,
     report: reportOf(entry),
-    ...(reported === undefined ? {} : { reported }),
+    ...omitUndefined({ reported }),
   };
   return releaseReason === undefined ? view : { ...view, releaseReason };
 }

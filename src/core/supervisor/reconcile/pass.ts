@@ -3,6 +3,7 @@
  * from the current state, and skips promises that are unchanged and have no timer due.
  */
 import { isPlannedEnd } from "../../../model/cohort/promise.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import type { PromiseTable } from "../promises/promise-table.ts";
 import type { Effects } from "../effects.ts";
@@ -238,9 +239,7 @@ function runOf(instance: Instance, part: Part): ContainerRun {
     id: runIdOf(instance, part),
     attempt,
     template,
-    ...(pin === undefined ? {} : { pin }),
-    ...(imageDigest === undefined ? {} : { imageDigest }),
-    ...(replaces === undefined ? {} : { replaces }),
+    ...omitUndefined({ pin, imageDigest, replaces }),
   };
 }
 

@@ -3,6 +3,7 @@ import { defined } from "../../../model/assert.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "../containers/container-ids.ts";
 import { SupervisorMachine } from "../machine.ts";
 import type {
@@ -54,10 +55,7 @@ export class Harness {
     for (let next = this.#open.shift(); next !== undefined; next = this.#open.shift()) {
       const { step, container } = next;
       const probe = step === "ensure-image" ? this.imageProbe : undefined;
-      const of = {
-        ...(container === undefined ? {} : { container }),
-        ...(probe === undefined ? {} : { imageProbe: probe }),
-      };
+      const of = omitUndefined({ container, imageProbe: probe });
       this.feed({ kind: "step-done", promise: "g/1", step, networkNamespace: "/netns/1", ...of });
     }
     return this;
@@ -82,7 +80,7 @@ export class Harness {
     const id = containerIdOf(this.terms, index, attempt);
     const labels = containerLabels(this.terms, container, attempt);
     const process = phase === "running" || phase === "unknown" ? { pid: 7 } : {};
-    return { id, labels, phase, ...process, ...(exitCode === undefined ? {} : { exitCode }) };
+    return { id, labels, phase, ...process, ...omitUndefined({ exitCode }) };
   }
 
   probed(container: string, purpose: ProbePurpose, isWell: boolean, attempt = 0): this {

@@ -4,6 +4,7 @@ import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate, RestartPolicy } from "../../../model/deployment/spec.ts";
 import { containerDefaults, singleContainer, templateDefaults } from "../../../model/deployment/template.ts";
 import { defined } from "../../../model/assert.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Rng } from "../../rng.ts";
 
 export function simulatedTerms(
@@ -94,9 +95,9 @@ function randomContainer(rng: Rng, name: string): ContainerTemplate {
   return containerOf(name, {
     pull: pick(rng, ["missing", "always"]),
     probes: {
-      ...(startup === undefined ? {} : { startup }),
+      ...omitUndefined({ startup }),
       ...(readiness === undefined ? (rng.next() < 0.2 ? { asksImage: true } : {}) : { readiness }),
-      ...(liveness === undefined ? {} : { liveness }),
+      ...omitUndefined({ liveness }),
     },
     ...(rng.next() < 0.2 ? { preStop: { kind: "exec", command: ["drain"] } } : {}),
   });

@@ -25,6 +25,7 @@ import {
 } from "../../yaml/documents.ts";
 import type { Report } from "./report.ts";
 import type { Entry, MapTree, MergeTag, Origin, SourceFile, Tree } from "./tree.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 /** The number of values that the project's files may still expand to. Guards against alias bombs. */
 export interface Budget {
@@ -73,7 +74,7 @@ class TreeReader {
     const nothing: Tree = { kind: "nothing", at };
     if (this.#isTooMuch(at, depth)) return nothing;
     const tag = this.#mergeTagOf(target, at);
-    const common = { at, ...(tag === undefined ? {} : { tag }) };
+    const common = { at, ...omitUndefined({ tag }) };
     if (isSeq(target)) {
       const items = target.items.map((item, index) => this.read(item, [...path, index], depth + 1));
       return { ...common, kind: "list", items };

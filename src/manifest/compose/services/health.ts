@@ -3,6 +3,7 @@
  * restarted, as in Docker.
  */
 import { probeOf } from "../../../model/container/health-check.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { describe } from "../../validation/check.ts";
 import { writtenProbe } from "../../schemas/probe-schema.ts";
 import { durationMsOf } from "../amounts.ts";
@@ -39,8 +40,7 @@ export function readinessOf(service: MapTree, report: Report): DraftValue | unde
   spanOf(map, "start_interval", report);
   const probe = probeOf({
     command,
-    ...(intervalMs === undefined ? {} : { intervalMs }),
-    ...(timeoutMs === undefined ? {} : { timeoutMs }),
+    ...omitUndefined({ intervalMs, timeoutMs }),
   });
   const value = { ...writtenProbe(probe), ...(retries === "0" ? {} : { failureThreshold: retries }) };
   return { value, from: map };

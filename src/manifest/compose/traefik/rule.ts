@@ -1,5 +1,6 @@
 /** Parses a Traefik 2 or 3 router rule into the hosts and paths that it matches. */
 import { parseHost } from "../../../model/ingress/site-values.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 export interface Match {
   /** Undefined matches any host. */
@@ -76,7 +77,7 @@ export function readRule(text: string, layer: "http" | "tcp"): Rule {
     return { matches: anything, unknown: "invalid syntax" };
   if (matches.length === 0) unknown ??= "conditions that no request meets";
   if (matches.some(({ host }) => host === undefined)) unknown ??= "no host";
-  return { matches, ...(unknown === undefined ? {} : { unknown }) };
+  return { matches, ...omitUndefined({ unknown }) };
 }
 
 /** Returns whether `wide` matches every request that `narrow` matches. */

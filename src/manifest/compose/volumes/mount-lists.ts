@@ -15,6 +15,7 @@ import { noteTemplate } from "../services/swarm-templates.ts";
 import type { ServiceContext } from "../services/service-context.ts";
 import type { ComposeHost } from "../files/compose-host.ts";
 import { memberOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 const mountKeys = [
   "type",
@@ -194,7 +195,7 @@ function longMount(item: Tree, report: Report): MountParts | undefined {
     mustExist: expectFlag(memberOf(bind, "create_host_path"), report) === false,
     brought: inlineFileOf(map, report),
     subpath: type.value !== "volume" || /^(\.\/*)?$/.test(subpath) ? undefined : subpath,
-    ...(size === undefined ? {} : { size }),
+    ...omitUndefined({ size }),
   };
 }
 
@@ -245,7 +246,7 @@ function writtenMount(
       target,
       bind: boundPath(source, { mustExist: mustExist === true, brought }, from, context),
       readOnly,
-      ...(propagation === undefined ? {} : { propagation }),
+      ...omitUndefined({ propagation }),
     };
   const part = subpath === undefined ? {} : { subpath };
   // An anonymous volume belongs to one replica.

@@ -7,6 +7,7 @@ import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { GroupId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { eventsMethod } from "../../../wire/rpc/streams.ts";
@@ -143,7 +144,7 @@ async function openMember(
   const here = groups.get(charter.group);
   if (here?.state !== undefined) return ok(followHistory(here, query));
   const { follow, sinceIndex, tail } = query;
-  const header = { group: charter.group, follow, sinceIndex, ...(tail === undefined ? {} : { tail }) };
+  const header = { group: charter.group, follow, sinceIndex, ...omitUndefined({ tail }) };
   const { first, again } = openTimeoutsMs;
   const tries = [first, again].flatMap((timeoutMs) => charter.voters.map((voter) => ({ voter, timeoutMs })));
   for (const { voter, timeoutMs } of tries) {

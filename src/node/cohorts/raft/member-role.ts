@@ -5,6 +5,7 @@ import type { ConsensusMachine } from "../../../core/consensus/consensus-machine
 import type { ConsensusEffect } from "../../../core/consensus/effect.ts";
 import { isConfirmed, type Standing, type StandingEvent } from "../../../core/bootstrap/standing.ts";
 import type { NodeId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { MemberProgress } from "./member-progress.ts";
 
 export interface MemberRolePorts {
@@ -54,7 +55,7 @@ export class MemberRole {
       member.feed({
         kind: "role",
         role: this.#isLeading ? "steward" : "follower",
-        ...(leader === undefined ? {} : { steward: leader }),
+        ...omitUndefined({ steward: leader }),
         term,
       });
       this.trackProgress();

@@ -12,6 +12,7 @@ import { isSealed, withFiles } from "../../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentView } from "../../../model/views.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 
 /** The spec of a deployment at the time it was read. */
@@ -95,10 +96,8 @@ export function versionOf({ spec, templateHash }: CurrentSpec): SpecVersion {
   return {
     templateHash,
     replicas,
-    ...(scale === undefined ? {} : { scale }),
+    ...omitUndefined({ scale }),
     ...reachOf(spec),
-    ...(after === undefined ? {} : { after }),
-    ...(place === undefined ? {} : { place }),
-    ...(programsDigest === undefined ? {} : { programsDigest }),
+    ...omitUndefined({ after, place, programsDigest }),
   };
 }

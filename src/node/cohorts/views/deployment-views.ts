@@ -39,6 +39,7 @@ import {
   requestOf,
   versionContents,
 } from "../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 /** What the node knows about the fleet, for names and statuses. */
 export interface FleetView {
@@ -66,11 +67,11 @@ export function nodeView(member: MemberRecord, self: NodeId, own: NodeMarks): No
     addresses: member.addresses,
     version: meta.version ?? "unknown",
     protocol: meta.protocolVersions[1],
-    ...(meta.life === undefined ? {} : { life: meta.life }),
+    ...omitUndefined({ life: meta.life }),
     architecture: meta.architecture ?? "unknown",
     capacity: { cpuMillis: meta.capacityCpuMillis ?? 0, memoryBytes: meta.capacityMemoryBytes ?? 0 },
     free: { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes },
-    ...(meta.zone === undefined ? {} : { zone: meta.zone }),
+    ...omitUndefined({ zone: meta.zone }),
     labels,
     ...(taints.length === 0 ? {} : { taints }),
     self: member.id === self,
@@ -96,7 +97,7 @@ export function promiseView(
     assessment: isLate ? "late" : "kept",
     restarts: report.restarts,
     sinceMs: report.sinceMs,
-    ...(report.message === undefined ? {} : { message: report.message }),
+    ...omitUndefined({ message: report.message }),
     resources: requestOf(terms.template),
   };
 }
@@ -119,8 +120,7 @@ function misfitOf({ spec }: CohortState, member: MemberRecord | undefined): stri
   return misfit(spec.place, {
     id: member.id,
     name: member.name,
-    ...(zone === undefined ? {} : { zone }),
-    ...(architecture === undefined ? {} : { architecture }),
+    ...omitUndefined({ zone, architecture }),
     ...(labels === undefined ? {} : { marks: { labels, taints } }),
   });
 }
@@ -149,14 +149,13 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
     phase: promise.stage === "promised" ? promise.phase : promise.stage,
     ready: isRunning(promise),
     restarts: promise.restarts,
-    ...(promise.exitCode === undefined ? {} : { exitCode: promise.exitCode }),
-    ...(promise.message === undefined ? {} : { message: promise.message }),
+    ...omitUndefined({ exitCode: promise.exitCode, message: promise.message }),
     sinceMs: promise.sinceMs,
     templateHash: promise.templateHash,
-    ...(promise.chosenPorts === undefined ? {} : { chosenPorts: promise.chosenPorts }),
+    ...omitUndefined({ chosenPorts: promise.chosenPorts }),
     ...(promise.network === undefined ? {} : { ipv4: promise.network.ipv4 }),
     ...(unfit === undefined ? {} : { misfit: unfit, ...wantedOnField(state) }),
-    ...(promise.problems === undefined ? {} : { problems: promise.problems }),
+    ...omitUndefined({ problems: promise.problems }),
     containers: promise.containers,
     address: replicaAddress(fleet.fleetPrefix, state.deployment, promise.replica),
   };
@@ -196,7 +195,7 @@ export function deploymentView(
     status: state.status,
     running: promises.filter((promise) => isRunning(promise) && !isOfLostNode(state, promise, fleet)).length,
     desired: desiredOf(state),
-    ...(steward === undefined ? {} : { steward }),
+    ...omitUndefined({ steward }),
     voters: state.voters,
     tolerates: Math.max(0, lossesOf(state.voters, fleet, freshness).spare),
     epoch: state.epoch,
@@ -326,7 +325,7 @@ export function cohortView(
     group: state.group,
     epoch: state.epoch,
     term: status.term,
-    ...(status.leader === undefined ? {} : { steward: status.leader }),
+    ...omitUndefined({ steward: status.leader }),
     members: ids.map((id) => {
       const match = status.match.get(id);
       return {
@@ -334,12 +333,12 @@ export function cohortView(
         name: nodeNameOf(fleet, id),
         roles: rolesOf(id, status, holders),
         status: fleet.member(id)?.status ?? "unknown",
-        ...(match === undefined ? {} : { match }),
+        ...omitUndefined({ match }),
       };
     }),
     commitIndex: status.commitIndex,
     tolerates,
-    ...(note === undefined ? {} : { note }),
+    ...omitUndefined({ note }),
     freshness,
   };
 }

@@ -4,6 +4,7 @@
  */
 import type { RecordRef } from "../../../core/directory/record.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { VolumeUse } from "../../../ports/volume-store.ts";
@@ -60,7 +61,7 @@ export class DataLocations {
     { node, replica, atMs }: DataLocation,
     isGone: boolean,
   ): Promise<void> {
-    const entry = { node, ...(replica === undefined ? {} : { replica }), atMs: Math.round(atMs), isGone };
+    const entry = { node, ...omitUndefined({ replica }), atMs: Math.round(atMs), isGone };
     await this.#ports.directory.put(refOf(deployment), entry).catch((error: unknown) => {
       this.#ports.logger.warn("failed to publish a data location", { deployment, error: String(error) });
     });

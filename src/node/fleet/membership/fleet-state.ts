@@ -8,6 +8,7 @@ import type { MemberCondition, MemberMeta, MemberRecord } from "../../../model/f
 import { marksBytesMax, type NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
 import { isBehind, isOutdated } from "../../../model/fleet/protocol.ts";
 import type { Resources } from "../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { AgentOptions } from "../../options.ts";
 import { bytesOf } from "../node-settings/own-labels.ts";
 
@@ -58,14 +59,13 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
         ...node,
         free,
         ...capacityOf(meta),
-        ...(meta.promises === undefined ? {} : { promises: meta.promises }),
-        ...(meta.architecture === undefined ? {} : { architecture: meta.architecture }),
+        ...omitUndefined({ promises: meta.promises, architecture: meta.architecture }),
         ...(marks.labels === undefined
           ? {}
           : { marks: { labels: marks.labels, taints: marks.taints ?? [] } }),
         ...(condition === "leaving" || condition === "draining" ? { isLeaving: true } : {}),
         ...(condition === "cordoned" || condition === "draining" ? { isClosed: true } : {}),
-        ...(meta.life === undefined ? {} : { life: meta.life }),
+        ...omitUndefined({ life: meta.life }),
       });
     else if (status === "suspect")
       suspect.push({ ...node, ...(meta.condition === "stalled" ? { isStalled: true } : {}) });
@@ -120,7 +120,7 @@ export function gossipedMeta(
   return {
     version,
     architecture,
-    ...(zone === undefined ? {} : { zone }),
+    ...omitUndefined({ zone }),
     capacityCpuMillis: capacity.cpuMillis,
     capacityMemoryBytes: capacity.memoryBytes,
     freeCpuMillis: free.cpuMillis,

@@ -10,6 +10,7 @@ import {
   type HostNetworkMeta,
 } from "../../../model/fleet/member.ts";
 import type { NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
 import { gossipedMeta, gossipedMarks } from "./fleet-state.ts";
@@ -104,14 +105,14 @@ export class MetaGossip {
     const { metricsListen } = this.#options;
     const block = this.#block;
     const meta = gossipedMeta(this.#options, free(), {
-      ...(this.#condition === undefined ? {} : { condition: this.#condition }),
+      ...omitUndefined({ condition: this.#condition }),
       ...gossipedMarks(marks()),
       promises: promises(),
       ...(block === undefined ? {} : block < usualBlocks ? { block } : { farBlock: block }),
       ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),
-      ...(this.#keys === undefined ? {} : { keys: this.#keys }),
+      ...omitUndefined({ keys: this.#keys }),
       ...this.#surroundings,
-      ...(metricsListen === undefined ? {} : { metricsListen }),
+      ...omitUndefined({ metricsListen }),
       life: this.#bootId,
       ...(membership.isNew ? { isNew: true } : {}),
     });

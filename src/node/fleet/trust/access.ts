@@ -25,6 +25,7 @@ import type { Caller } from "../../../model/permissions/caller.ts";
 import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../../model/permissions/token.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "../directory/fleet-record.ts";
@@ -115,7 +116,7 @@ export class Access implements AccessApi {
   async add(given: GrantRequest, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>> {
     const { name, role } = given;
     const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
-    const right = { role, ...(namespaces === undefined ? {} : { namespaces }) };
+    const right = { role, ...omitUndefined({ namespaces }) };
     const wanted = { name, ...right };
     const fault = nameProblem(name) ?? permissionProblem(wanted) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
@@ -133,7 +134,7 @@ export class Access implements AccessApi {
     const change = await this.#change(name, { ...right, sinceMs, by, ...(token && { token }) });
     const { grant } = change;
     if (grant !== undefined && isSamePermission(grant, wanted) && grant.token?.sha256 === token?.sha256)
-      return ok({ ...change, changed: !isSame, ...(made === undefined ? {} : { token: made }) });
+      return ok({ ...change, changed: !isSame, ...omitUndefined({ token: made }) });
     return refused({
       code: "conflict",
       message: `the access of ${name} was also changed on another machine, and the lesser permission wins: ${name} ${change.grant === undefined ? "has no access" : `is ${formatPermission(change.grant)}`}`,

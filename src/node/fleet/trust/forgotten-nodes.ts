@@ -10,6 +10,7 @@ import { isKnownTo, type ForgottenNode, type KeyChain } from "../../../model/fle
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -136,7 +137,7 @@ export class ForgottenNodes {
   async #requestAgreement(asked: readonly NodeId[], isOver: boolean): Promise<number> {
     const { keyring, peers } = this.#ports;
     const { mark } = keyring;
-    const question = { ...(mark === undefined ? {} : { mark }), ...(isOver ? { isOver } : {}) };
+    const question = { ...omitUndefined({ mark }), ...(isOver ? { isOver } : {}) };
     const answers = await Promise.allSettled(
       peers.callEach(asked, methods.agreeOnKeys, question, requestTimeoutMs),
     );

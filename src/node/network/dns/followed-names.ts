@@ -1,6 +1,7 @@
 /** Implements `NameDirectory` for this node's replicas, using the services that its network routes to. */
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
@@ -177,7 +178,7 @@ function namedOf(endpoints: DeploymentEndpoints, service: SyncedService): NamedD
     ports,
     replicas: service.replicas.map(({ replica, ipv4, ipv6 }) => {
       const known = families.get(replica);
-      return { replica, ipv4, ipv6, ...(known === undefined ? {} : { families: known }) };
+      return { replica, ipv4, ipv6, ...omitUndefined({ families: known }) };
     }),
   };
 }

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import type { MemberRecord, MemberStatus } from "../../../model/fleet/member.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { PeerTable } from "./peer-table.ts";
 
 const self = "0".repeat(32);
@@ -17,7 +18,7 @@ function member(
     addresses,
     incarnation: 1,
     status,
-    meta: { ...meta, ...(block === undefined ? {} : { block }) },
+    meta: { ...meta, ...omitUndefined({ block }) },
   } satisfies MemberRecord;
 }
 

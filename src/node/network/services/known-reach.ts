@@ -7,6 +7,7 @@ import * as v from "valibot";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Overlay } from "../../../ports/overlay.ts";
 import { idSchema, nameSchema, reachEntries } from "../../../wire/schemas/scalars.ts";
 import type { Followed, Following } from "../../endpoints/endpoints.ts";
@@ -126,8 +127,7 @@ function knownOf(endpoints: DeploymentEndpoints): Known | undefined {
     deployment,
     namespace,
     name,
-    ...(isPrivate === undefined ? {} : { private: isPrivate }),
-    ...(aliases === undefined ? {} : { aliases }),
+    ...omitUndefined({ private: isPrivate, aliases }),
   };
 }
 

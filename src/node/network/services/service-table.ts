@@ -5,6 +5,7 @@
 import { replicaAddress, serviceAddress } from "../../../model/network/address.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../../model/network/endpoints.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Overlay, OverlayReplica, OverlayService, ServicePlace } from "../../../ports/overlay.ts";
 import { blockOf } from "../blocks/address-blocks.ts";
 import type { PortTable } from "./port-table.ts";
@@ -126,7 +127,7 @@ export class ServiceTable {
       replicas: this.#withinReach(replicas.flatMap((replica) => this.#replicaOf(deployment, replica) ?? [])),
       ports,
       ...(this.#ports.isEverywhere(deployment) && areOnAllMachines(ports) ? { prefersOwn: true } : {}),
-      ...(allow === undefined ? {} : { allow }),
+      ...omitUndefined({ allow }),
       ...(draining.length === 0
         ? {}
         : { draining: draining.flatMap((one) => this.#drainingOf(deployment, one)) }),

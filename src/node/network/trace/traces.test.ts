@@ -1,11 +1,12 @@
 import { expect, test } from "bun:test";
 import { explainStep } from "./traces.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 type Sides = Parameters<typeof explainStep>;
 
 function deployment(namespace: string, name: string, allow?: readonly string[], isPrivate = false): Sides[1] {
   const spec = {
-    ...(allow === undefined ? {} : { allow }),
+    ...omitUndefined({ allow }),
     ...(isPrivate ? { private: true as const } : {}),
   };
   return { namespace, name, spec };

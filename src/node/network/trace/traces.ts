@@ -23,6 +23,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { isCaller, type Reach } from "../../../model/network/reach.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../../model/views.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { PacketTarget } from "../../../ports/overlay.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { isRunning, noReplica } from "../../containers/chosen-container.ts";
@@ -179,7 +180,7 @@ export class Traces {
     const back = `its replies do not arrive at ${silence.nodeName}`;
     return [
       { nodeName: silence.nodeName, at: "tunnel", passes: true, detail: `packets arrive at ${nodeName}` },
-      { nodeName, at: "tunnel", passes: false, detail: back, ...(advice === undefined ? {} : { advice }) },
+      { nodeName, at: "tunnel", passes: false, detail: back, ...omitUndefined({ advice }) },
     ];
   }
 

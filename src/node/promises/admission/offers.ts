@@ -12,6 +12,7 @@ import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { portsConflict, placeOf, formatHostPort } from "../../../model/network/host-port.ts";
 import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { boundPathsOf, needsOf, type SharedVolume } from "../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import type { ImageStore } from "../../../ports/image-store.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
@@ -83,7 +84,7 @@ export class Offers {
     const lines = summary.lines.filter(({ promise }) => promise !== replaces);
     // A replica that must stay on this node is replaced in place, even if the node is cordoned.
     const isClosed = summary.isClosed === true && lines.length === summary.lines.length;
-    const where = { ...(name === undefined ? {} : { name }), ...(place === undefined ? {} : { place }) };
+    const where = omitUndefined({ name, place });
     const answer = quote({ ...summary, lines, isClosed }, { deployment, count: 1, ...needs, ...where }, true);
     return answer.kind === "refusal" ? answer : this.#preparations.images(template, pins);
   }

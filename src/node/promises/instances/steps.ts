@@ -16,6 +16,7 @@ import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { signalNumberOf } from "../../../model/container/signal.ts";
 import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { needsImages, portsOf, volumeMountsOf } from "../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { reasonOf, RuntimeError, type ContainerRuntime } from "../../../ports/container-runtime.ts";
 import { FabricError, type Fabric } from "../../../ports/fabric.ts";
@@ -159,7 +160,7 @@ export class InstanceSteps {
     // This waits until the node has its overlay addresses, if it gets any.
     await this.#ports.namesAt();
     const { networkNamespace, chosenPorts, network } = await this.#ports.fabric.attach(spec);
-    return { networkNamespace, chosenPorts, ...(network === undefined ? {} : { network }) };
+    return { networkNamespace, chosenPorts, ...omitUndefined({ network }) };
   }
 
   async #create({ terms, endpointId, container, networkNamespace }: StepEffect): Promise<void> {
@@ -185,8 +186,7 @@ export class InstanceSteps {
       addresses: endpoint === undefined ? [] : [endpoint.ipv6, endpoint.ipv4],
       volumes: directories,
       machineName: this.#machineName,
-      ...(nameServer === undefined ? {} : { nameServer }),
-      ...(networkNamespace === undefined ? {} : { networkNamespace }),
+      ...omitUndefined({ nameServer, networkNamespace }),
     });
     const directory = terms.template.api === undefined ? undefined : await this.#ports.sockets.open(terms);
     const spec =

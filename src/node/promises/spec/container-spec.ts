@@ -9,6 +9,7 @@ import type { ContainerMount, ContainerSpec } from "../../../ports/container-run
 import { searchDomainsOf } from "../../names/name-candidates.ts";
 import { placeOfVolume } from "./volume-locations.ts";
 import { assert } from "../../../model/assert.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 /** The inputs for a container's run, in addition to the terms of its promise. */
 export interface ContainerStart {
@@ -58,13 +59,12 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
         target,
         readOnly,
         isVolume: true,
-        ...(subpath === undefined ? {} : { subpath }),
+        ...omitUndefined({ subpath }),
       };
     }),
-    ...(image.config.volumes === undefined ? {} : { imageVolumes: image.config.volumes }),
-    ...(runtime === undefined ? {} : { runtime }),
+    ...omitUndefined({ imageVolumes: image.config.volumes, runtime }),
     ...(terms.template.oneOff === undefined ? {} : { hasOneCaller: true }),
-    ...(start.run.replaces === undefined ? {} : { replaces: start.run.replaces }),
+    ...omitUndefined({ replaces: start.run.replaces }),
   };
 }
 

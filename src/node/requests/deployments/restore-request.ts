@@ -3,6 +3,7 @@ import { deploymentIdOf, templateHashOf } from "../../../wire/encoding/digest.ts
 import type { bootstrapCohort } from "../../bootstrap/bootstrap-node.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import { firstPins } from "./image-tags.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 export function restoreRequestOf(saved: SavedDeployment): Parameters<typeof bootstrapCohort>[1] {
   const { spec, epoch, isClosed } = saved;
@@ -12,7 +13,7 @@ export function restoreRequestOf(saved: SavedDeployment): Parameters<typeof boot
     spec,
     templateHash: templateHashOf(spec.template),
     ...firstPins(spec, saved),
-    ...(saved.lastRun === undefined ? {} : { lastRun: saved.lastRun }),
+    ...omitUndefined({ lastRun: saved.lastRun }),
     requestId: "restore",
     epoch: epoch + 1,
     volunteers: undefined,

@@ -15,6 +15,7 @@ import type {
 import { refused, type Outcome } from "../../../model/outcome.ts";
 import { absentPlaces } from "../../../model/network/host-port.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import type { OverlayPath } from "../../../ports/overlay.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -135,7 +136,7 @@ export class NetworkRequests implements NetworkApi {
     return {
       node: id,
       nodeName: name,
-      ...(block === undefined ? {} : { block }),
+      ...omitUndefined({ block }),
       encryption,
       plain,
       mtuBytes,

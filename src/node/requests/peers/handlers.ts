@@ -4,6 +4,7 @@ import type { Charter } from "../../../model/cohort/charter.ts";
 import { isFromLeader, type Message } from "../../../core/consensus/message.ts";
 import { deploymentOf, epochOf, type GroupId, type NodeId } from "../../../model/ids.ts";
 import type { PromiseView } from "../../../model/views.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -249,7 +250,7 @@ async function relayed(
 }
 
 function notSteward(group: Group): { kind: "not-steward"; steward?: NodeId } {
-  return { kind: "not-steward", ...(group.steward === undefined ? {} : { steward: group.steward }) };
+  return { kind: "not-steward", ...omitUndefined({ steward: group.steward }) };
 }
 
 /**

@@ -24,6 +24,7 @@ import type { Peers } from "../../peers/peers.ts";
 import { placeOfVolume, sharedOwner } from "../../promises/spec/volume-locations.ts";
 import { oldCopiesOn, volumesOn } from "../../containers/volumes-on.ts";
 import type { MoveSetVolume, OldCopyView } from "../../../model/storage/volume-move.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 export interface NodeVolumesPorts {
   readonly volumes: VolumeStore;
@@ -73,10 +74,10 @@ export class NodeVolumes implements VolumesApi {
       const isInUse = this.#userOf(deployment, volume) !== undefined;
       return {
         namespace,
-        ...(name === undefined ? {} : { name }),
+        ...omitUndefined({ name }),
         volume,
         isInUse,
-        ...(bytes === undefined ? {} : { bytes }),
+        ...omitUndefined({ bytes }),
         usedAtMs: isInUse ? Math.round(this.#ports.clock.wallMs()) : usedAtMs,
       };
     });
@@ -95,10 +96,9 @@ export class NodeVolumes implements VolumesApi {
       const bytes = await withProblemErrors(copier.sizeOfOld(old));
       views.push({
         namespace,
-        ...(name === undefined ? {} : { name }),
+        ...omitUndefined({ name }),
         volume,
-        ...(movedTo === undefined ? {} : { movedTo }),
-        ...(bytes === undefined ? {} : { bytes }),
+        ...omitUndefined({ movedTo, bytes }),
         atMs,
       });
     }

@@ -1,6 +1,7 @@
 /** Allocator of an endpoint's IPv4 addresses and automatically assigned published ports. */
 import { join } from "node:path";
 import { anyPort, type PortSpec } from "../../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { EndpointSpec } from "../../../../ports/fabric.ts";
 import type { EndpointRecord, EndpointRecords } from "./endpoint-records.ts";
 import { isInRange, type Ipv4Pool } from "./ipv4-pool.ts";
@@ -34,8 +35,7 @@ export class EndpointAllocator {
     const networkNamespace = join(this.#namespaces, id);
     const record = {
       ...{ id, ipv6, ipv4, networkNamespace, ports, chosenPorts, owner },
-      ...(countsAs === undefined ? {} : { countsAs }),
-      ...(networkMode === undefined ? {} : { networkMode }),
+      ...omitUndefined({ countsAs, networkMode }),
     };
     return block === undefined ? record : { ...record, fleetIpv4: ipv4 };
   }

@@ -5,6 +5,7 @@
 import { mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { networkModes, type PortSpec } from "../../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { Endpoint } from "../../../../ports/fabric.ts";
 import { canonicalIpv6, isIpv6 } from "../kernel/addresses.ts";
 
@@ -25,7 +26,7 @@ export function endpointOf(record: EndpointRecord): Endpoint {
   const { id, networkNamespace, ipv6, ipv4, chosenPorts, fleetIpv4, networkMode } = record;
   const endpoint = {
     ...{ id, networkNamespace, ipv6, ipv4, chosenPorts },
-    ...(networkMode === undefined ? {} : { networkMode }),
+    ...omitUndefined({ networkMode }),
   };
   return fleetIpv4 === undefined ? endpoint : { ...endpoint, network: { ipv4: fleetIpv4 } };
 }
@@ -105,8 +106,7 @@ function parseRecord(text: string): EndpointRecord | undefined {
   const networkMode = networkModes.find((mode) => mode === stringField(value, "networkMode"));
   const record = {
     ...{ id, ipv4, ipv6: canonicalIpv6(ipv6), networkNamespace, ports, chosenPorts, owner },
-    ...(countsAs === undefined ? {} : { countsAs }),
-    ...(networkMode === undefined ? {} : { networkMode }),
+    ...omitUndefined({ countsAs, networkMode }),
   };
   return fleetIpv4 === undefined ? record : { ...record, fleetIpv4 };
 }
@@ -124,7 +124,7 @@ function parsePort(value: unknown): PortSpec | undefined {
     ...port,
     published: value.published,
     ...(isLocal ? { local: true } : {}),
-    ...(address === undefined ? {} : { address }),
+    ...omitUndefined({ address }),
   };
 }
 

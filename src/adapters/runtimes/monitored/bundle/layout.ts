@@ -21,6 +21,7 @@ import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import type { LogLimits } from "../../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
 
 export interface RuntimeDirectories {
@@ -118,7 +119,7 @@ export function createBundle(
     labels: spec.labels,
     cgroup,
     runtime: spec.runtime ?? "",
-    ...(spec.sandbox === undefined ? {} : { sandbox: spec.sandbox }),
+    ...omitUndefined({ sandbox: spec.sandbox }),
     ephemeralBytes: spec.ephemeralBytes ?? 0,
     logs: spec.logs ?? { fileBytes: 0, files: 1 },
     ...made,

@@ -1,5 +1,6 @@
 /** The OCI runtime configuration (runtime-spec, config.md) of one container, with defaults as safe as Docker's. */
 import type { MachineNamespace } from "../../../../model/deployment/template.ts";
+import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { ContainerMount, ContainerSpec } from "../../../../ports/container-runtime.ts";
 import {
   effectiveCapabilities,
@@ -162,7 +163,7 @@ export function ociConfig(input: ConfigInput): object {
             ],
             readonlyPaths,
           }),
-      ...(seccomp === undefined ? {} : { seccomp }),
+      ...omitUndefined({ seccomp }),
     },
   };
 }
@@ -192,7 +193,7 @@ function ociProcess(input: ConfigInput): OciProcess {
       })),
     ],
     noNewPrivileges: !(spec.allowNewPrivileges === true || spec.privileged === true),
-    ...(input.appArmorProfile === undefined ? {} : { apparmorProfile: input.appArmorProfile }),
+    ...omitUndefined({ apparmorProfile: input.appArmorProfile }),
     // Do not let containers inherit the agent's protection from the OOM killer.
     oomScoreAdj: input.oomScoreAdj,
   };

@@ -4,6 +4,7 @@ import { sleep } from "../../../../client/sleep.ts";
 import { formatFailure } from "../format-failure.ts";
 import type { LogSource } from "../state.ts";
 import { entryOf, logLinesMax, type LogEntry } from "./log.ts";
+import { omitUndefined } from "../../../../model/omit-undefined.ts";
 
 /** Maximum number of past lines to load per replica when the page opens. */
 export const logTailMax = 1_000;
@@ -31,7 +32,7 @@ export async function followLog(
   const query = {
     signal,
     ...(isEnded ? { follow: false, previous: true } : { follow: true, tail }),
-    ...(container === undefined ? {} : { container }),
+    ...omitUndefined({ container }),
   };
   let id = 0;
   while (!signal.aborted) {

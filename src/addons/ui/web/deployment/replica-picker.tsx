@@ -1,6 +1,7 @@
 /** The selectors for the replica and container of a log or shell. */
 import type { DeploymentRow, ReplicaRow } from "../../state/deployment-row.ts";
 import { hrefOf, type Choice, type Tab } from "../route.ts";
+import { omitUndefined } from "../../../../model/omit-undefined.ts";
 
 interface Props {
   readonly row: DeploymentRow;
@@ -53,7 +54,6 @@ export function ReplicaPicker({ row, tab, choice, replicas, any }: Props) {
 export function requestOf({ key }: DeploymentRow, { replica, container }: Choice) {
   return {
     ...key,
-    ...(replica === undefined ? {} : { replica }),
-    ...(container === undefined ? {} : { container }),
+    ...omitUndefined({ replica, container }),
   };
 }
