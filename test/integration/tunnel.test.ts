@@ -269,7 +269,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
         "muster-test",
         "tunnel_entry",
       ],
-      [fabric, "route to 10.9.9.9/32 was nobody's", "ip", "route", "add", "10.9.9.9", "dev", "vx4"],
+      [fabric, "route to 10.9.9.9/32 was unexpected", "ip", "route", "add", "10.9.9.9", "dev", "vx4"],
     ];
     for (const [namespace, told, ...command] of losses) {
       await inside(namespace, ...command);
