@@ -321,7 +321,7 @@ export class World {
             const made = { id, madeAtMs, expiresAtMs: madeAtMs + ttlMs, once: isSingle };
             return invites.record({ token: "simulated", expiresAtMs: made.expiresAtMs, made });
           },
-          book: invites,
+          inviteStore: invites,
         },
         disown: (original) => (node.originalAt = original),
         residentBytes: () => 0,

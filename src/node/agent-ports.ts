@@ -47,7 +47,7 @@ export interface AgentPorts {
   readonly logger: Logger;
   readonly invites: {
     create(wanted: InviteRequest): Promise<{ readonly token: string; readonly expiresAtMs: number }>;
-    readonly book: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
+    readonly inviteStore: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
   };
   /**
    * Records that the machine at `original` had this node's identity first, so that the next start fails with

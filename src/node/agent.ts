@@ -76,8 +76,8 @@ export class Agent implements NodeApi {
     this.namespaces = modules.namespaces;
     this.access = modules.access;
     this.stores = modules.stores;
-    this.programs = modules.book.sockets;
-    this.problems = modules.book.problems;
+    this.programs = modules.promiseTable.sockets;
+    this.problems = modules.promiseTable.problems;
     this.gauges = modules.meters.programs;
     this.following = modules.following;
     this.watch = modules.watching;
@@ -95,8 +95,8 @@ export class Agent implements NodeApi {
     this.images.start();
     await modules.network?.start();
     await modules.moving.start();
-    await modules.book.start();
-    await renewOwnImages(modules.book, this.#ports.images);
+    await modules.promiseTable.start();
+    await renewOwnImages(modules.promiseTable, this.#ports.images);
     await modules.groups.load();
     await modules.condition.start();
     const handlers: TransportHandlers = {
@@ -140,7 +140,7 @@ export class Agent implements NodeApi {
     this.access.close();
     modules.quotas.close();
     modules.directory.close();
-    modules.book.close();
+    modules.promiseTable.close();
     modules.membership.close();
     await modules.turn.close();
     await modules.transport.close();
@@ -174,14 +174,14 @@ export class Agent implements NodeApi {
 
   /** Returns this node's capacity and the resources that its promises reserve. */
   promiseTableSummary(): PromiseTableSummary {
-    return this.#modules.book.summary();
+    return this.#modules.promiseTable.summary();
   }
 
   async #down(how: ShutdownOptions): Promise<void> {
-    const { book: promiseTable, condition, following, groups, membership, network, peers } = this.#modules;
+    const { promiseTable, condition, following, groups, membership, network, peers } = this.#modules;
     const all = {
       ...this.#ports,
-      book: promiseTable,
+      promiseTable,
       condition,
       following,
       groups,
@@ -198,7 +198,7 @@ export class Agent implements NodeApi {
    * replicas.
    */
   async #stopAsClone(original: Address): Promise<void> {
-    const { book: promiseTable, groups, membership, network, transport } = this.#modules;
+    const { promiseTable, groups, membership, network, transport } = this.#modules;
     if (this.#isClosed) return;
     this.#ports.disown(original);
     // Leave time for the response to the other machine's identity check to be sent.

@@ -247,7 +247,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       seal: new FileSeal(new Uint8Array(Buffer.from(identity.chain.founding.datagramKey, "hex"))),
       keyring,
       invites: {
-        book: invites,
+        inviteStore: invites,
         create: (wanted) =>
           invites.record(
             createInvite(issuerOf(identity, keyring.chain), {
@@ -332,7 +332,7 @@ function openTransport(
         { id: identity.id, addresses: transport.addresses() },
         ...(agentNow()?.livePeers() ?? []),
       ],
-      book: invites,
+      inviteStore: invites,
       isTakenBack: async (id) => (await agentNow()?.fleet.invites.isRevoked(id)) ?? false,
       chain: () => keyring.chain,
     },

@@ -70,7 +70,7 @@ export class Modules {
   readonly peers: Peers;
   readonly directory: Directory;
   readonly enteredVolumes: RegisteredVolumes;
-  readonly book: PromiseTableDriver;
+  readonly promiseTable: PromiseTableDriver;
   readonly metaGossip: MetaGossip;
   readonly twins: CloneDetector;
   readonly images: NodeImages;
@@ -127,16 +127,20 @@ export class Modules {
     const portsOfOthers: PromiseTableDriverPorts["portsOfOthers"] = (deployment, wanted) =>
       this.network?.portsOfOthers(deployment, wanted) ?? [];
     const charterOf = async (id: string): Promise<Charter | undefined> => directory.charterOf(id);
-    this.book = this.#createTable({ ...data, portsOfOthers, charterOf });
+    this.promiseTable = this.#createTable({ ...data, portsOfOthers, charterOf });
     this.metaGossip = this.#createMetaGossip();
     this.twins = this.#createTwins();
-    this.images = new NodeImages({ ...ports, book: this.book, cohorts: () => this.groups.all() });
+    this.images = new NodeImages({
+      ...ports,
+      promiseTable: this.promiseTable,
+      cohorts: () => this.groups.all(),
+    });
     this.reporter = new Reporter({
       peers,
       logger,
       charterOf,
-      cohortChanged: (cohort) => this.book.cohortChanged(cohort),
-      releaseGroup: (group, reason) => this.book.releaseGroup(group, reason),
+      cohortChanged: (cohort) => this.promiseTable.cohortChanged(cohort),
+      releaseGroup: (group, reason) => this.promiseTable.releaseGroup(group, reason),
       deposed: (group, holding) => this.recovery.deposed(group, holding),
     });
     const known = { groups, charterOf, membership: this.membership };
@@ -156,7 +160,7 @@ export class Modules {
       namespaces: this.namespaces,
       view,
       membership: this.membership,
-      book: this.book,
+      promiseTable: this.promiseTable,
       groups,
       ...{ availability, marks },
     };
@@ -266,8 +270,8 @@ export class Modules {
     return new MetaGossip(
       {
         ...this.ports,
-        free: () => freeOf(this.book.summary()),
-        promises: () => this.book.summary().lines.length,
+        free: () => freeOf(this.promiseTable.summary()),
+        promises: () => this.promiseTable.summary().lines.length,
         marks: () => this.condition.marks.current,
         // Membership emits no event for this node's own changes, but the local cohorts depend on its load
         // too.
@@ -284,7 +288,7 @@ export class Modules {
     const parts = {
       membership: this.membership,
       following: this.following,
-      book: this.book,
+      promiseTable: this.promiseTable,
       namespaces: this.namespaces,
       gossip: this.metaGossip,
       deploymentsOf: async (namespace: string) =>
@@ -317,7 +321,7 @@ export class Modules {
         ...this.ports,
         transport: this.transport,
         isCopy: this.#agent.isCopy,
-        isOriginal: () => this.book.renumberReports(),
+        isOriginal: () => this.promiseTable.renumberReports(),
       },
       this.#options,
     );

@@ -46,14 +46,14 @@ const createIdentity = async (name: string, at = name): Promise<Identity> =>
 const tables = new Map<string, InviteStore>();
 
 async function startMember(identity: Identity): Promise<TlsTransport> {
-  const promiseTable = new InviteStore(new MemoryStore({ disk: new MemoryDisk() }));
-  tables.set(identity.id, promiseTable);
+  const inviteStore = new InviteStore(new MemoryStore({ disk: new MemoryDisk() }));
+  tables.set(identity.id, inviteStore);
   const service: JoinService = new JoinService(
     {
       wallMs: Date.now,
       members: () => [{ id: identity.id, addresses: transport.addresses() }],
-      book: promiseTable,
-      isTakenBack: async (id) => (await promiseTable.revoked()).some((one) => one.id === id),
+      inviteStore,
+      isTakenBack: async (id) => (await inviteStore.revoked()).some((one) => one.id === id),
       chain: () => identity.chain,
     },
     { identity },
@@ -143,25 +143,25 @@ test("a single-use invite admits one machine, and only at the member that create
   expect((await join1("third", single(), [...others, ...addresses])).fingerprint).toBe(first.fingerprint);
 });
 
-test("the invite book lists valid invites, and a revoked invite is rejected", async () => {
+test("the invite store lists valid invites, and a revoked invite is rejected", async () => {
   const first = await createIdentity("home");
   const addresses = (await startMember(first)).addresses();
-  const promiseTable = defined(tables.get(first.id), "the member's book");
+  const inviteStore = defined(tables.get(first.id), "the member's invite store");
   const make = async (isSingle: boolean) => {
     const invite = createInvite(first, { ttlMs, addresses, nowMs, isSingle });
-    await promiseTable.record(invite);
+    await inviteStore.record(invite);
     return invite;
   };
   const [many, single] = [await make(false), await make(true)];
-  const good = async () => (await promiseTable.listValid(nowMs)).map(({ id }) => id);
+  const good = async () => (await inviteStore.listValid(nowMs)).map(({ id }) => id);
   expect(await good()).toEqual([many.made.id, single.made.id]);
-  expect(await promiseTable.listValid(nowMs + ttlMs + 1_000)).toEqual([]);
+  expect(await inviteStore.listValid(nowMs + ttlMs + 1_000)).toEqual([]);
 
   const join1 = (at: string, token: string) =>
     joinFleet({ dial: requestJoin }, { dataDirectory: join(directory, at), addresses: [], token });
   await join1("second", single.token);
   expect(await good()).toEqual([many.made.id]);
-  await promiseTable.revoke(many.made, nowMs);
+  await inviteStore.revoke(many.made, nowMs);
   expect(await good()).toEqual([]);
   await expect(join1("third", many.token)).rejects.toThrow("the invite was revoked");
 });
@@ -345,7 +345,7 @@ test("a join retries a member that times out, and fails immediately if it is unr
   const ports = {
     wallMs: () => nowMs,
     members: () => [],
-    book: { spend: async () => true },
+    inviteStore: { spend: async () => true },
     isTakenBack: async () => false,
     chain: () => home.chain,
   };

@@ -51,7 +51,7 @@ async function start(name: string, identity: Identity): Promise<Machine> {
     {
       wallMs: Date.now,
       members: () => [{ id: identity.id, addresses: transport.addresses() }],
-      book: new InviteStore(new MemoryStore({ disk: new MemoryDisk() })),
+      inviteStore: new InviteStore(new MemoryStore({ disk: new MemoryDisk() })),
       isTakenBack: async () => false,
       chain: () => keyring.chain,
     },

@@ -34,7 +34,7 @@ test.skipIf(isSkipped)(
       cohorts: () => [],
       images: harness.store,
       clock: new SystemClock(),
-      book: { entries: () => promises },
+      promiseTable: { entries: () => promises },
     });
     node.start();
     const used = async () =>

@@ -19,7 +19,7 @@ import { NodeImages, type NodeImagesPorts } from "../../src/node/containers/node
 
 const config: ImageConfig = { entrypoint: [], command: [], env: [], workingDirectory: "", user: "" };
 
-function open(promiseTable: NodeImagesPorts["book"] = { entries: () => [] }) {
+function open(promiseTable: NodeImagesPorts["promiseTable"] = { entries: () => [] }) {
   const registry = new MemoryRegistry();
   const images: MemoryImages = new Map();
   const store = new MemoryImageStore({ registry, images });
@@ -27,7 +27,7 @@ function open(promiseTable: NodeImagesPorts["book"] = { entries: () => [] }) {
     cohorts: () => [],
     images: store,
     clock: new SystemClock(),
-    book: promiseTable,
+    promiseTable,
   });
   node.start();
   return { registry, store, node };
@@ -119,7 +119,7 @@ test("closing the event stream aborts the pull, and a slow reader gets only the 
     cohorts: () => [],
     images: store,
     clock: new SystemClock(),
-    book: { entries: () => [] },
+    promiseTable: { entries: () => [] },
   });
   const events = node.pull("registry.test/app:1", { pull: "always" });
   const { value } = await events.next();

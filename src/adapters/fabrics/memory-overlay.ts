@@ -102,7 +102,7 @@ export class MemoryOverlay implements Overlay {
   async measure(): Promise<void> {}
 
   async trace(question: PacketTraceRequest): Promise<readonly PacketStep[]> {
-    const detail = "by the book";
+    const detail = "allowed by the rules";
     if (question.part === "tunnel") return [{ at: "tunnel", passes: true, detail }];
     if (question.part === "whole") return [{ at: "way", passes: true, detail }];
     if (question.part === "arriving") return [{ at: "interface", passes: true, detail }];

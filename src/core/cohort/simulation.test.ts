@@ -199,7 +199,7 @@ describe("a cohort without faults", () => {
     for (const node of drained) world.drain(node, true);
     expect(least(5_000)).toBe(6);
     const held = drained
-      .flatMap(({ book: promiseTable }) => [...promiseTable.values()])
+      .flatMap(({ promiseTable }) => [...promiseTable.values()])
       .filter(({ phase }) => phase !== "stopped");
     expect(held).toEqual([]);
     expectAllRunning(world, 6, "web:1", 5);

@@ -20,14 +20,11 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 
 export interface HoldingsPorts {
   readonly groups: Groups;
-  readonly book: Pick<PromiseTableDriver, "entries" | "held" | "get">;
+  readonly promiseTable: Pick<PromiseTableDriver, "entries" | "held" | "get">;
   readonly directory: Directory;
 }
 
-export function localStateOf(
-  { groups, book: promiseTable }: HoldingsPorts,
-  group: GroupId,
-): LocalCohortState {
+export function localStateOf({ groups, promiseTable }: HoldingsPorts, group: GroupId): LocalCohortState {
   const member = groups.get(group);
   const promises = promiseTable.entries().filter(({ terms }) => terms.group === group);
   return {
@@ -37,7 +34,7 @@ export function localStateOf(
   };
 }
 
-export function surveyOf({ groups, book: promiseTable, directory }: HoldingsPorts): Survey {
+export function surveyOf({ groups, promiseTable, directory }: HoldingsPorts): Survey {
   const lastOfEach = new Map(promiseTable.held().map(({ group, promise }) => [group, promise]));
   const promisees = [...lastOfEach.values()].flatMap((promise) => promiseTable.get(promise)?.cohort ?? []);
   return {

@@ -23,7 +23,7 @@ import { heldOf } from "../promises/lineage-handover.ts";
 import { gatherSurvivingState, readNewest, type RecoverCohortPorts } from "./recover-cohort.ts";
 
 export interface RecoveryQueryPorts extends RecoverCohortPorts {
-  readonly book: Pick<PromiseTableDriver, "entries" | "releaseGroup" | "reportAgain">;
+  readonly promiseTable: Pick<PromiseTableDriver, "entries" | "releaseGroup" | "reportAgain">;
   readonly machineNetwork: {
     readonly isLinked: (addresses: readonly string[]) => boolean;
     readonly probeGateways: () => void;
@@ -85,7 +85,7 @@ export async function runRecoveryQuery(
       await groups.drop(group);
       return { kind };
     case "report-again":
-      await ports.book.reportAgain(group);
+      await ports.promiseTable.reportAgain(group);
       return { kind };
     case "check-link": {
       const own = ports.transport
@@ -113,7 +113,7 @@ async function waitForFleet(
 }
 
 async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAddress): Promise<StewardReply> {
-  const { groups, book: promiseTable, peers, clock } = ports;
+  const { groups, promiseTable, peers, clock } = ports;
   const member = groups.get(group);
   const state = member?.remains()?.state ?? member?.state;
   const met = { kind: "met", node: peers.self, held: heldOf(promiseTable, to.deployment, group) } as const;

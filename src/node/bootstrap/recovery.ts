@@ -106,7 +106,7 @@ export class Recovery {
   }
 
   #runEffect(effect: RecoveryEffect): void {
-    const { groups, book: promiseTable, peers, machineNetwork, logger } = this.#ports;
+    const { groups, promiseTable, peers, machineNetwork, logger } = this.#ports;
     switch (effect.kind) {
       case "ask":
         return void this.#query(effect);

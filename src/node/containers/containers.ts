@@ -45,7 +45,7 @@ export interface ContainersPorts
   extends CopiesPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts {
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
   readonly membership: { members(): readonly MemberRecord[] };
-  readonly book: PromiseTableDriver;
+  readonly promiseTable: PromiseTableDriver;
 }
 
 export interface ContainersOptions {
@@ -78,10 +78,10 @@ export class Containers implements ContainersApi {
     this.outputSweep = new OutputSweep(ports);
     this.past = new PastUsage(ports, () => this.#ownUsage());
     ports.peers.handle(methods.restart, (_from, { promise, container }) => ({
-      isHeld: ports.book.restart(promise, container, askedRestartCause),
+      isHeld: ports.promiseTable.restart(promise, container, askedRestartCause),
     }));
     ports.peers.handle(methods.lastWords, (_from, question) =>
-      ports.book.crashOutput.answer(question, ports.book.entries()),
+      ports.promiseTable.crashOutput.answer(question, ports.promiseTable.entries()),
     );
     ports.peers.handle(methods.usage, async () => ({ json: JSON.stringify(await this.#ownUsage()) }));
   }

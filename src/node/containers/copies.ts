@@ -14,7 +14,7 @@ import { requireRunOf, type ChosenContainer } from "./chosen-container.ts";
 
 export interface CopiesPorts {
   readonly peers: Peers;
-  readonly book: Pick<PromiseTableDriver, "get">;
+  readonly promiseTable: Pick<PromiseTableDriver, "get">;
   readonly runtime: ContainerRuntime;
   readonly logger: Logger;
 }
@@ -60,7 +60,7 @@ export class Copies {
 
   /** Returns the local container ID, or undefined if the replica is on another node. */
   #localRunId({ container, replica: { promise, node } }: ChosenContainer): string | undefined {
-    const { book: promiseTable, peers } = this.#ports;
+    const { promiseTable, peers } = this.#ports;
     return node === peers.self ? requireRunOf(promiseTable, promise, container) : undefined;
   }
 
@@ -70,7 +70,7 @@ export class Copies {
   }
 
   async #serve(header: Uint8Array, duplex: Duplex): Promise<void> {
-    const { book: promiseTable, logger, runtime } = this.#ports;
+    const { promiseTable, logger, runtime } = this.#ports;
     const stream = new MessageStream(duplex);
     try {
       const { promise, container, direction, path } = decodeAs(copyHeaderSchema, header);

@@ -18,7 +18,7 @@ import { openSession, serveSession } from "./session-relay.ts";
 export interface ForwardsPorts {
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly book: Pick<PromiseTableDriver, "get">;
+  readonly promiseTable: Pick<PromiseTableDriver, "get">;
   readonly fabric: Pick<Fabric, "list">;
   /** Connects to the first address that accepts the connection. */
   readonly connect: (addresses: readonly string[], port: number) => Promise<ExecSession>;
@@ -52,7 +52,7 @@ export class Forwards {
   }
 
   async #connect(promise: string, port: number): Promise<ExecSession> {
-    const { book: promiseTable, fabric, connect } = this.#ports;
+    const { promiseTable, fabric, connect } = this.#ports;
     const terms = promiseTable.get(promise)?.terms;
     const ipv6 = terms && replicaAddress(this.#fleetPrefix, terms.deployment, terms.replica);
     const endpoint = (await fabric.list()).find((one) => one.ipv6 === ipv6);

@@ -28,7 +28,7 @@ import type { Peers } from "../peers/peers.ts";
 
 export interface LogStreamsPorts {
   readonly peers: Peers;
-  readonly book: PromiseTableDriver;
+  readonly promiseTable: PromiseTableDriver;
   readonly runtime: ContainerRuntime;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -207,7 +207,7 @@ export class LogStreams {
     const position = new LogPosition();
     yield* this.#linesOfContainer(promise, range, position);
     const { sinceMs = 0, tail = Infinity } = position.resume(range);
-    const kept = await this.#ports.book.outputs.lines(promise, range.container);
+    const kept = await this.#ports.promiseTable.outputs.lines(promise, range.container);
     const rest = kept.filter((line) => line.atMs >= sinceMs && !position.isKnown(line));
     yield* rest.slice(Math.max(0, rest.length - tail));
   }
@@ -222,10 +222,10 @@ export class LogStreams {
     let begin = range;
     let last: string | undefined;
     while (!signal.aborted) {
-      const id = runOf(this.#ports.book, promise, container);
+      const id = runOf(this.#ports.promiseTable, promise, container);
       if (id === undefined || (id === last && !range.follow)) return;
       if (id === last) {
-        await this.#ports.book.nextChange(signal);
+        await this.#ports.promiseTable.nextChange(signal);
         continue;
       }
       last = id;
@@ -241,7 +241,7 @@ export class LogStreams {
         // The promise table records a container's ID before the container is created, so retry after the next
         // change.
         last = undefined;
-        await this.#ports.book.nextChange(signal);
+        await this.#ports.promiseTable.nextChange(signal);
         continue;
       }
       if (!range.follow) return;

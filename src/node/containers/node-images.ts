@@ -34,7 +34,7 @@ import {
 export interface NodeImagesPorts {
   readonly images: ImageStore & ImageExchange;
   readonly clock: Clock;
-  readonly book: { entries(): Iterable<HeldImages> };
+  readonly promiseTable: { entries(): Iterable<HeldImages> };
   /** Returns the cohorts that this node is a member of. The node keeps the images of their versions. */
   readonly cohorts: () => readonly { readonly state: CohortState | undefined }[];
 }
@@ -54,7 +54,7 @@ const exposedPortsTimeoutMs = 10_000;
 export class NodeImages implements ImagesApi {
   readonly #images: ImageStore & ImageExchange;
   readonly #clock: Clock;
-  readonly #promiseTable: NodeImagesPorts["book"];
+  readonly #promiseTable: NodeImagesPorts["promiseTable"];
   readonly #cohorts: NodeImagesPorts["cohorts"];
   /** The time of the last user pull or load, by digest, oldest first. */
   readonly #addedAtMs = new Map<string, number>();
@@ -62,7 +62,7 @@ export class NodeImages implements ImagesApi {
   constructor(ports: NodeImagesPorts) {
     this.#images = ports.images;
     this.#clock = ports.clock;
-    this.#promiseTable = ports.book;
+    this.#promiseTable = ports.promiseTable;
     this.#cohorts = ports.cohorts;
   }
 

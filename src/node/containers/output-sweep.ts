@@ -16,11 +16,12 @@ export class OutputSweep {
 
   constructor(ports: RunLogsPorts) {
     this.#ports = ports;
-    ports.book.outputs.onKept(({ deployment }) => this.#schedule(deployment, debounceMs));
+    ports.promiseTable.outputs.onKept(({ deployment }) => this.#schedule(deployment, debounceMs));
   }
 
   start(): void {
-    for (const { deployment } of this.#ports.book.outputs.all()) this.#schedule(deployment, sweepIntervalMs);
+    for (const { deployment } of this.#ports.promiseTable.outputs.all())
+      this.#schedule(deployment, sweepIntervalMs);
   }
 
   close(): void {
@@ -44,7 +45,7 @@ export class OutputSweep {
   }
 
   async #sweep(deployment: DeploymentId): Promise<void> {
-    const { outputs } = this.#ports.book;
+    const { outputs } = this.#ports.promiseTable;
     const kept = outputs.all().filter((one) => one.deployment === deployment);
     const [first] = kept;
     if (first === undefined) return;

@@ -49,7 +49,7 @@ export class RunLogs {
   constructor(ports: RunLogsPorts, streams: LogStreams) {
     this.#ports = ports;
     this.#streams = streams;
-    const { peers, book: promiseTable } = ports;
+    const { peers, promiseTable } = ports;
     peers.handle(methods.runTries, (_from, key) => ({
       tries: [...promiseTable.outputs.tries(key, promiseTable.entries())],
     }));

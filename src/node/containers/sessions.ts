@@ -15,7 +15,7 @@ import { openSession, serveSession } from "./session-relay.ts";
 export interface SessionsPorts {
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly book: Pick<PromiseTableDriver, "get" | "attended">;
+  readonly promiseTable: Pick<PromiseTableDriver, "get" | "attended">;
   readonly runtime: ContainerRuntime;
 }
 
@@ -28,7 +28,7 @@ export class Sessions {
 
   constructor(ports: SessionsPorts) {
     this.#ports = ports;
-    const { book: promiseTable, peers, runtime } = ports;
+    const { promiseTable, peers, runtime } = ports;
     peers.handleStream(execMethod, (_from, bytes, stream) => {
       void serveSession(ports.clock, stream, async () => {
         const { promise, container, request } = decodeAs(execHeaderSchema, bytes);
@@ -63,7 +63,7 @@ export class Sessions {
     id: string,
     terminal: TerminalSize | undefined,
   ): Promise<ExecSession> {
-    const { book: promiseTable, runtime } = this.#ports;
+    const { promiseTable, runtime } = this.#ports;
     const template = promiseTable.get(promise)?.terms.template;
     if (template?.oneOff === undefined) return runtime.attach(id, { terminal });
     const ownsInput = mainContainer(template).stdin === true;
@@ -105,7 +105,7 @@ export class Sessions {
     local: (id: string) => Promise<ExecSession>,
     remote: { readonly method: string; readonly header: object },
   ): Promise<ExecSession> {
-    const { book: promiseTable, peers } = this.#ports;
+    const { promiseTable, peers } = this.#ports;
     if (node === peers.self) return local(requireRunOf(promiseTable, promise, container));
     const header = { promise, container, ...remote.header };
     return openSession(

@@ -270,7 +270,7 @@ export interface JoinServicePorts {
   readonly wallMs: () => number;
   /** Returns the seed members for a new node, starting with this node. */
   readonly members: () => readonly PeerAddress[];
-  readonly book: Pick<InviteStore, "spend">;
+  readonly inviteStore: Pick<InviteStore, "spend">;
   /** Returns whether this member, or one of the few that it queries, knows the invite as revoked. */
   readonly isTakenBack: (inviteId: string) => Promise<boolean>;
   /** Returns the fleet's current key chain. */
@@ -339,7 +339,7 @@ export class JoinService {
   async #spend(invite: Invite, publicKey: string, nowMs: number): Promise<void> {
     if (invite.admitter !== this.#identity.id)
       throw new IdentityError("refused", "this invite is valid only at the machine that created it");
-    if (!(await this.#ports.book.spend(invite, publicKey, nowMs)))
+    if (!(await this.#ports.inviteStore.spend(invite, publicKey, nowMs)))
       throw invalidInviteError("refused", "the invite is single-use and has already been used");
   }
 }

@@ -8,7 +8,7 @@ import type { GroupStatus } from "../cohorts/raft/group-status.ts";
 export interface AgentParts {
   readonly status: StatusView;
   readonly fleet: { members(): readonly { readonly status: string }[] };
-  readonly book: {
+  readonly promiseTable: {
     summary(): PromiseTableSummary;
     entries(): readonly { readonly report: { readonly phase: InstancePhase } }[];
   };
@@ -22,12 +22,7 @@ interface Cohort {
   status(): GroupStatus;
 }
 
-export function agentMetrics({
-  status,
-  fleet,
-  book: promiseTable,
-  groups,
-}: AgentParts): readonly MetricFamily[] {
+export function agentMetrics({ status, fleet, promiseTable, groups }: AgentParts): readonly MetricFamily[] {
   const left = fleet.members().filter((member) => member.status === "left").length;
   return [
     {

@@ -169,7 +169,7 @@ test("agent metrics cover members, promises, reservations and cohorts", () => {
       rssBytes: 0,
     },
     fleet: { members: () => [{ status: "left" }, { status: "alive" }] },
-    book: {
+    promiseTable: {
       entries: () => [{ report: { phase: "running" } }, { report: { phase: "running" } }],
       summary: () => ({
         node: "0",

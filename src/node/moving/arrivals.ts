@@ -23,7 +23,7 @@ export interface ArrivalsPorts extends NotifyCohortsPorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly book: PromiseTableDriver;
+  readonly promiseTable: PromiseTableDriver;
   readonly copier: VolumeCopier;
   readonly volumes: Pick<VolumeStore, "owners">;
   readonly dataPlaces: Pick<DataLocations, "register">;
@@ -64,7 +64,7 @@ export class Arrivals {
   }
 
   async #reasonToReject({ cargo: moveSet }: Move, bytes = 0): Promise<string | undefined> {
-    const { book: promiseTable, volumes, copier } = this.#ports;
+    const { promiseTable, volumes, copier } = this.#ports;
     const own = (await volumes.owners()).flatMap(({ owner, volumes: names }) =>
       names.map((volume) => volumeKey({ owner, volume })),
     );

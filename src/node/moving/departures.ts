@@ -137,7 +137,7 @@ export class Departures {
 
   /** Waits for the replicas to stop. The fence halted them when this step began. */
   async #stop({ cargo: moveSet }: Move, signal: AbortSignal): Promise<StepResult> {
-    const { book: promiseTable, clock } = this.#ports;
+    const { promiseTable, clock } = this.#ports;
     const isAffected = (terms: PromiseTerms): boolean => mounts(terms, moveSet);
     const stopsMs = promiseTable
       .entries()
@@ -178,7 +178,7 @@ export class Departures {
   }
 
   async #release({ id, cargo: moveSet }: Move, signal: AbortSignal): Promise<StepResult> {
-    const { book: promiseTable, clock, logger } = this.#ports;
+    const { promiseTable, clock, logger } = this.#ports;
     const left = () => unfinished(promiseTable).flatMap((terms) => (mounts(terms, moveSet) ? terms.id : []));
     const until = clock.now() + releaseWaitMs;
     while (left().length > 0 && clock.now() < until && !signal.aborted)

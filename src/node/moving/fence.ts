@@ -17,7 +17,7 @@ import { dataHolderOf, placeOfVolume, type VolumePlace } from "../promises/spec/
 import type { LedgerLane } from "./ledger-lane.ts";
 
 export interface FencePorts {
-  readonly book: PromiseTableDriver;
+  readonly promiseTable: PromiseTableDriver;
   readonly ledger: LedgerLane;
   readonly view: FleetView;
   readonly volumes: Pick<VolumeStore, "owners">;
@@ -40,7 +40,7 @@ export class Fence {
 
   /** Updates the supervisor's hold. Called after each step of the move state machine. */
   renew(): void {
-    const { book: promiseTable, ledger } = this.#ports;
+    const { promiseTable, ledger } = this.#ports;
     const held = ledger.machine.held();
     const { forwardings } = ledger.machine;
     const text = [...held, ...[...forwardings.keys()].map((key) => `gone ${key}`)].join();
@@ -58,7 +58,7 @@ export class Fence {
    * restarted after it had finished.
    */
   promiseTableChanged(): void {
-    const { book: promiseTable, ledger } = this.#ports;
+    const { promiseTable, ledger } = this.#ports;
     const { forwardings } = ledger.machine;
     if (forwardings.size === 0) return;
     const held = ledger.machine.held();

@@ -31,7 +31,7 @@ export interface PlanningPorts {
   readonly volumes: Pick<VolumeStore, "owners">;
   readonly volumeHomes: Pick<VolumeHomes, "of">;
   readonly view: FleetView;
-  readonly book: PromiseTableDriver;
+  readonly promiseTable: PromiseTableDriver;
   readonly runtime: UnnamedDataRuntime;
 }
 
@@ -112,7 +112,7 @@ async function affectedDeployments(
 }
 
 async function refuseUnnamedData(
-  { book: promiseTable, runtime }: PlanningPorts,
+  { promiseTable, runtime }: PlanningPorts,
   parties: MoveSet["parties"],
 ): Promise<void> {
   const moving = promiseTable
@@ -149,7 +149,7 @@ function refuseParty(view: DeploymentView, { isConfined }: Confinement): void {
  * this check of the promise table and the stop.
  */
 export function reasonToWait(
-  { book: promiseTable }: PlanningPorts,
+  { promiseTable }: PlanningPorts,
   { cargo: moveSet, views }: Plan,
 ): string | undefined {
   const updated = views.find(({ replicas, templateHash }) =>

@@ -66,7 +66,7 @@ export interface NetworkPorts extends Omit<OverlayMembershipPorts, "syncRules"> 
   readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
   readonly membership: Pick<Membership, "allKnownMembers" | "isSettled" | "isCutOff" | "cachedMembersDeadAt">;
   readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow">;
-  readonly book: ListenedFamiliesPorts["book"] & Pick<PromiseTableDriver, "endpointsChanged">;
+  readonly promiseTable: ListenedFamiliesPorts["promiseTable"] & Pick<PromiseTableDriver, "endpointsChanged">;
   readonly fabric: ListenedFamiliesPorts["fabric"];
   readonly namespaces: Pick<Namespaces, "has" | "isInUse" | "ensureLoaded" | "open" | "listen">;
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
@@ -148,7 +148,7 @@ export class Network {
     this.#passes = new ReconcileLoop({ clock, pass: () => this.#pass(), due: () => this.fleetChanged() });
     this.#openNamespaces = new OpenNamespaces(ports);
     this.#own = new OverlayMembership({ ...ports, syncRules: () => this.#syncRules() }, options);
-    this.#replicas = new OwnReplicas(ports.book, fleetPrefix);
+    this.#replicas = new OwnReplicas(ports.promiseTable, fleetPrefix);
     this.#listened = new ListenedFamilies(ports);
     this.#surroundings = new HostNetworkMonitor(
       { ...ports, networks: machineNetwork.networks, changed: () => this.fleetChanged() },

@@ -12,7 +12,7 @@ import type { PromiseTableDriver } from "./promise-table-driver.ts";
 
 export interface InheritancePorts {
   readonly peers: Peers;
-  readonly book: Pick<PromiseTableDriver, "entries">;
+  readonly promiseTable: Pick<PromiseTableDriver, "entries">;
 }
 
 /**
@@ -20,7 +20,7 @@ export interface InheritancePorts {
  * leader.
  */
 export async function heirOf(
-  { peers, book: promiseTable }: InheritancePorts,
+  { peers, promiseTable }: InheritancePorts,
   cohort: CohortRef,
 ): Promise<CohortRef> {
   const { groupsBefore = [], ...alone } = cohort;

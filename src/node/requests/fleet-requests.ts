@@ -43,7 +43,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly book: Pick<PromiseTableDriver, "held" | "summary" | "entries">;
+  readonly promiseTable: Pick<PromiseTableDriver, "held" | "summary" | "entries">;
   readonly groups: Pick<Groups, "all">;
   readonly directory: Pick<Directory, "guarded">;
   readonly view: FleetView;
@@ -78,7 +78,7 @@ export class FleetRequests implements FleetApi {
     this.#ports = ports;
     this.#options = options;
     this.#startedAt = ports.clock.now();
-    this.invites = new FleetInvites({ ...ports, book: ports.invites.book });
+    this.invites = new FleetInvites({ ...ports, inviteStore: ports.invites.inviteStore });
     this.availabilities = new NodeAvailabilities(ports);
     this.marks = new NodeLabelRequests(ports);
     this.down = ports.down;
@@ -96,7 +96,7 @@ export class FleetRequests implements FleetApi {
   }
 
   status(): StatusView {
-    const { clock, book: promiseTable, groups, residentBytes, membership } = this.#ports;
+    const { clock, promiseTable, groups, residentBytes, membership } = this.#ports;
     const { refusal } = membership;
     const counted = { alive: 0, suspect: 0, dead: 0, left: 0 };
     for (const member of this.#members()) counted[member.status] += 1;
@@ -118,11 +118,11 @@ export class FleetRequests implements FleetApi {
   }
 
   async metrics(): Promise<readonly MetricFamily[]> {
-    const { membership, book: promiseTable, groups, directory, view, clock, otherMetrics } = this.#ports;
+    const { membership, promiseTable, groups, directory, view, clock, otherMetrics } = this.#ports;
     const usage = await ownUsage(this.#ports, this.#options);
     const ofDeployments = groups.all().filter(({ charter }) => !isStore(charter));
     return [
-      ...agentMetrics({ status: this.status(), fleet: membership, book: promiseTable, groups }),
+      ...agentMetrics({ status: this.status(), fleet: membership, promiseTable, groups }),
       deadMembers(this.nodes()),
       declaredDeployments(directory.guarded().filter((charter) => !isStore(charter))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),

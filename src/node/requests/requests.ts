@@ -47,7 +47,7 @@ export function openRequests(given: RequestsPorts, options: AgentOptions): Reque
     runs: deployments.runs.bind(deployments),
     ownPromises: (): Promise<readonly PromiseView[]> =>
       Promise.all(
-        given.book.entries().map(async (entry) => ({
+        given.promiseTable.entries().map(async (entry) => ({
           ...promiseView(entry, options),
           ...(await unnamedDataOf(given.runtime, entry)),
         })),

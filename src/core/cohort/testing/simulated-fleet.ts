@@ -227,7 +227,7 @@ export class World {
             results: effect.promises.map((terms) => this.#admit(to, terms)),
           });
         case "release": {
-          const known = effect.promises.filter((id) => to.book.has(id));
+          const known = effect.promises.filter((id) => to.promiseTable.has(id));
           for (const id of effect.promises) this.#release(to, id);
           return answer({
             kind: "release-answer",
@@ -240,16 +240,16 @@ export class World {
           return answer({
             kind: "report",
             node: to.id,
-            reports: [...to.book.values()].map((kept) => reportOf(kept, this.now)),
+            reports: [...to.promiseTable.values()].map((kept) => reportOf(kept, this.now)),
             inquiry: effect.inquiry,
           });
         case "ack-report":
           for (const { promise, seq } of effect.acked) {
-            const kept = to.book.get(promise);
+            const kept = to.promiseTable.get(promise);
             if (kept === undefined) continue;
             kept.ackedSeq = Math.max(kept.ackedSeq, seq);
             if (kept.phase === "stopped" && seq >= kept.seq) {
-              to.book.delete(promise);
+              to.promiseTable.delete(promise);
               to.tombstones.add(promise);
             }
           }
@@ -261,8 +261,8 @@ export class World {
   #admit(node: Node, terms: PromiseTerms) {
     const refusal = admit(summaryOf(node), terms);
     if (refusal !== undefined) return { promise: terms.id, refusal };
-    if (!node.book.has(terms.id)) {
-      node.book.set(terms.id, keptOf(terms));
+    if (!node.promiseTable.has(terms.id)) {
+      node.promiseTable.set(terms.id, keptOf(terms));
       this.#progress(node, terms.id, "starting");
     }
     return { promise: terms.id };
@@ -271,7 +271,7 @@ export class World {
   #progress(node: Node, id: PromiseId, phase: InstancePhase): void {
     const { life } = node;
     this.at(10 + this.rng.int(80), () => {
-      const kept = node.book.get(id);
+      const kept = node.promiseTable.get(id);
       if (kept === undefined || node.life !== life) return;
       if (kept.isReleased !== (phase === "stopped")) return;
       kept.phase = phase;
@@ -290,7 +290,7 @@ export class World {
 
   /** Sends the report to all members, and resends it every second until it is acknowledged. */
   #report(node: Node, kept: Kept): void {
-    if (kept.ackedSeq >= kept.seq || node.book.get(kept.terms.id) !== kept) return;
+    if (kept.ackedSeq >= kept.seq || node.promiseTable.get(kept.terms.id) !== kept) return;
     for (const to of this.nodes)
       if (to.machine !== undefined) {
         const reports = [reportOf(kept, this.now)];
@@ -303,7 +303,7 @@ export class World {
   }
 
   #release(node: Node, id: PromiseId): void {
-    const kept = node.book.get(id);
+    const kept = node.promiseTable.get(id);
     node.tombstones.add(id);
     if (kept === undefined || kept.isReleased) return;
     kept.isReleased = true;
@@ -417,7 +417,7 @@ export class World {
       node.machine = undefined;
     const state = node.machine?.state;
     if (node.machine !== undefined) this.#join(node, state);
-    for (const kept of node.book.values()) {
+    for (const kept of node.promiseTable.values()) {
       kept.ackedSeq = -1;
       if (kept.isReleased && kept.phase !== "stopped") this.#progress(node, kept.terms.id, "stopped");
       else if (!kept.isReleased) this.#progress(node, kept.terms.id, "starting");

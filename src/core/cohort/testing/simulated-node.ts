@@ -57,7 +57,7 @@ export interface SimulatedNode {
   isLeaving: boolean;
   /** Counts power losses. Events that were scheduled before the last one are discarded. */
   life: number;
-  readonly book: Map<PromiseId, Kept>;
+  readonly promiseTable: Map<PromiseId, Kept>;
   readonly tombstones: Set<PromiseId>;
   machine: CohortMachine | undefined;
   applied: number;
@@ -66,7 +66,7 @@ export interface SimulatedNode {
 
 /** Returns the summary of the node's promise table that placement uses. */
 export function summaryOf(node: SimulatedNode): PromiseTableSummary {
-  const lines = [...node.book.values()]
+  const lines = [...node.promiseTable.values()]
     .filter((kept) => kept.phase !== "stopped")
     .map(({ terms }) => ({
       ...{ promise: terms.id, deployment, holder: "shop/web", epoch: 1 },
@@ -97,7 +97,7 @@ export function reportOf(kept: Kept, now: Instant): InstanceReport {
 
 export function simulatedNode(id: NodeId): SimulatedNode {
   const how = { isUp: true, isMisjudged: false, isLeaving: false, life: 0, applied: 0, timer: 0 };
-  return { id, ...how, book: new Map(), tombstones: new Set(), machine: undefined };
+  return { id, ...how, promiseTable: new Map(), tombstones: new Set(), machine: undefined };
 }
 
 /** Returns the initial record of an admitted promise. */
@@ -123,7 +123,7 @@ export function runningOn(nodes: readonly SimulatedNode[]): Map<number, Kept[]> 
   const bySlot = new Map<number, Kept[]>();
   for (const node of nodes) {
     if (!node.isUp) continue;
-    for (const kept of node.book.values())
+    for (const kept of node.promiseTable.values())
       if (kept.phase !== "stopped")
         bySlot.set(kept.terms.replica, [...(bySlot.get(kept.terms.replica) ?? []), kept]);
   }

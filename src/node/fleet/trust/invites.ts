@@ -22,7 +22,7 @@ export interface FleetInvitesPorts {
   readonly membership: Pick<Membership, "allKnownMembers">;
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly book: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
+  readonly inviteStore: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
   readonly keyring: Pick<Keyring, "listen">;
   readonly logger: Logger;
 }
@@ -37,7 +37,7 @@ export class FleetInvites {
 
   constructor(ports: FleetInvitesPorts) {
     this.#ports = ports;
-    const { peers, book: promiseTable, clock, keyring, logger } = ports;
+    const { peers, inviteStore, clock, keyring, logger } = ports;
     keyring.listen(() => {
       this.#revocation = this.#revocation
         .then(() => this.#revokeOwn())
@@ -47,16 +47,16 @@ export class FleetInvites {
     });
     peers.handle(methods.invites, async () => ({ json: JSON.stringify(await this.#known()) }));
     peers.handle(methods.takeBackInvite, async (_from, invite) => {
-      await promiseTable.revoke(invite, clock.wallMs());
+      await inviteStore.revoke(invite, clock.wallMs());
       return {};
     });
   }
 
   /** Revokes this node's invites, because they were signed with a key that the fleet has replaced. */
   async #revokeOwn(): Promise<void> {
-    const { book: promiseTable, clock } = this.#ports;
+    const { inviteStore, clock } = this.#ports;
     const nowMs = clock.wallMs();
-    for (const invite of await promiseTable.listValid(nowMs)) await promiseTable.revoke(invite, nowMs);
+    for (const invite of await inviteStore.listValid(nowMs)) await inviteStore.revoke(invite, nowMs);
   }
 
   async list(): Promise<InvitesView> {
@@ -69,9 +69,9 @@ export class FleetInvites {
 
   /** Revokes an invite. `wanted` is its ID, or an ID prefix of a listed invite. Rejects with ProblemError. */
   async revoke(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }> {
-    const { membership, peers, clock, book: promiseTable } = this.#ports;
+    const { membership, peers, clock, inviteStore } = this.#ports;
     const invite = await this.#find(wanted);
-    await promiseTable.revoke(invite, clock.wallMs());
+    await inviteStore.revoke(invite, clock.wallMs());
     const others = membership.allKnownMembers().filter(({ id }) => id !== peers.self);
     const { unreachable } = await queryMembers(others, ({ id }) =>
       peers.call(id, methods.takeBackInvite, invite, queryTimeoutMs),
@@ -80,9 +80,9 @@ export class FleetInvites {
   }
 
   async isRevoked(id: string): Promise<boolean> {
-    const { membership, peers, clock, book: promiseTable } = this.#ports;
+    const { membership, peers, clock, inviteStore } = this.#ports;
     const isIn = (list: readonly ExpiringInvite[]): boolean => list.some((one) => one.id === id);
-    if (isIn(await promiseTable.revoked())) return true;
+    if (isIn(await inviteStore.revoked())) return true;
     const others = membership
       .allKnownMembers()
       .filter((one) => one.id !== peers.self && one.status === "alive")
@@ -90,7 +90,7 @@ export class FleetInvites {
       .toSorted((a, b) => Number(b.id > id) - Number(a.id > id) || (a.id < b.id ? -1 : 1));
     const { answers } = await queryMembers(others.slice(0, queriedMax), (one) => this.#knownTo(one.id));
     const found = answers.flatMap(({ takenBack }) => takenBack).find((one) => one.id === id);
-    if (found !== undefined) await promiseTable.revoke(found, clock.wallMs());
+    if (found !== undefined) await inviteStore.revoke(found, clock.wallMs());
     return found !== undefined;
   }
 
@@ -116,8 +116,8 @@ export class FleetInvites {
   }
 
   async #known(): Promise<KnownInvites> {
-    const { book: promiseTable, clock } = this.#ports;
+    const { inviteStore, clock } = this.#ports;
     await this.#revocation;
-    return { good: await promiseTable.listValid(clock.wallMs()), takenBack: await promiseTable.revoked() };
+    return { good: await inviteStore.listValid(clock.wallMs()), takenBack: await inviteStore.revoked() };
   }
 }

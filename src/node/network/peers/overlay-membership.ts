@@ -15,7 +15,7 @@ export interface OverlayMembershipPorts extends PersistedRecordPorts {
   readonly overlay: Pick<Overlay, "join" | "view">;
   /** Sends the access rules to the overlay. */
   readonly syncRules: () => Promise<void>;
-  readonly book: Pick<PromiseTableDriver, "endpointsChanged">;
+  readonly promiseTable: Pick<PromiseTableDriver, "endpointsChanged">;
   /** Gossips this node's block and WireGuard key. */
   readonly gossip: Pick<MetaGossip, "setBlock" | "setWireguardKey">;
 }
@@ -68,7 +68,7 @@ export class OverlayMembership {
   async join(): Promise<void> {
     const { block } = this.#own;
     if (block === undefined || block === this.#joined) return;
-    const { clock, syncRules, overlay, book: promiseTable } = this.#ports;
+    const { clock, syncRules, overlay, promiseTable } = this.#ports;
     const { id, fleetPrefix } = this.#options;
     // Joining activates the packet filter, so send the rules first to keep replicas' existing access.
     await syncRules();

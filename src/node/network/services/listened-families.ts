@@ -21,7 +21,7 @@ export interface ListenedFamiliesPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly fabric: Pick<Fabric, "listeners" | "families">;
-  readonly book: Pick<PromiseTableDriver, "entries" | "get" | "familiesSeen">;
+  readonly promiseTable: Pick<PromiseTableDriver, "entries" | "get" | "familiesSeen">;
 }
 
 const firstIntervalMs = 100;
@@ -55,7 +55,7 @@ export class ListenedFamilies {
   promiseTableChanged(): void {
     const now = this.#ports.clock.now();
     const watched = new Map<PromiseId, Watched>();
-    for (const { terms, report } of this.#ports.book.entries()) {
+    for (const { terms, report } of this.#ports.promiseTable.entries()) {
       if (report.phase !== "running" || !report.ready || report.network === undefined) continue;
       const known = this.#watched.get(terms.id) ?? {
         endpoint: endpointIdOf(terms),
@@ -118,9 +118,9 @@ export class ListenedFamilies {
       watched.lookAt = this.#ports.clock.now() + firstIntervalMs;
       return;
     }
-    const { network } = this.#ports.book.get(promise)?.report ?? {};
+    const { network } = this.#ports.promiseTable.get(promise)?.report ?? {};
     if (network === undefined || (network.families ?? addressFamilies).join() === seen) return;
-    this.#ports.book.familiesSeen(promise, families);
+    this.#ports.promiseTable.familiesSeen(promise, families);
   }
 }
 

@@ -21,7 +21,7 @@ import type { PromiseTableDriverPorts } from "../promise-table-driver.ts";
 import { Preparations, type PreparationsPorts } from "./image-prepull.ts";
 
 export interface OffersPorts extends PreparationsPorts {
-  readonly book: {
+  readonly promiseTable: {
     summary(takenPorts?: readonly TakenPort[]): PromiseTableSummary;
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
   };
@@ -38,7 +38,7 @@ export class Offers {
 
   constructor(ports: OffersPorts) {
     this.#ports = ports;
-    this.#preparations = new Preparations(ports, ports.book.summary().node);
+    this.#preparations = new Preparations(ports, ports.promiseTable.summary().node);
   }
 
   async quote(request: PlacementRequest): Promise<OfferResponse> {
@@ -79,7 +79,7 @@ export class Offers {
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const needs = needsOf(template);
     // On the host network, the old process may already hold a port that only the new version declares.
-    const old = this.#ports.book.get(replaces)?.terms;
+    const old = this.#ports.promiseTable.get(replaces)?.terms;
     const summary = await this.#summary({ deployment, ports: needs.ports }, old && endpointIdOf(old));
     const lines = summary.lines.filter(({ promise }) => promise !== replaces);
     // A replica that must stay on this node is replaced in place, even if the node is cordoned.
@@ -94,7 +94,7 @@ export class Offers {
     volumes = [],
     paths = [],
   }: Pick<PlacementRequest, "volumes" | "paths">): Promise<Refusal | undefined> {
-    const { book: promiseTable, volumeHomes, volumes: store } = this.#ports;
+    const { promiseTable, volumeHomes, volumes: store } = this.#ports;
     const path = paths.length === 0 ? undefined : await store.firstMissingPath(paths);
     if (path === undefined) return volumeHomes.elsewhere(volumes);
     return { node: promiseTable.summary().node, reason: "path", detail: `there is no ${path}` };
@@ -104,7 +104,7 @@ export class Offers {
     { deployment, ports }: Pick<PlacementRequest, "deployment" | "ports">,
     except?: string,
   ): Promise<PromiseTableSummary> {
-    const { book: promiseTable, fabric, portsOfOthers } = this.#ports;
+    const { promiseTable, fabric, portsOfOthers } = this.#ports;
     const programs = await takenPorts(fabric, promiseTable.summary(), ports, except);
     return promiseTable.summary([...programs, ...portsOfOthers(deployment, ports)]);
   }

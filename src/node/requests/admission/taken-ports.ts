@@ -21,7 +21,7 @@ export interface TakenPortsPorts extends NamespaceUsePorts {
   readonly network: Pick<Network, "block" | "publishedPorts" | "machineAddresses"> | undefined;
   readonly membership: NamespaceUsePorts["membership"] & Pick<Membership, "allKnownMembers">;
   readonly fabric: Pick<Fabric, "portHolder">;
-  readonly book: { summary(): PromiseTableSummary };
+  readonly promiseTable: { summary(): PromiseTableSummary };
   readonly peers: Peers;
 }
 
@@ -107,7 +107,7 @@ export class TakenPorts {
   }
 
   async #takenHere(ports: readonly PortSpec[]): Promise<readonly PortHolder[]> {
-    const { book: promiseTable, fabric, network } = this.#ports;
+    const { promiseTable, fabric, network } = this.#ports;
     const addresses = network?.machineAddresses() ?? [];
     const summary = promiseTable.summary();
     // A replica on the host network listens like any other host process.

@@ -28,10 +28,10 @@ import type { Reporter } from "../../promises/reporter.ts";
 import type { Turn } from "../../turn/turn.ts";
 import { cohortView, deploymentView, type FleetView } from "../../cohorts/views/deployment-views.ts";
 
-export interface HandlerPorts extends Omit<OffersPorts, "book"> {
+export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly peers: Peers;
   readonly turn: Turn;
-  readonly book: PromiseTableDriver;
+  readonly promiseTable: PromiseTableDriver;
   readonly groups: Groups;
   readonly directory: Pick<Directory, "held">;
   readonly reporter: Reporter;
@@ -51,7 +51,7 @@ export function installHandlers(ports: HandlerPorts): void {
 }
 
 function installTableHandlers(ports: HandlerPorts): void {
-  const { peers, book: promiseTable, reporter } = ports;
+  const { peers, promiseTable, reporter } = ports;
   const offers = new Offers(ports);
   peers.handle(methods.call, async (_from, request) => offers.quote(request));
   peers.handle(methods.prepare, (_from, request) => offers.prepare(request));
@@ -155,7 +155,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
   peers.handle(methods.remains, async (_from, { deployment }) => {
     const member = await groups.createdOf(deployment);
     const left = member?.remains();
-    const held = [...heldOf(ports.book, deployment)];
+    const held = [...heldOf(ports.promiseTable, deployment)];
     if (member === undefined || left === undefined) return { held };
     const { term, index, decided, state } = left;
     return { held, newest: { group: member.id, term, index, decided, state: snapshotDataOf(state) } };

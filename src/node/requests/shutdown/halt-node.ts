@@ -13,14 +13,14 @@ import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts"
 
 export interface HaltPorts extends WithdrawPorts {
   readonly logger: Logger;
-  readonly book: PromiseTableDriver;
+  readonly promiseTable: PromiseTableDriver;
 }
 
 const pollIntervalMs = 50;
 const marginMs = 10_000;
 
 export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
-  const { book: promiseTable, clock, logger } = ports;
+  const { promiseTable, clock, logger } = ports;
   logger.info("stopping all containers: the machine is shutting down");
   await withdrawAllReplicas(ports, self, haltCause);
   promiseTable.halt();

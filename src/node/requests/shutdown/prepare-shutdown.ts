@@ -14,7 +14,7 @@ import { handOver, neededProblem, type HandoverPorts } from "../../cohorts/hando
 export interface LeavingPorts extends Omit<HandoverPorts, "fleet"> {
   readonly membership: Membership;
   readonly condition: OwnCondition;
-  readonly book: PromiseTableDriver;
+  readonly promiseTable: PromiseTableDriver;
   readonly following: Following;
   readonly network: Pick<Network, "leave"> | undefined;
 }
@@ -39,7 +39,7 @@ async function leaveFleet(
   await handWorkOver(ports, who);
   // This node's published ports forward to other nodes only while those know this node, so stop them before
   // leaving.
-  await ports.book.stopAll("the node leaves the fleet");
+  await ports.promiseTable.stopAll("the node leaves the fleet");
   await ports.network?.leave();
   await ports.membership.leave();
 }

@@ -15,10 +15,10 @@ const pollIntervalMs = 50;
 
 export async function waitForDrain({
   clock,
-  book: promiseTable,
+  promiseTable,
 }: {
   readonly clock: Clock;
-  readonly book: Pick<PromiseTableDriver, "entries">;
+  readonly promiseTable: Pick<PromiseTableDriver, "entries">;
 }): Promise<void> {
   const serving = (): number =>
     promiseTable.entries().filter(({ terms, report }) => report.ready && canOverlap(terms.template)).length;

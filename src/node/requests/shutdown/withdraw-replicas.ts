@@ -8,7 +8,7 @@ import type { Following } from "../../endpoints/endpoints.ts";
 
 export interface WithdrawPorts {
   readonly clock: Clock;
-  readonly book: Pick<PromiseTableDriver, "entries" | "withdraw">;
+  readonly promiseTable: Pick<PromiseTableDriver, "entries" | "withdraw">;
   readonly following: Pick<Following, "current" | "follow">;
 }
 
@@ -19,7 +19,7 @@ const pollIntervalMs = 20;
 const propagationMs = 100;
 
 export async function withdrawAllReplicas(
-  { clock, book: promiseTable, following }: WithdrawPorts,
+  { clock, promiseTable, following }: WithdrawPorts,
   self: NodeId,
   reason: string,
 ): Promise<void> {

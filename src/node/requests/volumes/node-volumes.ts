@@ -29,7 +29,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 export interface NodeVolumesPorts {
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "oldCopies" | "sizeOfOld" | "removeOld">;
-  readonly book: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
+  readonly promiseTable: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
   readonly peers: Peers;
   readonly membership: Pick<Membership, "allKnownMembers">;
   readonly clock: Clock;
@@ -170,7 +170,7 @@ export class NodeVolumes implements VolumesApi {
       const place = placeOfVolume(terms, mount);
       return place.owner.deployment === owner && place.volume === volume;
     };
-    for (const { terms } of this.#ports.book.entries())
+    for (const { terms } of this.#ports.promiseTable.entries())
       if (allVolumeMountsOf(terms.template).some((mount) => mountsVolume(terms, mount))) return terms;
     return undefined;
   }
