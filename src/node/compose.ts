@@ -36,7 +36,6 @@ import { requestJoin } from "../adapters/transports/tls/tls-join.ts";
 import { reachableAt, TlsTransport } from "../adapters/transports/tls/tls-transport.ts";
 import { fleetPrefix } from "../model/network/address.ts";
 import { advise } from "../model/problems/advice-text.ts";
-import { defined } from "../model/assert.ts";
 import { parseIpv4Range } from "../model/network/ipv4-range.ts";
 import { protocolVersions } from "../model/fleet/protocol.ts";
 import { shortId } from "../model/ids.ts";
@@ -87,6 +86,9 @@ export interface RunningNode {
 
 /** Fraction of the machine's memory that is available to replicas. The rest is reserved for the system. */
 const memoryShare = 0.9;
+
+/** The CPU architecture, under the name that image indexes and Go use. */
+const architecture = process.arch === "x64" ? "amd64" : process.arch;
 
 /**
  * Starts a node as an existing member, as a joining member, or as the first member of `fleet` or of a new
@@ -270,7 +272,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       name: options.name,
       version: options.version,
       commit: options.commit,
-      architecture: architecture(),
+      architecture,
       protocolVersions,
       ...(options.zone === undefined ? {} : { zone: options.zone }),
       labels: options.labels,
@@ -306,7 +308,7 @@ function imagesOf(
   return new OciImageStore(ports, {
     ...ociImageStoreDefaults,
     root: join(options.dataDirectory, "images"),
-    platform: { os: "linux", architecture: architecture() },
+    platform: { os: "linux", architecture },
     plainHttpRegistries: options.plainHttpRegistries,
     mirrors: options.registryMirrors,
     diskHighPercent: options.imageDiskHighPercent,
@@ -442,9 +444,4 @@ function openStore(dataDirectory: string): SqliteStore {
       { cause: error },
     );
   }
-}
-
-/** Returns the CPU architecture under the name that image indexes and Go use. */
-function architecture(): string {
-  return defined(process.arch === "x64" ? "amd64" : process.arch, "an architecture");
 }

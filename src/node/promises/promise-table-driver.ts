@@ -19,7 +19,8 @@ import {
   type TakenPort,
 } from "../../core/placement/promise-table.ts";
 import type { AddressFamily } from "../../model/network/endpoints.ts";
-import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
+import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
 import type { NodePolicy } from "../../model/fleet/node-policy.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
@@ -41,6 +42,7 @@ import { InstanceLeases, type InstanceLeasePorts } from "./leases/instance-lease
 import { InstanceProbes } from "./instances/probes.ts";
 import { failureOf, InstanceSteps } from "./instances/steps.ts";
 import { Awards, type AwardPorts } from "./admission/awards.ts";
+import { FailedDeployments } from "./admission/failed-deployments.ts";
 import { Reservations } from "./admission/reservations.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Turn, Work } from "../turn/turn.ts";
@@ -85,9 +87,6 @@ export interface PromiseTableDriverOptions {
   readonly awaitsEdge?: true;
 }
 
-/** How long this node refuses a deployment that it failed to run, so that other nodes get to try. */
-const failureBackoffMs = 60_000;
-
 export class PromiseTableDriver {
   readonly awards: Awards;
   readonly crashOutput: CrashOutput;
@@ -105,9 +104,8 @@ export class PromiseTableDriver {
   readonly #probes: InstanceProbes;
   readonly #leases: InstanceLeases;
   #unwatch: (() => void) | undefined;
-  /** The deployments that this node recently failed to run. */
-  readonly #unable = new Map<DeploymentId, { readonly until: number; readonly reason: string }>();
-  readonly #rooms: Reservations;
+  readonly #failed = new FailedDeployments();
+  readonly #reservations: Reservations;
   #isStopping = false;
   #changeWaiters: (() => void)[] = [];
   #emptyWaiters: (() => void)[] = [];
@@ -148,7 +146,7 @@ export class PromiseTableDriver {
       timeout: { kind: "timeout" },
       work: (effect) => this.#work(effect),
     });
-    this.#rooms = new Reservations({
+    this.#reservations = new Reservations({
       clock: ports.clock,
       withdraw: (promises, reason) => this.#lane.feed({ kind: "withdraw", promises, reason }),
       giveBack: (promises, reason) => this.giveBack(promises, reason),
@@ -156,7 +154,7 @@ export class PromiseTableDriver {
     });
     this.awards = new Awards(ports, {
       node: options.node,
-      rooms: this.#rooms,
+      rooms: this.#reservations,
       has: (promise) => this.get(promise) !== undefined,
       summary: (taken) => this.summary(taken),
       feedWith: (make) => this.#lane.feedWith(make),
@@ -179,7 +177,7 @@ export class PromiseTableDriver {
   }
 
   close(): void {
-    this.#rooms.close();
+    this.#reservations.close();
     this.#limits.close();
     this.problems.close();
     this.crashOutput.close();
@@ -210,7 +208,7 @@ export class PromiseTableDriver {
       .summary()
       .map(({ group: _group, replica: _replica, ...held }): PromiseRow => ({
         ...held,
-        ...(this.#rooms.isGoing(held.promise) ? { isGoing: true } : {}),
+        ...(this.#reservations.isGoing(held.promise) ? { isGoing: true } : {}),
       }));
     return {
       node,
@@ -218,22 +216,16 @@ export class PromiseTableDriver {
       ...(policy === undefined ? {} : { policy }),
       capacity,
       lines,
-      kept: this.#rooms.all,
-      madeRoom: this.#rooms.preemptedBy(lines),
+      kept: this.#reservations.all,
+      madeRoom: this.#reservations.preemptedBy(lines),
       takenPorts,
       sharesPorts: this.#ports.sharesPorts(),
       isClosed: this.#ports.isClosed(),
       hasDisk: this.#ports.store.hasRoom(),
-      unable: this.#stillUnable(),
+      unable: this.#failed.reasons(this.#ports.clock.now()),
       isStopping: this.#isStopping,
       released: this.#machine.released(),
     };
-  }
-
-  #stillUnable(): ReadonlyMap<DeploymentId, string> {
-    const now = this.#ports.clock.now();
-    for (const [deployment, { until }] of this.#unable) if (until <= now) this.#unable.delete(deployment);
-    return new Map([...this.#unable].map(([deployment, { reason }]) => [deployment, reason]));
   }
 
   /** Resolves at the next change to the promise table, or when the signal aborts. */
@@ -254,7 +246,7 @@ export class PromiseTableDriver {
     cohort?: CohortRef,
   ): { accepted: PromiseId[]; unknown: PromiseId[] } {
     const known = new Set(promises.filter((id) => this.get(id) !== undefined));
-    for (const promise of promises) this.#rooms.end(promise);
+    for (const promise of promises) this.#reservations.end(promise);
     this.#lane.feed({ kind: "release", promises, reason, ...(cohort === undefined ? {} : { cohort }) });
     return {
       accepted: promises.filter((id) => known.has(id)),
@@ -444,8 +436,7 @@ export class PromiseTableDriver {
     const { clock, logger } = this.#ports;
     if (event.name === "admitted" || event.name === "adopted") this.#limits.wake();
     if (event.name === "adopted") this.problems.adopt(event.promise);
-    if (event.name === "gave-up")
-      this.#unable.set(event.deployment, { until: clock.now() + failureBackoffMs, reason: event.reason });
+    if (event.name === "gave-up") this.#failed.add(event.deployment, event.reason, clock.now());
     if (event.name === "forgotten") {
       this.#leases.forget(event.promise, event.endpointId);
       void this.crashOutput.sweep(event.deployment);
@@ -483,8 +474,7 @@ export class PromiseTableDriver {
 
   async #step(effect: StepEffect): Promise<void> {
     const { promise, step, container } = effect;
-    const of =
-      container === undefined ? { promise, step } : { promise, step, container: container.template.name };
+    const target = { promise, step, ...omitUndefined({ container: container?.template.name }) };
     const reading = this.crashOutput.reading(promise);
     if (reading !== undefined && (step === "create" || step === "remove")) await reading;
     if (step === "remove" && container !== undefined && effect.terms.run !== undefined)
@@ -497,9 +487,9 @@ export class PromiseTableDriver {
       };
       const isStart = step === "start" && container !== undefined;
       const result = await (isStart ? this.reloads.starting(effect.terms, container, perform) : perform());
-      this.#lane.feed({ kind: "step-done", ...of, ...result });
+      this.#lane.feed({ kind: "step-done", ...target, ...result });
     } catch (error) {
-      this.#lane.feed({ kind: "step-failed", ...of, error: failureOf(error) });
+      this.#lane.feed({ kind: "step-failed", ...target, error: failureOf(error) });
     }
   }
 

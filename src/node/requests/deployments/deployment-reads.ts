@@ -5,13 +5,20 @@
 import type { Charter } from "../../../model/cohort/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
-import type { DeploymentView } from "../../../model/views.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import type { CohortView, DeploymentView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { requestView } from "../../cohorts/routing/view-request.ts";
 import type { Groups } from "../../cohorts/groups.ts";
-import { memberFreshness, unknownDeployment } from "../../cohorts/routing/no-steward.ts";
+import { memberFreshness, noSteward, unknownDeployment } from "../../cohorts/routing/no-steward.ts";
 import { callSteward, callStewardForUser } from "../../cohorts/routing/steward-route.ts";
-import { deploymentView, mayRespond, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import {
+  cohortView,
+  deploymentView,
+  mayRespond,
+  type FleetView,
+} from "../../cohorts/views/deployment-views.ts";
 import type { Peers } from "../../peers/peers.ts";
 
 export interface DeploymentReadsPorts {
@@ -68,6 +75,16 @@ export class DeploymentReads {
     const answers = await Promise.all(live.map((node) => query(node, readDeadlineMs + peers.leewayMs)));
     if (answers.every(({ kind }) => kind === "unknown-group")) return undefined;
     return answers.find((answer) => answer.kind === "done")?.value ?? this.#withoutLeader(charter);
+  }
+
+  /** Returns the leader's view of the cohort, or else the local member's. */
+  async readCohort(charter: Charter): Promise<Outcome<CohortView, Problem>> {
+    const { groups, peers, view } = this.#ports;
+    const fromLeader = await this.fromLeader(charter, "cohort");
+    if (fromLeader !== undefined) return ok(fromLeader);
+    const group = groups.get(charter.group);
+    if (group?.state === undefined) return refused(noSteward(charter, view, new Map()));
+    return ok(cohortView(group.state, group.status(), view, memberFreshness(peers.self, group.state.index)));
   }
 
   #withoutLeader(charter: Charter): ListedDeployment {

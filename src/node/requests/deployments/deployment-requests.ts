@@ -42,7 +42,7 @@ import { restoreRequestOf } from "./restore-request.ts";
 import { runsOf } from "./job-runs.ts";
 import { DataAbandonment } from "../volumes/abandon-data.ts";
 import { absenceProblem, livingCharter, lookUp, notFound } from "./look-up.ts";
-import { memberFreshness, noSteward } from "../../cohorts/routing/no-steward.ts";
+import { noSteward } from "../../cohorts/routing/no-steward.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import { keepingRestart } from "../../cohorts/specs/restart-label.ts";
@@ -54,7 +54,7 @@ import { callStewardForUser } from "../../cohorts/routing/steward-route.ts";
 import { pause } from "../../../ports/clock.ts";
 import { asDeclared } from "./as-declared.ts";
 import { resolveTags, firstPins, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
-import { cohortView, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import type { FleetView } from "../../cohorts/views/deployment-views.ts";
 import { requestOffers } from "../../bootstrap/request-offers.ts";
 import { orderOf } from "../../../model/deployment/update-order.ts";
 import {
@@ -423,20 +423,7 @@ export class DeploymentRequests implements DeploymentsApi {
 
   async cohort(key: DeploymentKey): Promise<Outcome<CohortView, Problem>> {
     const living = await livingCharter(this.#ports, key);
-    if (!living.ok) return living;
-    const charter = living.value;
-    const view = await this.#reads.fromLeader(charter, "cohort");
-    if (view !== undefined) return ok(view);
-    const group = this.#ports.groups.get(charter.group);
-    if (group?.state === undefined) return refused(noSteward(charter, this.#ports.view, new Map()));
-    return ok(
-      cohortView(
-        group.state,
-        group.status(),
-        this.#ports.view,
-        memberFreshness(this.#ports.peers.self, group.state.index),
-      ),
-    );
+    return living.ok ? this.#reads.readCohort(living.value) : living;
   }
 
   async events(

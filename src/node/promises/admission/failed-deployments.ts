@@ -1,0 +1,18 @@
+/** The deployments that this node recently failed to run. The node refuses them for a while, so that other nodes get to try. */
+import type { DeploymentId } from "../../../model/ids.ts";
+
+const backoffMs = 60_000;
+
+export class FailedDeployments {
+  readonly #failures = new Map<DeploymentId, { readonly until: number; readonly reason: string }>();
+
+  add(deployment: DeploymentId, reason: string, now: number): void {
+    this.#failures.set(deployment, { until: now + backoffMs, reason });
+  }
+
+  /** Returns the reason for each deployment whose backoff has not expired. */
+  reasons(now: number): ReadonlyMap<DeploymentId, string> {
+    for (const [deployment, { until }] of this.#failures) if (until <= now) this.#failures.delete(deployment);
+    return new Map([...this.#failures].map(([deployment, { reason }]) => [deployment, reason]));
+  }
+}
