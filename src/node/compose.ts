@@ -41,6 +41,7 @@ import { protocolVersions } from "../model/fleet/protocol.ts";
 import { shortId } from "../model/ids.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import type { Resources } from "../model/deployment/spec.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
 import { scheduleDiskReserve } from "./turn/store-reserve.ts";
 import { StoreError } from "../ports/store.ts";
 import type { Logger } from "../ports/logger.ts";
@@ -274,9 +275,9 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       commit: options.commit,
       architecture,
       protocolVersions,
-      ...(options.zone === undefined ? {} : { zone: options.zone }),
+      ...omitUndefined({ zone: options.zone }),
       labels: options.labels,
-      ...(options.recoverAfterMs === undefined ? {} : { recoverAfterMs: options.recoverAfterMs }),
+      ...omitUndefined({ recoverAfterMs: options.recoverAfterMs }),
       failureTimeoutFactor: options.failureTimeoutFactor,
       policy: {
         refuseImages: options.refuseImages,
@@ -285,10 +286,10 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       },
       addresses:
         options.advertise === undefined ? reachableAt(options.listen, interfacePrefix) : [options.advertise],
-      ...(options.metricsListen === undefined ? {} : { metricsListen: options.metricsListen }),
+      ...omitUndefined({ metricsListen: options.metricsListen }),
       capacity: capacityOf(options),
       fleetPrefix: fleetPrefix(fingerprintOf(identity.chain.founding.rootPem)),
-      ...(replicaRange === undefined ? {} : { replicaRange }),
+      ...omitUndefined({ replicaRange }),
       seeds,
       admittedBy: parts.admittedBy,
       joinAt: options.join,

@@ -139,7 +139,7 @@ export class PromiseTableDriver {
     );
     this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets: this.sockets }, options);
     this.#leases = new InstanceLeases(ports, (promise, askedAt) =>
-      this.#lane.feed({ kind: "leased", promise, askedAt }),
+      feed({ kind: "leased", promise, askedAt }),
     );
     this.#lane = new MachineLane(ports, {
       machine: this.#machine,
@@ -148,7 +148,7 @@ export class PromiseTableDriver {
     });
     this.#reservations = new Reservations({
       clock: ports.clock,
-      withdraw: (promises, reason) => this.#lane.feed({ kind: "withdraw", promises, reason }),
+      withdraw: (promises, reason) => feed({ kind: "withdraw", promises, reason }),
       giveBack: (promises, reason) => this.giveBack(promises, reason),
       changed: ports.changed,
     });
@@ -204,16 +204,15 @@ export class PromiseTableDriver {
   summary(takenPorts: readonly TakenPort[] = []): PromiseTableSummary {
     const { node, name, zone, architecture, capacity, policy } = this.#options;
     const { marks } = this.#ports;
-    const lines = this.#machine
-      .summary()
-      .map(({ group: _group, replica: _replica, ...held }): PromiseRow => ({
-        ...held,
-        ...(this.#reservations.isGoing(held.promise) ? { isGoing: true } : {}),
-      }));
+    const entries = this.#machine.summary();
+    const lines = entries.map(({ group: _group, replica: _replica, ...held }): PromiseRow => ({
+      ...held,
+      ...(this.#reservations.isGoing(held.promise) ? { isGoing: true } : {}),
+    }));
     return {
       node,
-      site: { name, marks: marks(), ...(zone === undefined ? {} : { zone }), architecture },
-      ...(policy === undefined ? {} : { policy }),
+      site: { name, marks: marks(), ...omitUndefined({ zone }), architecture },
+      ...omitUndefined({ policy }),
       capacity,
       lines,
       kept: this.#reservations.all,

@@ -62,6 +62,7 @@ import {
   unknownProblem,
   type ListedDeployment,
 } from "../../../model/deployment/listed-deployment.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { withSource } from "./one-offs.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
@@ -203,7 +204,7 @@ export class DeploymentRequests implements DeploymentsApi {
       ...(await nextPins(this.#ports, spec, held, options)),
       ...orderOf(options),
       createOnly,
-      ...(basis === undefined ? {} : { basis }),
+      ...omitUndefined({ basis }),
     });
   }
 
