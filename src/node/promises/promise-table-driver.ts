@@ -12,80 +12,33 @@ import type {
   StepEffect,
 } from "../../core/supervisor/protocol.ts";
 import { SupervisorMachine } from "../../core/supervisor/machine.ts";
-import type { SupervisorOptions } from "../../core/supervisor/options.ts";
-import {
-  type PromiseRow,
-  type PromiseTableSummary,
-  type TakenPort,
-} from "../../core/placement/promise-table.ts";
+import type { PromiseRow, PromiseTableSummary, TakenPort } from "../../core/placement/promise-table.ts";
 import type { AddressFamily } from "../../model/network/endpoints.ts";
-import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
+import type { GroupId, PromiseId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
-import type { NodePolicy } from "../../model/fleet/node-policy.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
-import type { Resources } from "../../model/deployment/spec.ts";
-import type { ImageStore } from "../../ports/image-store.ts";
-import type { Prober } from "../../ports/prober.ts";
 import type { StoreWrite } from "../../ports/store.ts";
-import type { VolumeStore } from "../../ports/volume-store.ts";
 import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 import { promiseTableRecordSchema } from "../../wire/cohort/promise-table.ts";
 import { ApiSockets } from "./instances/api-sockets.ts";
 import { Inventory } from "./instances/inventory.ts";
-import { CrashOutput, type CrashOutputPorts } from "./output/crash-output.ts";
+import { CrashOutput } from "./output/crash-output.ts";
 import { RunOutputs } from "./output/run-outputs.ts";
 import { hasOutput, withOutput } from "./output/output-tails.ts";
 import { LimitWatch } from "./instances/limit-watch.ts";
 import { logSupervisor } from "./supervisor-log.ts";
-import { InstanceLeases, type InstanceLeasePorts } from "./leases/instance-leases.ts";
+import { InstanceLeases } from "./leases/instance-leases.ts";
 import { InstanceProbes } from "./instances/probes.ts";
 import { failureOf, InstanceSteps } from "./instances/steps.ts";
-import { Awards, type AwardPorts } from "./admission/awards.ts";
+import { Awards } from "./admission/awards.ts";
 import { FailedDeployments } from "./admission/failed-deployments.ts";
 import { Reservations } from "./admission/reservations.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
-import type { Turn, Work } from "../turn/turn.ts";
+import type { Work } from "../turn/turn.ts";
 import { withPins } from "./spec/pinned-images.ts";
-import { ProblemLeases, type ProblemLeasePorts } from "./leases/problem-leases.ts";
+import { ProblemLeases } from "./leases/problem-leases.ts";
 import { Reloads } from "./instances/config-reloads.ts";
-
-export interface PromiseTableDriverPorts
-  extends AwardPorts, InstanceLeasePorts, CrashOutputPorts, ProblemLeasePorts {
-  readonly turn: Turn;
-  readonly images: ImageStore;
-  readonly volumes: VolumeStore;
-  readonly prober: Prober;
-  /**
-   * Resolves with the DNS server address for replicas, or undefined if they should not use this node's
-   * server.
-   */
-  readonly namesAt: () => Promise<string | undefined>;
-  readonly hasEditor: (namespace: string) => boolean;
-  /** Returns whether published ports are load-balanced across all replicas of a deployment. */
-  readonly sharesPorts: () => boolean;
-  /** Returns whether the node is cordoned. */
-  readonly isClosed: () => boolean;
-  /** Returns the node's labels and taints. */
-  readonly marks: () => NodeMarks;
-  /** Sends a report to the cohort's leader. */
-  readonly report: (report: InstanceReport, cohort: CohortRef) => void;
-  /** Called when the promises or the free capacity have changed. */
-  readonly changed: () => void;
-}
-
-export interface PromiseTableDriverOptions {
-  readonly node: NodeId;
-  /** The node's name. */
-  readonly name: string;
-  readonly zone?: string;
-  readonly architecture: string;
-  readonly policy?: NodePolicy;
-  readonly fleetPrefix: string;
-  readonly capacity: Resources;
-  readonly supervisor: SupervisorOptions;
-  readonly awaitsEdge?: true;
-}
+import type { PromiseTableDriverOptions, PromiseTableDriverPorts } from "./promise-table-ports.ts";
 
 export class PromiseTableDriver {
   readonly awards: Awards;

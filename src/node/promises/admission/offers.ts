@@ -17,7 +17,7 @@ import type { Fabric } from "../../../ports/fabric.ts";
 import type { ImageStore } from "../../../ports/image-store.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
 import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
-import type { PromiseTableDriverPorts } from "../promise-table-driver.ts";
+import type { PromiseTableDriverPorts } from "../promise-table-ports.ts";
 import { Preparations, type PreparationsPorts } from "./image-prepull.ts";
 
 export interface OffersPorts extends PreparationsPorts {

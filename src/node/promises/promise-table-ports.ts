@@ -1,0 +1,52 @@
+/** The dependencies and options of `PromiseTableDriver`. */
+import type { SupervisorOptions } from "../../core/supervisor/options.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
+import type { NodePolicy } from "../../model/fleet/node-policy.ts";
+import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
+import type { Resources } from "../../model/deployment/spec.ts";
+import type { ImageStore } from "../../ports/image-store.ts";
+import type { Prober } from "../../ports/prober.ts";
+import type { VolumeStore } from "../../ports/volume-store.ts";
+import type { CrashOutputPorts } from "./output/crash-output.ts";
+import type { InstanceLeasePorts } from "./leases/instance-leases.ts";
+import type { AwardPorts } from "./admission/awards.ts";
+import type { Turn } from "../turn/turn.ts";
+import type { ProblemLeasePorts } from "./leases/problem-leases.ts";
+
+export interface PromiseTableDriverPorts
+  extends AwardPorts, InstanceLeasePorts, CrashOutputPorts, ProblemLeasePorts {
+  readonly turn: Turn;
+  readonly images: ImageStore;
+  readonly volumes: VolumeStore;
+  readonly prober: Prober;
+  /**
+   * Resolves with the DNS server address for replicas, or undefined if they should not use this node's
+   * server.
+   */
+  readonly namesAt: () => Promise<string | undefined>;
+  readonly hasEditor: (namespace: string) => boolean;
+  /** Returns whether published ports are load-balanced across all replicas of a deployment. */
+  readonly sharesPorts: () => boolean;
+  /** Returns whether the node is cordoned. */
+  readonly isClosed: () => boolean;
+  /** Returns the node's labels and taints. */
+  readonly marks: () => NodeMarks;
+  /** Sends a report to the cohort's leader. */
+  readonly report: (report: InstanceReport, cohort: CohortRef) => void;
+  /** Called when the promises or the free capacity have changed. */
+  readonly changed: () => void;
+}
+
+export interface PromiseTableDriverOptions {
+  readonly node: NodeId;
+  /** The node's name. */
+  readonly name: string;
+  readonly zone?: string;
+  readonly architecture: string;
+  readonly policy?: NodePolicy;
+  readonly fleetPrefix: string;
+  readonly capacity: Resources;
+  readonly supervisor: SupervisorOptions;
+  readonly awaitsEdge?: true;
+}
