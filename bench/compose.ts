@@ -144,8 +144,8 @@ function readWithRequiredInputs(
         if (!read.ok && read.error.isMissing) missing.add(path);
         return read;
       },
-      look(path) {
-        if (!path.endsWith("/docker.sock")) return disk.look(path);
+      stat(path) {
+        if (!path.endsWith("/docker.sock")) return disk.stat(path);
         usesDockerSocket = true;
         return { isFile: false, mode: 0o660 };
       },

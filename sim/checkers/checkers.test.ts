@@ -130,7 +130,7 @@ test("X1 detects disks that lose acknowledged log entries", async () => {
     get: async (table, at) => store.get(table, at),
     scan: async (table) => store.scan(table),
     readLog: async (group) => store.readLog(group),
-    hasRoom: () => store.hasRoom(),
+    hasFreeSpace: () => store.hasFreeSpace(),
     close: async () => store.close(),
   });
   await withFleet({ store: forgetful }, async (rig) => {
@@ -211,7 +211,7 @@ test("X5 detects a leader whose read misses an acknowledged write", async () => 
     const { world, ledger } = rig;
     await scaled(rig, "r2", 4);
     const group = ledger.activeCohort("web")?.group ?? "";
-    ledger.read({ group, epoch: 1, index: 1, askedAt: world.clock.now() });
+    ledger.read({ group, epoch: 1, index: 1, requestedAt: world.clock.now() });
     ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("X5: r2");
   });
@@ -293,8 +293,8 @@ function clinging(overlay: Overlay): Overlay {
 
 test("N2 detects wrong allow lists, private deployments and open namespaces in the kernel", async () => {
   await withFleet({}, async ({ world, ledger }) => {
-    const said = (): string | undefined => networkDifference(world, ledger, ["web"]);
-    expect(await world.until(() => said() === undefined, 10_000)).toBe(true);
+    const output = (): string | undefined => networkDifference(world, ledger, ["web"]);
+    expect(await world.until(() => output() === undefined, 10_000)).toBe(true);
     const { agent, routes } = world.node(1);
     await world.settle(defined(agent, "an agent").network.resolve("web", "default"), 5_000);
     const [service] = routes.services.values();
@@ -302,12 +302,12 @@ test("N2 detects wrong allow lists, private deployments and open namespaces in t
       ...defined(service, "it"),
       allow: ["a/b"],
     });
-    expect(said()).toBe("n1 allows [a/b] to reach default/web, expected []");
+    expect(output()).toBe("n1 allows [a/b] to reach default/web, expected []");
     routes.privateDeployments = ["default/web"];
-    expect(said()).toBe("n1 has the private deployments [default/web], expected []");
+    expect(output()).toBe("n1 has the private deployments [default/web], expected []");
     routes.privateDeployments = [];
     routes.openNamespaces = ["shop"];
-    expect(said()).toMatch(/^open namespaces: \[shop\] on n1, \[\] on n/);
+    expect(output()).toMatch(/^open namespaces: \[shop\] on n1, \[\] on n/);
   });
 });
 
@@ -315,22 +315,22 @@ test("N1 and N2 detect an overlay that routes to replicas that are gone", async 
   for (const overlay of [undefined, clinging]) {
     await withFleet(overlay === undefined ? {} : { overlay }, async ({ world, ledger }) => {
       const network = new NetworkChecker(world);
-      const isWhole = (): boolean => difference(world, ledger, ["web"]) === undefined;
-      expect(await world.until(isWhole, 10_000)).toBe(true);
+      const isComplete = (): boolean => difference(world, ledger, ["web"]) === undefined;
+      expect(await world.until(isComplete, 10_000)).toBe(true);
       const { agent } = world.node(1);
       await world.settle(defined(agent, "an agent").network.resolve("web", "default"), 5_000);
       expect(networkDifference(world, ledger, ["web"])).toBeUndefined();
       world.powerOff(world.node(3));
-      for (let looks = 0; looks < 20; looks += 1) {
+      for (let polls = 0; polls < 20; polls += 1) {
         await world.run(250);
         network.check();
       }
       ledger.observe();
-      expect(await world.until(isWhole, 10_000)).toBe(true);
-      const said = [...network.violations, networkDifference(world, ledger, ["web"]) ?? ""].join("\n");
-      if (overlay === undefined) expect(said).toBe("");
+      expect(await world.until(isComplete, 10_000)).toBe(true);
+      const output = [...network.violations, networkDifference(world, ledger, ["web"]) ?? ""].join("\n");
+      if (overlay === undefined) expect(output).toBe("");
       else
-        expect(said).toMatch(
+        expect(output).toMatch(
           /N1: n1 routes default\/web to n3, which it considers dead[^]*\nn1 routes default\/web to \[/,
         );
     });

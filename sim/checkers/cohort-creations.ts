@@ -42,7 +42,7 @@ export interface WatchedFleet {
   };
 }
 
-interface Led {
+interface LeaderRecord {
   readonly deployment: string;
   /** When the cohort was last seen with a leader. */
   readonly at: number;
@@ -50,7 +50,7 @@ interface Led {
 
 export class CohortCreations {
   readonly #fleet: WatchedFleet;
-  readonly #led = new Map<GroupId, Led>();
+  readonly #leaders = new Map<GroupId, LeaderRecord>();
   readonly #knownAtCreation = new Map<GroupId, readonly GroupId[]>();
   #calmSince = 0;
   /** IDs of the nodes that were up at the last observation. */
@@ -66,10 +66,10 @@ export class CohortCreations {
     for (const { charter, isCurrentSteward } of this.#fleet.live.flatMap(
       ({ agent }) => agent?.cohorts() ?? [],
     ))
-      if (isCurrentSteward) this.#led.set(charter.group, { deployment: charter.deployment, at: now });
-    for (const [group, { deployment }] of this.#led) {
+      if (isCurrentSteward) this.#leaders.set(charter.group, { deployment: charter.deployment, at: now });
+    for (const [group, { deployment }] of this.#leaders) {
       if (this.#knownAtCreation.has(group)) continue;
-      const others = [...this.#led].filter(
+      const others = [...this.#leaders].filter(
         ([id, other]) =>
           id !== group && other.deployment === deployment && now - other.at <= observationGapMs,
       );

@@ -8,7 +8,7 @@ import { isSpent } from "../../src/core/cohort/run-once.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../../src/core/cohort/state.ts";
 import type { World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
-import type { NodeMarks } from "../../src/model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaints } from "../../src/model/fleet/labels-and-taints.ts";
 import { rankOf, type Place } from "../../src/model/scheduling/constraints.ts";
 import type { Resources } from "../../src/model/deployment/spec.ts";
 import { canOverlap, needsOf } from "../../src/model/deployment/template.ts";
@@ -80,9 +80,14 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
     const isKept = isOutdated && state.unplaced.key !== "";
     if (promise.phase !== "running" && promise.phase !== "completed" && !isKept)
       return `${at} is ${promise.phase}`;
-    const marks = world.live.find(({ id }) => id === promise.node)?.agent?.promiseTableSummary().site.marks;
+    const labelsAndTaints = world.live.find(({ id }) => id === promise.node)?.agent?.promiseTableSummary()
+      .site.labelsAndTaints;
     const isLeft = canOverlap(state.spec.template) && promise.phase === "running";
-    if (isLeft && isExcludedByLabels(marks, state.spec.place) && findNodeFor(world, state) !== undefined)
+    if (
+      isLeft &&
+      isExcludedByLabels(labelsAndTaints, state.spec.place) &&
+      findNodeFor(world, state) !== undefined
+    )
       return `${at} is on a node that its placement rules exclude`;
     if (isOutdated && !isKept && !isStopped) return `${at} is outdated`;
     served.add(promise.replica);
@@ -112,9 +117,9 @@ function hasFailed({ stage, phase, containers }: PromiseRecord): boolean {
 /** Checks that every live member of the cohort has the whole committed log. */
 function membersDifference(world: World, { group, spec }: CohortState): string | undefined {
   for (const node of world.live) {
-    const led = node.agent?.cohorts().find(({ id, isSteward }) => id === group && isSteward);
-    if (led === undefined) continue;
-    const { voters, learners, match, commitIndex } = led.status();
+    const leader = node.agent?.cohorts().find(({ id, isSteward }) => id === group && isSteward);
+    if (leader === undefined) continue;
+    const { voters, learners, match, commitIndex } = leader.status();
     for (const { id, name } of world.live)
       if ((voters.includes(id) || learners.includes(id)) && (match.get(id) ?? 0) < commitIndex)
         return `${spec.name}: ${name} has the log up to ${match.get(id) ?? 0} of ${commitIndex}`;
@@ -123,10 +128,10 @@ function membersDifference(world: World, { group, spec }: CohortState): string |
 }
 
 /** Returns whether a node's labels or taints exclude the placement. Storms use only the `disk` label. */
-function isExcludedByLabels(marks: NodeMarks | undefined, place: Place | undefined): boolean {
+function isExcludedByLabels(labelsAndTaints: LabelsAndTaints | undefined, place: Place | undefined): boolean {
   return (
-    marks?.taints.some((taint) => place?.tolerate?.includes(taint) !== true) === true ||
-    (marks?.labels["disk"] === "hdd" && place?.on?.includes("disk!=hdd") === true)
+    labelsAndTaints?.taints.some((taint) => place?.tolerate?.includes(taint) !== true) === true ||
+    (labelsAndTaints?.labels["disk"] === "hdd" && place?.on?.includes("disk!=hdd") === true)
   );
 }
 
@@ -138,7 +143,7 @@ function isExcluded(
   const apart = place?.on?.filter((one) => one.startsWith("runs!=")).map((one) => one.slice(6)) ?? [];
   const own = lines.filter((line) => line.deployment === deployment).length;
   return (
-    isExcludedByLabels(site.marks, place) ||
+    isExcludedByLabels(site.labelsAndTaints, place) ||
     own >= (place?.everywhere === true ? 1 : (place?.perNode ?? Infinity)) ||
     lines.some((line) => apart.includes(line.holder)) ||
     lines.some((line) => line.place?.on?.includes(`runs!=${namespace}/${name}`) === true)
@@ -147,13 +152,13 @@ function isExcluded(
 
 /** Returns a node's free capacity, plus that of lower-priority replicas that could be preempted. */
 function availableCapacity(promiseTable: PromiseTableSummary, place: Place | undefined): Resources {
-  const room = { ...freeOf(promiseTable) };
+  const capacity = { ...freeOf(promiseTable) };
   for (const line of promiseTable.lines) {
     if (line.isBound === true || rankOf(line.place) >= rankOf(place)) continue;
-    room.cpuMillis += line.resources.cpuMillis;
-    room.memoryBytes += line.resources.memoryBytes;
+    capacity.cpuMillis += line.resources.cpuMillis;
+    capacity.memoryBytes += line.resources.memoryBytes;
   }
-  return room;
+  return capacity;
 }
 
 /** Returns a node that could run one more replica. */
@@ -162,7 +167,7 @@ function findNodeFor(world: World, state: CohortState): string | undefined {
   for (const node of world.live) {
     const promiseTable = node.agent?.promiseTableSummary();
     if (promiseTable === undefined || isExcluded(promiseTable, state)) continue;
-    const room = availableCapacity(promiseTable, state.spec.place);
+    const capacity = availableCapacity(promiseTable, state.spec.place);
     const isTaken = ports.some(
       ({ published, protocol }) =>
         published !== undefined &&
@@ -172,7 +177,11 @@ function findNodeFor(world: World, state: CohortState): string | undefined {
             line.ports.some((own) => own.published === published && own.protocol === protocol),
         ),
     );
-    if (!isTaken && room.cpuMillis >= resources.cpuMillis && room.memoryBytes >= resources.memoryBytes)
+    if (
+      !isTaken &&
+      capacity.cpuMillis >= resources.cpuMillis &&
+      capacity.memoryBytes >= resources.memoryBytes
+    )
       return node.name;
   }
   return undefined;
@@ -207,16 +216,18 @@ function containersDifference(
 
 /** Returns a fingerprint that changes with any activity: log positions, containers and promise tables. */
 export function activity(world: World): string {
-  const marks: string[] = [];
+  const labelsAndTaints: string[] = [];
   for (const node of world.live) {
     // Skip deleted cohorts, which linger for their members and then disappear.
     for (const group of node.agent?.cohorts() ?? [])
-      if (group.state?.status === "active") marks.push(`${node.name} ${group.id} ${group.state.index}`);
-    for (const { spec, status } of node.machine.all()) marks.push(`${node.name} ${spec.id} ${status.phase}`);
+      if (group.state?.status === "active")
+        labelsAndTaints.push(`${node.name} ${group.id} ${group.state.index}`);
+    for (const { spec, status } of node.machine.all())
+      labelsAndTaints.push(`${node.name} ${spec.id} ${status.phase}`);
     for (const { promise } of node.agent?.promiseTableSummary().lines ?? [])
-      marks.push(`${node.name} ${promise}`);
+      labelsAndTaints.push(`${node.name} ${promise}`);
   }
-  return marks.sort().join("\n");
+  return labelsAndTaints.sort().join("\n");
 }
 
 /**

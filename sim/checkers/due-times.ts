@@ -29,7 +29,7 @@ export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
   readonly fates: readonly DueTimeOutcome[];
 } {
   const faults: string[] = [];
-  const fault = (dueMs: number, words: string) => faults.push(`${new Date(dueMs).toISOString()}: ${words}`);
+  const fault = (dueMs: number, text: string) => faults.push(`${new Date(dueMs).toISOString()}: ${text}`);
   const fates = dueTimes.map((dueMs): DueTimeOutcome => {
     const listed = runs.filter((run) => run.dueMs <= dueMs && dueMs <= (run.untilMs ?? run.dueMs));
     const real = listed.filter((run) => !isPlaceholder(run));
@@ -46,9 +46,9 @@ export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
     else if (times > Math.max(real.length, doubted))
       fault(dueMs, `started ${times} times, listed ${real.length}`);
     // For a run that did not succeed, the start of the last try may be unreported.
-    const told = real.reduce((sum, run) => sum + run.tries + (run.result === "ok" ? 0 : 1), doubted);
-    if (times < tries.length && real.length >= times && tries.length > told)
-      fault(dueMs, `${tries.length} tries, listed ${told}`);
+    const recordedTries = real.reduce((sum, run) => sum + run.tries + (run.result === "ok" ? 0 : 1), doubted);
+    if (times < tries.length && real.length >= times && tries.length > recordedTries)
+      fault(dueMs, `${tries.length} tries, listed ${recordedTries}`);
     if (times === 0 && real.some(({ result }) => result === "ok"))
       fault(dueMs, "listed as ok, but never started");
     if (times > 0) return times > 1 ? "twice" : "once";

@@ -17,7 +17,7 @@ const specs: readonly Omit<DeploymentSpec, "namespace">[] = [
   { name: "each", replicas: 1, template, place: { everywhere: true } },
   { name: "pinned", replicas: 1, template, place: { on: ["node=n2"] } },
 ];
-const answerMs = 10_000;
+const responseTimeoutMs = 10_000;
 const startMs = 2_000;
 
 export class InPlaceChecker {
@@ -35,12 +35,12 @@ export class InPlaceChecker {
     const { deployments } = defined(world.node(1).agent, "an agent");
     for (const spec of specs) {
       const options = { requestId: spec.name, createOnly: true };
-      const answer = await world.settle(
+      const response = await world.settle(
         deployments.declare({ ...spec, namespace: "default" }, options),
-        answerMs,
+        responseTimeoutMs,
       );
-      if (answer?.ok !== true)
-        this.violations.push(`P1: ${spec.name} was refused: ${JSON.stringify(answer)}`);
+      if (response?.ok !== true)
+        this.violations.push(`P1: ${spec.name} was refused: ${JSON.stringify(response)}`);
     }
     await world.run(startMs);
     this.#running = this.#scan();

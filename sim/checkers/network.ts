@@ -48,10 +48,10 @@ function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly str
       .flatMap(({ id, name: other, status }) => (status === "dead" ? [[id, other] as const] : [])),
   );
   // Skip services without endpoint updates since the agent started. They keep the previous agent's routes.
-  const told = [...routes.services.values()].filter(
+  const advertised = [...routes.services.values()].filter(
     ({ deployment }) => agent.following.current(deployment)?.endpoints !== undefined,
   );
-  return told.flatMap((service) =>
+  return advertised.flatMap((service) =>
     service.replicas.flatMap(({ node }) => {
       const other = dead.get(node);
       return other === undefined
@@ -83,8 +83,9 @@ export function networkDifference(
     .toSorted()
     .join();
   for (const { name, routes } of world.live) {
-    const told = routes.privateDeployments.join();
-    if (told !== hidden) return `${name} has the private deployments [${told}], expected [${hidden}]`;
+    const advertised = routes.privateDeployments.join();
+    if (advertised !== hidden)
+      return `${name} has the private deployments [${advertised}], expected [${hidden}]`;
   }
   if (open.size > 1)
     return `open namespaces: ${Array.from(open, ([some, name]) => `[${some}] on ${name}`).join(", ")}`;

@@ -22,7 +22,7 @@ export class WatchClient {
   /** Undefined until the current node has sent `synced`. */
   unsure: readonly string[] | undefined;
   node: SimulatedNode | undefined;
-  heardAt = 0;
+  receivedAt = 0;
   /** Delay between two batches. */
   slowMs = 0;
   /** Called before each line is processed. */
@@ -44,7 +44,7 @@ export class WatchClient {
     const deployment = Object.fromEntries([...this.states].map(([name, { version }]) => [name, version]));
     const have = isResumed ? { have: { deployment, event: Object.fromEntries(this.#bookmarks) } } : {};
     const opened = defined(node.agent, "an agent").watch.open({ ...this.#query, ...have, signal });
-    [this.node, this.unsure, this.heardAt] = [node, undefined, this.#world.clock.now()];
+    [this.node, this.unsure, this.receivedAt] = [node, undefined, this.#world.clock.now()];
     // The stream fails when its node shuts down. The client then receives nothing more.
     if (opened.ok) this.#read(opened.value, signal).catch(() => undefined);
     return this;
@@ -64,7 +64,7 @@ export class WatchClient {
 
   #handleLine(line: WatchLine): void {
     this.onLine(line);
-    this.heardAt = this.#world.clock.now();
+    this.receivedAt = this.#world.clock.now();
     if (!("beat" in line)) this.lines.push(line);
     if ("synced" in line) {
       const { tail: _tail, ...query } = this.#query;
@@ -99,8 +99,12 @@ export function labelOf({
 
 /** Returns the leader's state of each existing deployment. */
 export function leaderStates(world: World): ReadonlyMap<string, CohortState> {
-  const led = world.live.flatMap(({ agent }) => agent?.cohorts().filter((one) => one.isCurrentSteward) ?? []);
-  const living = led.flatMap(({ state }) => (state === undefined || state.status === "deleted" ? [] : state));
+  const leading = world.live.flatMap(
+    ({ agent }) => agent?.cohorts().filter((one) => one.isCurrentSteward) ?? [],
+  );
+  const living = leading.flatMap(({ state }) =>
+    state === undefined || state.status === "deleted" ? [] : state,
+  );
   return new Map(living.map((state) => [deploymentName(state.spec), state]));
 }
 
@@ -140,7 +144,7 @@ export class WatchChecker {
   act(): void {
     const { live, clock } = this.#world;
     for (const [at, follower] of this.#followers.entries()) {
-      const isSilent = follower.node === undefined || clock.now() - follower.heardAt > watchSilenceMs;
+      const isSilent = follower.node === undefined || clock.now() - follower.receivedAt > watchSilenceMs;
       const next = live[this.#rng.int(Math.max(1, live.length))];
       if (next?.life.isStopped === false && (isSilent || (at > 0 && this.#rng.int(8) === 0)))
         follower.moveTo(next);
@@ -152,7 +156,7 @@ export class WatchChecker {
     const world = this.#world;
     const differences = (): readonly string[] => {
       for (const follower of this.#followers)
-        if (world.clock.now() - follower.heardAt > watchSilenceMs)
+        if (world.clock.now() - follower.receivedAt > watchSilenceMs)
           follower.moveTo(defined(world.live[0], "a node"));
       return this.#followers.flatMap((follower) => this.#differences(follower));
     };
@@ -170,12 +174,12 @@ export class WatchChecker {
   }
 
   #differences({ states, events, unsure, missed }: WatchClient): readonly string[] {
-    const led = leaderStates(this.#world);
+    const leading = leaderStates(this.#world);
     const found = [...states.keys()]
-      .filter((name) => !led.has(name))
+      .filter((name) => !leading.has(name))
       .map((name) => `W1: a client still has the deleted ${name}`);
     if (unsure?.length !== 0) found.push(`W1: unsure of ${unsure?.join() ?? "all"}`);
-    for (const [name, state] of led) {
+    for (const [name, state] of leading) {
       const { version = "", is } = states.get(name) ?? {};
       const promises = [...state.promises.values()].filter(({ stage }) => stage !== "broken");
       const shown = is?.replicas.filter(({ phase }) => phase !== "broken").map(({ promise }) => promise);
@@ -189,19 +193,19 @@ export class WatchChecker {
             .toSorted()
             .join();
       if (!isSame) found.push(`W1: ${name} is ${version}, not ${state.group} at ${state.index}`);
-      const told = new Set(events.get(name)?.map(labelOf));
+      const reported = new Set(events.get(name)?.map(labelOf));
       // Skip the first event, which a cohort that is recovered from its directory record synthesizes.
-      const lacked = state.history.slice(1).find((event) => !told.has(labelOf(event)));
+      const lacked = state.history.slice(1).find((event) => !reported.has(labelOf(event)));
       if (lacked !== undefined)
         found.push(`W5: ${name} lacks ${labelOf(lacked)} (missed: ${missed.has(name)})`);
     }
-    return found.map((words) => `watch ${words}`);
+    return found.map((text) => `watch ${text}`);
   }
 
   #check({ states }: WatchClient, line: WatchLine): void {
     this.#note();
-    const breach = (words: string): void =>
-      void this.violations.push(`watch ${words}: ${JSON.stringify(line).slice(0, 100)}`);
+    const breach = (text: string): void =>
+      void this.violations.push(`watch ${text}: ${JSON.stringify(line).slice(0, 100)}`);
     if ("missed" in line && !this.#deleted.has(line.event) && this.#lineages.get(line.event)?.size === 1)
       breach("W5: events of a short history are reported as missed");
     if (!("deployment" in line)) return;

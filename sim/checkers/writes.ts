@@ -13,7 +13,7 @@ interface Write {
   readonly name: string;
   readonly what: string;
   readonly sentAt: number;
-  answeredAt?: number;
+  respondedAt?: number;
   /** For an acknowledged write: its position in the log. */
   index?: number;
   epoch?: number;
@@ -25,7 +25,7 @@ interface Read {
   readonly group: GroupId;
   readonly epoch: number;
   readonly index: number;
-  readonly askedAt: number;
+  readonly requestedAt: number;
 }
 
 /** The latest state of a cohort ever seen on any member. */
@@ -77,12 +77,12 @@ export class WriteLedger {
     });
   }
 
-  acknowledged(requestId: string, answer: { readonly index: number; readonly epoch: number }): void {
+  acknowledged(requestId: string, response: { readonly index: number; readonly epoch: number }): void {
     const write = this.#writes.get(requestId);
     if (write === undefined) return;
-    write.answeredAt = this.#world.clock.now();
-    write.index = answer.index;
-    write.epoch = answer.epoch;
+    write.respondedAt = this.#world.clock.now();
+    write.index = response.index;
+    write.epoch = response.epoch;
     this.observe();
   }
 
@@ -99,8 +99,8 @@ export class WriteLedger {
     const holders = [...this.#seen].filter(([, { requests }]) => requests.has(write.requestId));
     const atIndex = holders.filter(([, { requests }]) => requests.get(write.requestId) === index);
     // Fall back to any epoch, because a cohort that has since won against others has a later one.
-    const told = atIndex.find(([, { state }]) => state.epoch === epoch) ?? atIndex[0];
-    const group = (told ?? holders[0])?.[0];
+    const matching = atIndex.find(([, { state }]) => state.epoch === epoch) ?? atIndex[0];
+    const group = (matching ?? holders[0])?.[0];
     if (group !== undefined) write.group = group;
   }
 
@@ -120,15 +120,15 @@ export class WriteLedger {
         if (seen.state.index >= state.index && seen.requests.size > 0) continue;
         seen.state = state;
         seen.charter = charter;
-        for (const [id, answer] of state.requests) {
-          if (!answer.ok) continue;
+        for (const [id, response] of state.requests) {
+          if (!response.ok) continue;
           const known = seen.requests.get(id);
-          if (known !== undefined && known !== answer.value.index)
+          if (known !== undefined && known !== response.value.index)
             this.violations.push(
-              `X1: ${id} moved from ${known} to ${answer.value.index} in ${charter.group}`,
+              `X1: ${id} moved from ${known} to ${response.value.index} in ${charter.group}`,
             );
-          seen.requests.set(id, answer.value.index);
-          if (answer.value.index === state.index) seen.versions.set(id, state.specVersion);
+          seen.requests.set(id, response.value.index);
+          if (response.value.index === state.index) seen.versions.set(id, state.specVersion);
         }
       }
     }
@@ -136,12 +136,13 @@ export class WriteLedger {
 
   /** Returns the state of a deployment's active cohort, or undefined if there is none. */
   activeCohort(name: string): CohortState | undefined {
-    const led: { readonly charter: Charter; readonly state: CohortState }[] = [];
+    const leading: { readonly charter: Charter; readonly state: CohortState }[] = [];
     for (const node of this.#world.live)
       for (const { charter, state, isSteward } of node.agent?.cohorts() ?? [])
-        if (isSteward && state?.spec.name === name && state.status === "active") led.push({ charter, state });
-    led.sort((a, b) => compareCharters(b.charter, a.charter));
-    return led[0]?.state;
+        if (isSteward && state?.spec.name === name && state.status === "active")
+          leading.push({ charter, state });
+    leading.sort((a, b) => compareCharters(b.charter, a.charter));
+    return leading[0]?.state;
   }
 
   /** Returns the cohorts of a deployment that some member still considers active, including deposed ones. */
@@ -161,7 +162,7 @@ export class WriteLedger {
 
   #checkFinal(name: string): void {
     const acknowledged = [...this.#writes.values()].filter(
-      (write) => write.name === name && write.answeredAt !== undefined,
+      (write) => write.name === name && write.respondedAt !== undefined,
     );
     for (const write of acknowledged) this.#locate(write);
     const activeCohort = this.activeCohort(name);
@@ -177,35 +178,36 @@ export class WriteLedger {
 
   #checkWrite(write: Write, activeCohort: CohortState | undefined): void {
     const { requestId, group, index = 0, epoch = 0 } = write;
-    const told = `${requestId} (${write.what}), acknowledged at ${write.answeredAt?.toFixed(0)} ms,`;
+    const matching = `${requestId} (${write.what}), acknowledged at ${write.respondedAt?.toFixed(0)} ms,`;
     if (group === undefined) {
       // The cohort may have been deposed before it was observed. That can only happen to one of two
       // concurrent creations.
       const isTie = (activeCohort === undefined || activeCohort.epoch >= epoch) && index === 1;
-      if (!isTie || !this.canTie) this.violations.push(`X1: ${told} is in no log`);
+      if (!isTie || !this.canTie) this.violations.push(`X1: ${matching} is in no log`);
       return;
     }
     const at =
       activeCohort?.group === group
         ? indexIn(activeCohort, requestId)
         : this.#seen.get(group)?.requests.get(requestId);
-    if (at !== index) this.violations.push(`X1: ${told} should be at ${index} but is at ${at ?? "no index"}`);
+    if (at !== index)
+      this.violations.push(`X1: ${matching} should be at ${index} but is at ${at ?? "no index"}`);
   }
 
   /** Returns the highest-ranking cohort that acknowledged a write. The cohort may have been deleted since. */
   #lastOf(acknowledged: readonly Write[]): CohortState | undefined {
-    const told = acknowledged.flatMap(({ group }) =>
+    const matching = acknowledged.flatMap(({ group }) =>
       group === undefined ? [] : (this.#seen.get(group) ?? []),
     );
     // Derive the record from the current state, not from the one at join time: a cohort that won against
     // others has a later epoch.
     const charterOf = ({ state }: Seen): Charter => charterWithDeclaration(state);
-    return told.toSorted((a, b) => compareCharters(charterOf(b), charterOf(a)))[0]?.state;
+    return matching.toSorted((a, b) => compareCharters(charterOf(b), charterOf(a)))[0]?.state;
   }
 
   #checkSuccession({ requestId, what, name, group, epoch = 0 }: Write, last: CohortState): void {
     if (group === undefined || last.group === group) return;
-    const told = `${requestId} (${what}) was acknowledged by ${group} and`;
+    const matching = `${requestId} (${what}) was acknowledged by ${group} and`;
     const known = this.#knownOf(last, group);
     if (known !== undefined) {
       const version = this.#seen.get(group)?.versions.get(requestId) ?? 0;
@@ -213,15 +215,15 @@ export class WriteLedger {
       const isLost = this.#world.nodes.some(({ isGone }) => isGone);
       if (version > known && !isLost && !this.#isVoidedByDeletion(group, last))
         this.violations.push(
-          `X6: ${told} lost to ${last.group}, which knows ${known} of ${version} versions`,
+          `X6: ${matching} lost to ${last.group}, which knows ${known} of ${version} versions`,
         );
       return;
     }
     if (last.epoch > epoch) {
       if (!this.#mayBeDeleted(name, group))
-        this.violations.push(`X3: ${told} lost to ${last.group} without a deletion`);
+        this.violations.push(`X3: ${matching} lost to ${last.group} without a deletion`);
     } else if (!this.canTie || this.#beginnings.couldHaveKnown(last.group, group)) {
-      this.violations.push(`X4: ${told} lost to ${last.group}, created at the same time`);
+      this.violations.push(`X4: ${matching} lost to ${last.group}, created at the same time`);
     }
   }
 
@@ -251,7 +253,7 @@ export class WriteLedger {
     for (const first of acknowledged)
       for (const second of acknowledged) {
         if (first.group === undefined || first.group !== second.group) continue;
-        const isLater = (first.answeredAt ?? Infinity) < second.sentAt;
+        const isLater = (first.respondedAt ?? Infinity) < second.sentAt;
         if (isLater && (first.index ?? 0) >= (second.index ?? 0))
           this.violations.push(
             `X2: ${second.requestId} at ${second.index} was sent after ${first.requestId} at ${first.index} was acknowledged`,
@@ -260,11 +262,14 @@ export class WriteLedger {
   }
 
   #checkReads(acknowledged: readonly Write[]): void {
-    for (const { requestId, group, epoch, index = 0, answeredAt = Infinity } of acknowledged) {
+    for (const { requestId, group, epoch, index = 0, respondedAt = Infinity } of acknowledged) {
       // Compare epochs too, because a late acknowledgement has an index from the lineage before the recovery.
       const stale = this.#reads.find(
         (read) =>
-          read.group === group && read.epoch === epoch && read.askedAt >= answeredAt && read.index < index,
+          read.group === group &&
+          read.epoch === epoch &&
+          read.requestedAt >= respondedAt &&
+          read.index < index,
       );
       if (stale !== undefined)
         this.violations.push(
@@ -279,10 +284,10 @@ export class WriteLedger {
    */
   #checkDeletion(name: string, acknowledged: readonly Write[]): void {
     // Ignore cohorts from failed creations, which no user was told about.
-    const isTold = (group: GroupId): boolean => acknowledged.some((write) => write.group === group);
+    const isAcknowledged = (group: GroupId): boolean => acknowledged.some((write) => write.group === group);
     const groups = [...this.#seen.values()].filter(
       ({ charter, state }) =>
-        state.spec.name === name && (state.status !== "active" || isTold(charter.group)),
+        state.spec.name === name && (state.status !== "active" || isAcknowledged(charter.group)),
     );
     // A cohort that was recovered from a lineage deleted elsewhere is gone as well.
     const declared = ({ state: { group, relations } }: Seen): number =>
@@ -298,8 +303,8 @@ export class WriteLedger {
   #mayBeDeleted(name: string, group: GroupId): boolean {
     if (this.#seen.get(group)?.state.status !== "active") return true;
     // The members that know of the deletion may not have been observed since, or it may be in a lost lineage.
-    const wasAsked = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
-    return this.canTie && wasAsked;
+    const wasRequested = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
+    return this.canTie && wasRequested;
   }
 }
 
@@ -315,6 +320,6 @@ function knownOf({ relations }: CohortState, group: GroupId): number | undefined
 }
 
 function indexIn(state: CohortState, requestId: string): number | undefined {
-  const answer = state.requests.get(requestId);
-  return answer?.ok === true ? answer.value.index : undefined;
+  const response = state.requests.get(requestId);
+  return response?.ok === true ? response.value.index : undefined;
 }

@@ -22,11 +22,11 @@ async function withFleet(seed: number, play: (world: World) => Promise<void>, no
 
 async function declared(world: World): Promise<void> {
   const founder = defined(world.node(1).agent, "the bootstrap node's agent");
-  const answer = await world.settle(
+  const response = await world.settle(
     founder.deployments.declare(spec, { requestId: "r1", createOnly: true }),
     5_000,
   );
-  expect(answer?.ok).toBe(true);
+  expect(response?.ok).toBe(true);
 }
 
 test("if the bootstrap node loses power right after it responds, the other nodes have the deployment and run all replicas", async () => {
@@ -35,8 +35,8 @@ test("if the bootstrap node loses power right after it responds, the other nodes
       await declared(world);
       await world.run(createRng(seed).int(260));
       world.powerOff(world.node(1));
-      const isWhole = (): boolean => world.running().length === 3 && world.live.length === 2;
-      expect(await world.until(isWhole, 10_000)).toBe(true);
+      const isComplete = (): boolean => world.running().length === 3 && world.live.length === 2;
+      expect(await world.until(isComplete, 10_000)).toBe(true);
       const witness = defined(world.node(2).agent, "a witness");
       expect(await world.settle(witness.deployments.scale(key, 1, { requestId: "r2" }), 5_000)).toMatchObject(
         {
@@ -87,24 +87,24 @@ test("the first replicas start without waiting for the cohort to be created", as
   });
 });
 
-const isFounded = ({ disk }: SimulatedNode): boolean => (disk.records.get("snapshots")?.size ?? 0) > 0;
+const isNewlyCreated = ({ disk }: SimulatedNode): boolean => (disk.records.get("snapshots")?.size ?? 0) > 0;
 
 /**
  * Starts a creation, and returns once another node has it on disk, usually before the bootstrap node knows
  * that.
  */
-async function beginFounding(world: World, founder: SimulatedNode): Promise<void> {
+async function beginBootstrap(world: World, founder: SimulatedNode): Promise<void> {
   const declared = founder.agent?.deployments.declare(spec, { requestId: "r1", createOnly: true });
   declared?.catch(() => undefined);
   const others = world.nodes.filter((node) => node !== founder);
-  expect(await world.until(() => others.some(isFounded), 1_000, 0.05)).toBe(true);
+  expect(await world.until(() => others.some(isNewlyCreated), 1_000, 0.05)).toBe(true);
 }
 
 async function accept(world: World, requestId: string): Promise<void> {
   const agent = defined(world.live[0]?.agent, "one that is left");
   const one = { ...spec, replicas: 1 };
-  const answer = await world.settle(agent.deployments.declare(one, { requestId, createOnly: true }), 8_000);
-  expect(answer).toMatchObject({ ok: true });
+  const response = await world.settle(agent.deployments.declare(one, { requestId, createOnly: true }), 8_000);
+  expect(response).toMatchObject({ ok: true });
 }
 
 function expectOnly(world: World, requestId: string): void {
@@ -117,10 +117,10 @@ function expectOnly(world: World, requestId: string): void {
 test("an unacknowledged creation yields to a deployment that was accepted later", async () => {
   const play = async (world: World): Promise<void> => {
     const founder = world.node(1);
-    await beginFounding(world, founder);
+    await beginBootstrap(world, founder);
     world.powerOff(founder);
     await world.run(5);
-    const voters = world.nodes.filter(isFounded);
+    const voters = world.nodes.filter(isNewlyCreated);
     expect(voters.length).toBeGreaterThanOrEqual(2);
     for (const node of voters) if (node.isPowered) world.powerOff(node);
     // By then the other nodes have detected the failures.
@@ -137,7 +137,7 @@ test("an unacknowledged creation yields to a deployment that was accepted later"
 test("the only voter of an unacknowledged creation looks for its fleet before it resumes the cohort", async () => {
   const play = async (world: World): Promise<void> => {
     const [voter, founder] = world.nodes.toSorted((a, b) => (a.id < b.id ? -1 : 1));
-    await beginFounding(world, defined(founder, "the bootstrap node"));
+    await beginBootstrap(world, defined(founder, "the bootstrap node"));
     world.powerOff(defined(voter, "the only voter"));
     await world.run(12_000);
     await accept(world, "r2");
@@ -152,10 +152,10 @@ test("the only voter of an unacknowledged creation looks for its fleet before it
 test("a leader that is waiting for the directory is not mistaken for one whose directory record was lost", async () => {
   const play = async (world: World, seed: number): Promise<void> => {
     const founder = world.node(1);
-    await beginFounding(world, founder);
+    await beginBootstrap(world, founder);
     world.powerOff(founder);
     await world.run(5);
-    const voters = world.nodes.filter((node) => node !== founder && isFounded(node));
+    const voters = world.nodes.filter((node) => node !== founder && isNewlyCreated(node));
     for (const node of voters) world.powerOff(node);
     await world.run(4_000);
     await accept(world, "r2");
@@ -185,8 +185,8 @@ test("a node that is leaving its fleet gets no vote in a new cohort", async () =
     const leaving = world.node(3);
     world.leave(leaving);
     await world.run(100);
-    const sponsor = defined(world.node(1).agent, "the bootstrap node's agent");
-    const declaring = sponsor.deployments.declare(
+    const bootstrapNode = defined(world.node(1).agent, "the bootstrap node's agent");
+    const declaring = bootstrapNode.deployments.declare(
       { ...spec, name: "late" },
       { requestId: "r2", createOnly: true },
     );

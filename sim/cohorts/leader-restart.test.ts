@@ -37,24 +37,24 @@ async function written(seed: number, more: number, write = scale) {
     );
     const [asked, ...others] = world.live.filter((node) => node !== steward);
     for (const node of [steward, ...others.slice(0, more)]) world.killAgent(node);
-    const askedAt = world.clock.now();
-    const answer = write(at(defined(asked, "another node"))).then((outcome) => ({
+    const requestedAt = world.clock.now();
+    const response = write(at(defined(asked, "another node"))).then((outcome) => ({
       outcome,
-      tookMs: world.clock.now() - askedAt,
+      tookMs: world.clock.now() - requestedAt,
     }));
     await world.run(1_500);
     if (more === 0) await world.startAgent(steward);
-    return defined(await world.settle(answer, 10_000), "an answer");
+    return defined(await world.settle(response, 10_000), "an answer");
   } finally {
     await world.close();
   }
 }
 
 test("a write waits for the election, even if that takes over two seconds", async () => {
-  const answers = [];
-  for (let seed = 1; seed <= 30; seed++) answers.push(await written(seed, 0));
-  expect(answers.filter(({ outcome }) => !outcome.ok)).toEqual([]);
-  expect(Math.max(...answers.map(({ tookMs }) => tookMs))).toBeGreaterThan(1_950);
+  const responses = [];
+  for (let seed = 1; seed <= 30; seed++) responses.push(await written(seed, 0));
+  expect(responses.filter(({ outcome }) => !outcome.ok)).toEqual([]);
+  expect(Math.max(...responses.map(({ tookMs }) => tookMs))).toBeGreaterThan(1_950);
 });
 
 test("a declaration that first reads a secret from the leader also waits for the election", async () => {

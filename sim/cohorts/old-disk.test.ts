@@ -17,7 +17,7 @@ const isSteward = ({ agent }: SimulatedNode): boolean =>
 test.each(seeds(2, 6))(
   "seed %d: a voter that lost entries catches up, and the cohort then survives the loss of another node",
   async (seed) => {
-    const said: string[] = [];
+    const output: string[] = [];
     const log = seed % 2 === 0 ? logDefaults : { entriesPerSnapshot: 4, tailEntries: 1 };
     const world = new World({
       seed,
@@ -25,7 +25,7 @@ test.each(seeds(2, 6))(
       link: lanLink,
       runtimeFailures: 0,
       log,
-      trace: (line) => said.push(line),
+      trace: (line) => output.push(line),
     });
     try {
       await world.boot();
@@ -54,7 +54,7 @@ test.each(seeds(2, 6))(
       const cohort = async () =>
         world.settle(defined(steward.agent, "its agent").deployments.cohort(key), 5_000);
       expect(await cohort()).toMatchObject({ ok: true, value: { tolerates: 1 } });
-      expect(said.filter((line) => line.includes(`${victim.name} warn`)).join("\n")).toContain(
+      expect(output.filter((line) => line.includes(`${victim.name} warn`)).join("\n")).toContain(
         "older than the log entries that this node acknowledged",
       );
       world.powerOff(defined(other, "another voter"));
@@ -70,9 +70,9 @@ test.each(seeds(2, 6))(
 test.each(seeds(2, 4))(
   "seed %d: after the only voter loses entries, the other node follows it again",
   async (seed) => {
-    const said: string[] = [];
+    const output: string[] = [];
     const log = seed % 2 === 0 ? logDefaults : { entriesPerSnapshot: 4, tailEntries: 1 };
-    const trace = (line: string): number => said.push(line);
+    const trace = (line: string): number => output.push(line);
     const world = new World({ seed, nodes: 2, link: lanLink, runtimeFailures: 0, log, trace });
     try {
       await world.boot();
@@ -98,7 +98,7 @@ test.each(seeds(2, 4))(
       const states = world.live.map(({ agent }) => agent?.cohorts()[0]?.state);
       expect(states.map((state) => state?.spec.replicas)).toEqual([6, 6]);
       expect(states[0]?.history).toEqual(defined(states[1], "the learner's state").history);
-      expect(said.some((line) => line.includes("changes accepted after that point are lost"))).toBe(true);
+      expect(output.some((line) => line.includes("changes accepted after that point are lost"))).toBe(true);
       expect(world.failures).toEqual([]);
     } finally {
       await world.close();
@@ -128,9 +128,9 @@ test.each([2, 3, 5])(
       }
       await world.run(1_000);
       for (const node of set) await world.startAgent(node);
-      const isWhole = (): boolean => new Set(world.running().map(({ replica }) => replica)).size === 3;
+      const isComplete = (): boolean => new Set(world.running().map(({ replica }) => replica)).size === 3;
       await world.run(15_000);
-      expect(await world.until(isWhole, 30_000)).toBe(true);
+      expect(await world.until(isComplete, 30_000)).toBe(true);
       const other = defined(set[0]?.agent, "an agent");
       const scaled = await world.settle(other.deployments.scale(key, 4, { requestId: "r2" }), 10_000);
       expect(scaled).toMatchObject({ ok: true });
@@ -166,7 +166,7 @@ const weights = {
 test.each([1, 2, 3, 5, 6, 7, 9, 10].slice(0, rounds(3, 8)))(
   "seed %d: no write is lost when disks are rolled back while users write",
   async (seed) => {
-    const { problems, faults } = await storm({ seed, profile: { weights, nodes: 4, deadlyAnswers: 0 } });
+    const { problems, faults } = await storm({ seed, profile: { weights, nodes: 4, killOnAckRate: 0 } });
     expect(problems).toEqual([]);
     expect(faults).toBeGreaterThan(0);
   },
@@ -181,8 +181,8 @@ test("replicas restart when their node returns with an older disk before its abs
     const { deployments } = defined(world.node(1).agent, "the bootstrap node's agent");
     const spec = { ...key, replicas: 8, template: templateOf("web", 0), place: { perNode: 1 } };
     await world.settle(deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
-    const isWhole = (): boolean => world.running().length === 8;
-    expect(await world.until(isWhole, 10_000)).toBe(true);
+    const isComplete = (): boolean => world.running().length === 8;
+    expect(await world.until(isComplete, 10_000)).toBe(true);
     await world.run(5_000);
     // Pick a node outside the cohort, because the leader would detect a member's data loss immediately.
     const holder = defined(
@@ -192,8 +192,8 @@ test("replicas restart when their node returns with an older disk before its abs
     world.powerOff(holder);
     holder.disk.restore(defined(images.get(holder), "its disk"));
     await world.startAgent(holder);
-    expect(isWhole()).toBe(false);
-    expect(await world.until(isWhole, 15_000)).toBe(true);
+    expect(isComplete()).toBe(false);
+    expect(await world.until(isComplete, 15_000)).toBe(true);
     expect(world.failures).toEqual([]);
   } finally {
     await world.close();

@@ -14,8 +14,8 @@ test.each(seeds(1, 2))(
     try {
       await world.boot();
       const spec = { ...key, replicas: 1, template: singleContainer({ image: "web" }) };
-      const founded = world.node(1).agent?.deployments.declare(spec, { requestId: "r1", createOnly: true });
-      expect((await world.settle(founded ?? Promise.reject(new Error("no agent")), 5_000))?.ok).toBe(true);
+      const created = world.node(1).agent?.deployments.declare(spec, { requestId: "r1", createOnly: true });
+      expect((await world.settle(created ?? Promise.reject(new Error("no agent")), 5_000))?.ok).toBe(true);
       const scaled = world.node(2).agent?.deployments.scale(key, 3, { requestId: "r2" });
       expect((await world.settle(scaled ?? Promise.reject(new Error("no agent")), 5_000))?.ok).toBe(true);
       for (const node of world.nodes) world.killAgent(node);
@@ -45,8 +45,8 @@ test.each(seeds(1, 3))(
       await world.boot();
       const spec = { ...key, replicas: 3, template: singleContainer({ image: "web" }) };
       const { deployments } = defined(world.node(1).agent, "an agent");
-      const founded = deployments.declare(spec, { requestId: "r1", createOnly: true });
-      expect((await world.settle(founded, 5_000))?.ok).toBe(true);
+      const created = deployments.declare(spec, { requestId: "r1", createOnly: true });
+      expect((await world.settle(created, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
       await world.run(1_000);
       for (const node of world.nodes) world.powerOff(node);

@@ -40,24 +40,24 @@ class Fleet {
         : what === "delete"
           ? deployments.delete(key, { requestId })
           : deployments.scale(key, what, { requestId });
-    const answer = await this.world.settle(asked, 20_000);
-    assert(answer?.ok === true, `refused: ${JSON.stringify(answer)}`);
+    const response = await this.world.settle(asked, 20_000);
+    assert(response?.ok === true, `refused: ${JSON.stringify(response)}`);
   }
 
   async view(by = this.world.live[0]): Promise<DeploymentView | undefined> {
-    const answer = await this.world.settle(defined(by?.agent, "an agent").deployments.inspect(key), 10_000);
-    return answer?.ok === true ? answer.value : undefined;
+    const response = await this.world.settle(defined(by?.agent, "an agent").deployments.inspect(key), 10_000);
+    return response?.ok === true ? response.value : undefined;
   }
 
   async history(): Promise<readonly HistoryEvent[]> {
     const { deployments } = defined(this.world.live[0]?.agent, "an agent");
     const read = async (): Promise<readonly HistoryEvent[]> => {
-      const answer = await deployments.events(key, {
+      const response = await deployments.events(key, {
         follow: false,
         sinceIndex: 0,
         signal: new AbortController().signal,
       });
-      return answer.ok ? Array.fromAsync(answer.value) : [];
+      return response.ok ? Array.fromAsync(response.value) : [];
     };
     return defined(await this.world.settle(read(), 10_000), "a history");
   }
@@ -65,7 +65,7 @@ class Fleet {
   /** Waits until exactly `replicas` replicas run, one per slot. */
   async whole(replicas: number, limitMs: number): Promise<number> {
     const from = this.world.clock.now();
-    const isWhole = (): boolean => {
+    const isComplete = (): boolean => {
       const slots = this.world.running().map(({ replica }) => replica);
       return slots.length === replicas && new Set(slots).size === replicas;
     };
@@ -74,7 +74,7 @@ class Fleet {
         .running()
         .map((one) => `${one.replica}@${one.node.name}`)
         .join();
-    assert(await this.world.until(isWhole, limitMs), `${replicas} replicas, and there are ${slots()}`);
+    assert(await this.world.until(isComplete, limitMs), `${replicas} replicas, and there are ${slots()}`);
     return this.world.clock.now() - from;
   }
 
@@ -420,8 +420,8 @@ test("a partitioned node reports no-quorum for an unknown deployment, and the ma
   await inFleet(5, async ({ world }) => {
     const codeAt = async (node: number): Promise<string | undefined> => {
       const { deployments } = defined(world.node(node).agent, "an agent");
-      const answer = await world.settle(deployments.delete(key, { requestId: "r" }), 5_000);
-      return answer?.ok === false ? answer.error.code : undefined;
+      const response = await world.settle(deployments.delete(key, { requestId: "r" }), 5_000);
+      return response?.ok === false ? response.error.code : undefined;
     };
     cut(world, [world.node(3)]);
     // Check both before and after the other nodes are declared dead.

@@ -30,8 +30,8 @@ class Fleet {
     await this.world.boot();
     for (let index = 0; index < this.#count; index++) {
       const options = { requestId: `found ${index}`, createOnly: true };
-      const answer = await this.world.settle(this.#api.declare(specOf(index), options), 20_000);
-      assert(answer?.ok === true, JSON.stringify(answer));
+      const response = await this.world.settle(this.#api.declare(specOf(index), options), 20_000);
+      assert(response?.ok === true, JSON.stringify(response));
     }
     await this.world.run(5_000);
   }
@@ -45,8 +45,8 @@ class Fleet {
     const size = this.#count / slices;
     for (let index = slice * size; index < (slice + 1) * size; index++) {
       const options = { requestId: `delete ${index}` };
-      const answer = await this.world.settle(this.#api.delete(specOf(index), options), 20_000);
-      assert(answer?.ok === true, JSON.stringify(answer));
+      const response = await this.world.settle(this.#api.delete(specOf(index), options), 20_000);
+      assert(response?.ok === true, JSON.stringify(response));
     }
   }
 }

@@ -22,11 +22,11 @@ async function written(fault: Fault) {
       agent?.cohorts().some(({ isSteward }) => isSteward) === true ? "voter" : "other",
     );
     fault(world, defined(voter, "a leader"));
-    const askedAt = world.clock.now();
-    const answer = at(defined(other, "another node"))
+    const requestedAt = world.clock.now();
+    const response = at(defined(other, "another node"))
       .scale(key, 2, { requestId: "r2" })
-      .then((outcome) => ({ outcome, tookMs: world.clock.now() - askedAt }));
-    return defined(await world.settle(answer, 10_000), "an answer");
+      .then((outcome) => ({ outcome, tookMs: world.clock.now() - requestedAt }));
+    return defined(await world.settle(response, 10_000), "an answer");
   } finally {
     await world.close();
   }

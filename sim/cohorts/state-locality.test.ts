@@ -62,8 +62,8 @@ test("in a fleet of 30, nodes outside a deployment store only its directory reco
       "a leader",
     );
     const trail = (steward.state?.history ?? []).filter(({ replica }) => replica === holder.replica);
-    const told = trail.map(({ kind }) => kind).filter((kind) => kind !== "starting");
-    expect(told.slice(-4)).toEqual(["broken", "awarded", "promised", "running"]);
+    const reported = trail.map(({ kind }) => kind).filter((kind) => kind !== "starting");
+    expect(reported.slice(-4)).toEqual(["broken", "awarded", "promised", "running"]);
     const taker = trail.at(-1)?.node;
     expect(outside.filter((node) => isInside(node) && node.id !== taker).map(({ name }) => name)).toEqual([]);
   } finally {

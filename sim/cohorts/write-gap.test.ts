@@ -19,8 +19,8 @@ async function longestGapMs(seed: number): Promise<number> {
   try {
     await world.boot();
     const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
-    const sponsor = defined(world.node(1 + rng.int(3)).agent, "an agent");
-    await world.settle(sponsor.deployments.declare(spec, { requestId: "r0", createOnly: true }), 5_000);
+    const bootstrapNode = defined(world.node(1 + rng.int(3)).agent, "an agent");
+    await world.settle(bootstrapNode.deployments.declare(spec, { requestId: "r0", createOnly: true }), 5_000);
     expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
     const isSteward = (node: World["nodes"][number]): boolean =>
       node.agent?.cohorts().some((group) => group.isSteward) ?? false;

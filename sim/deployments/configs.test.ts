@@ -36,15 +36,15 @@ test.each(seeds(2, 30))(
     });
     let requests = 0;
     const ask = async <T>(
-      question: (
+      request: (
         agent: Agent,
         options: { requestId: string },
       ) => Promise<{ ok: true; value: T } | { ok: false }>,
     ): Promise<T> => {
       for (let attempt = 0; attempt < 80; attempt += 1) {
         const agent = defined(world.live[0]?.agent, "an agent");
-        const answer = await world.settle(question(agent, { requestId: `r${++requests}` }), 10_000);
-        if (answer?.ok === true) return answer.value;
+        const response = await world.settle(request(agent, { requestId: `r${++requests}` }), 10_000);
+        if (response?.ok === true) return response.value;
         await world.run(250);
       }
       throw new Error("no node responds");
@@ -140,8 +140,8 @@ test.each(seeds(2, 30))(
     const running = of("user").map(({ spec }) => spec.id);
     await ask((agent, options) => agent.configs.undo({ kind: "secret", namespace, name: "pw" }, 3, options));
     await world.run(10_000);
-    const mended = await ask((agent) => agent.deployments.inspect({ namespace, name: "user" }));
-    expect([mended.rollout?.failure, of("user").map(({ spec }) => spec.id)]).toEqual([undefined, running]);
+    const repaired = await ask((agent) => agent.deployments.inspect({ namespace, name: "user" }));
+    expect([repaired.rollout?.failure, of("user").map(({ spec }) => spec.id)]).toEqual([undefined, running]);
 
     await set("pw", "five");
     await until(passwords, "PW=five,PW=five");

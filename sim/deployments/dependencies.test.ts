@@ -19,11 +19,11 @@ async function fleetOf(seed: number) {
   await world.boot();
   let requests = 0;
   const ask = async <T>(
-    question: (agent: NonNullable<SimulatedNode["agent"]>) => Promise<{ ok: true; value: T } | { ok: false }>,
+    request: (agent: NonNullable<SimulatedNode["agent"]>) => Promise<{ ok: true; value: T } | { ok: false }>,
   ): Promise<T> => {
     for (let attempt = 0; attempt < 40; attempt += 1) {
-      const answer = await world.settle(question(defined(world.live[0]?.agent, "an agent")), 5_000);
-      if (answer?.ok === true) return answer.value;
+      const response = await world.settle(request(defined(world.live[0]?.agent, "an agent")), 5_000);
+      if (response?.ok === true) return response.value;
       await world.run(250);
     }
     throw new Error("no node responds");
@@ -116,9 +116,9 @@ test("a dependency may be created later, and its failure is reported", async () 
   const { world, declare, view, runs } = await fleetOf(4);
   try {
     await declare("web", { after: { "default/job": "ended" } });
-    const says = async (words: string): Promise<void> => {
-      for (let looks = 0; !(await view("web")).unplaced.join().endsWith(words); looks += 1) {
-        assert(looks < 100, `it says: ${words}`);
+    const says = async (text: string): Promise<void> => {
+      for (let polls = 0; !(await view("web")).unplaced.join().endsWith(text); polls += 1) {
+        assert(polls < 100, `it says: ${text}`);
         await world.run(100);
       }
     };

@@ -143,8 +143,8 @@ test("recovery fails cleanly when several nodes do not respond to its query", as
       const last = world.node(3);
       isolate(world, last);
       const agent = defined(last.agent, "an agent");
-      const answer = await world.settle(agent.deployments.recover(key, true), 5_000);
-      expect(answer).toMatchObject({ ok: false, error: { code: "unreachable" } });
+      const response = await world.settle(agent.deployments.recover(key, true), 5_000);
+      expect(response).toMatchObject({ ok: false, error: { code: "unreachable" } });
       await world.run(2_000);
     });
   } finally {

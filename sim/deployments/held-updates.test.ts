@@ -61,14 +61,14 @@ test.each(seeds(1, 40))(
     });
     let victim: SimulatedNode | undefined;
     const ask = async <T>(
-      question: (
+      request: (
         agent: NonNullable<SimulatedNode["agent"]>,
       ) => Promise<{ ok: true; value: T } | { ok: false }>,
     ): Promise<T> => {
       for (let attempt = 0; attempt < 80; attempt += 1) {
         const agent = defined(world.live.find((node) => node !== victim)?.agent, "an agent");
-        const answer = await world.settle(question(agent), 5_000);
-        if (answer?.ok === true) return answer.value;
+        const response = await world.settle(request(agent), 5_000);
+        if (response?.ok === true) return response.value;
         await world.run(250);
       }
       throw new Error("no node responds");
@@ -106,13 +106,15 @@ test.each(seeds(1, 40))(
         const serving = release === broken ? release - 1 : release;
         const isOver = async (name: Name): Promise<boolean> => {
           const { spec, replicas, templateHash, running, desired, heldUpdate, rollout } = await view(name);
-          const isWhole = running === desired && replicas.every((one) => one.templateHash === templateHash);
-          const isTold = release !== broken || rollout?.failure?.cause.includes("default/migrate") === true;
+          const isComplete =
+            running === desired && replicas.every((one) => one.templateHash === templateHash);
+          const isAcknowledged =
+            release !== broken || rollout?.failure?.cause.includes("default/migrate") === true;
           const runs = spec.template.containers[0]?.command?.[1] === `${serving}`;
-          return isWhole && isTold && runs && heldUpdate === undefined;
+          return isComplete && isAcknowledged && runs && heldUpdate === undefined;
         };
-        for (let looks = 0; !((await isOver("worker")) && (await isOver("web"))); looks += 1) {
-          expect(looks, `release ${release} comes to its end`).toBeLessThan(120);
+        for (let polls = 0; !((await isOver("worker")) && (await isOver("web"))); polls += 1) {
+          expect(polls, `release ${release} comes to its end`).toBeLessThan(120);
           await world.run(1_000);
         }
       }

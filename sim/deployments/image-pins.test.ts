@@ -36,11 +36,11 @@ const write = () => ({ requestId: `r${++requests}` });
 
 async function declare(replicas: number, template: ReplicaTemplate = templateOf("web", 0)): Promise<void> {
   const spec: DeploymentSpec = { ...key, replicas, template };
-  const answer = await world.settle(
+  const response = await world.settle(
     agent().deployments.declare(spec, { ...write(), createOnly: false }),
     5_000,
   );
-  expect(answer?.ok).toBe(true);
+  expect(response?.ok).toBe(true);
 }
 
 async function scale(replicas: number): Promise<void> {
@@ -48,8 +48,8 @@ async function scale(replicas: number): Promise<void> {
 }
 
 async function view() {
-  const answer = await world.settle(agent().deployments.inspect(key), 5_000);
-  return defined(answer?.ok === true ? answer.value : undefined, "the deployment");
+  const response = await world.settle(agent().deployments.inspect(key), 5_000);
+  return defined(response?.ok === true ? response.value : undefined, "the deployment");
 }
 
 /** Runs for `afterMs`, and returns the image build numbers of the running containers. */

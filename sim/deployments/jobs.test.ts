@@ -36,10 +36,10 @@ class Jobs {
           ...runtime,
           create: async (spec) => {
             await runtime.create(spec);
-            const told = (name: string): string =>
+            const reported = (name: string): string =>
               spec.env.find((line) => line.startsWith(`${name}=`))?.slice(name.length + 1) ?? "";
-            const dueMs = 1_000 * Number(told("MUSTER_DUE"));
-            this.begun.push({ job: told("JOB"), dueMs, try: Number(told("MUSTER_TRY")) });
+            const dueMs = 1_000 * Number(reported("MUSTER_DUE"));
+            this.begun.push({ job: reported("JOB"), dueMs, try: Number(reported("MUSTER_TRY")) });
           },
         }),
       },
@@ -71,16 +71,17 @@ class Jobs {
 
   /** Returns the kinds of its problems that need attention, as judged `laterMs` from now. */
   async problems(name: string, laterMs = 0): Promise<string> {
-    const answer = await this.world.settle(this.api.inspect({ namespace: "default", name }), 10_000);
-    if (answer?.ok !== true) throw new Error(`${name} cannot be inspected: ${JSON.stringify(answer)}`);
-    const problems = problemsOf(answer.value, { nowMs: this.world.clock.wallMs() + laterMs });
+    const response = await this.world.settle(this.api.inspect({ namespace: "default", name }), 10_000);
+    if (response?.ok !== true) throw new Error(`${name} cannot be inspected: ${JSON.stringify(response)}`);
+    const problems = problemsOf(response.value, { nowMs: this.world.clock.wallMs() + laterMs });
     return problems.flatMap(({ kind, needs }) => (needs === "time" ? [] : kind)).join();
   }
 
   async runs(name: string): Promise<readonly RunView[]> {
-    const answer = await this.world.settle(this.api.runs({ namespace: "default", name }), 10_000);
-    if (answer?.ok !== true) throw new Error(`the runs of ${name} are not told: ${JSON.stringify(answer)}`);
-    return answer.value.runs;
+    const response = await this.world.settle(this.api.runs({ namespace: "default", name }), 10_000);
+    if (response?.ok !== true)
+      throw new Error(`the runs of ${name} are not told: ${JSON.stringify(response)}`);
+    return response.value.runs;
   }
 }
 
@@ -198,7 +199,7 @@ test.each(seeds(2, 10))(
     const season = seed % 2 === 0 ? "spring" : "autumn";
     const changeMs = season === "spring" ? Date.UTC(2026, 2, 29, 1) : Date.UTC(2026, 9, 25, 1);
     const skewMs = changeMs - 2 * minuteMs - world.clock.wallMs();
-    const mend = async (): Promise<void> => {
+    const repair = async (): Promise<void> => {
       world.net.healAll();
       for (const node of world.nodes) {
         node.skewMs = skewMs;
@@ -238,7 +239,7 @@ test.each(seeds(2, 10))(
         else if (random < 0.4) world.killAgent(one);
         else if (random < 0.9) cutOff(random < 0.5 ? [one] : [one, other]);
         await world.until(watch, 5_000 + rng.next() * 85_000, 250);
-        await mend();
+        await repair();
         await world.until(watch, 10_000, 250);
       }
       // Run until 30 s after a due time that falls after the faults have ended.

@@ -31,8 +31,8 @@ async function afterTheLoss(second: ReplicaTemplate, afterMs: number) {
     await world.run(afterMs);
     for (const node of world.live) if (node.agent?.cohorts().length !== 0) world.powerOff(node);
     await world.run(60_000);
-    const answer = await world.settle(deployments().inspect(key), 10_000);
-    const view = defined(answer?.ok === true ? answer.value : undefined, "a view");
+    const response = await world.settle(deployments().inspect(key), 10_000);
+    const view = defined(response?.ok === true ? response.value : undefined, "a view");
     expect([view.epoch, view.running, world.failures]).toEqual([2, 1, []]);
     return view;
   } finally {

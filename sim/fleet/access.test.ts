@@ -58,9 +58,9 @@ function cutOff(side: readonly SimulatedNode[]): void {
 
 async function heal(): Promise<void> {
   world.net.healAll();
-  const isWhole = ({ agent }: SimulatedNode): boolean =>
+  const isComplete = ({ agent }: SimulatedNode): boolean =>
     agent?.fleet.nodes().filter(({ status }) => status === "alive").length === world.live.length;
-  expect(await world.until(() => world.live.every(isWhole), 60_000, 100)).toBe(true);
+  expect(await world.until(() => world.live.every(isComplete), 60_000, 100)).toBe(true);
   await world.run(caughtUpWithinMs);
 }
 

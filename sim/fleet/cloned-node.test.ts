@@ -16,14 +16,14 @@ test.each([
   { seed: 4, isMoved: true },
   { seed: 5, isMoved: true },
 ])("seed $seed: the clone stops and the original keeps running", async ({ seed, isMoved }) => {
-  const said: string[] = [];
+  const output: string[] = [];
   const world = new World({
     seed,
     nodes: 3,
     link: lanLink,
     runtimeFailures: 0,
     log: logDefaults,
-    trace: (line) => said.push(line),
+    trace: (line) => output.push(line),
   });
   try {
     await world.boot();
@@ -46,7 +46,7 @@ test.each([
       expect(copy.originalAt).toBe(original.address);
       expect(original.originalAt).toBeUndefined();
       expect(world.running().filter(({ node }) => node === copy)).toEqual([]);
-      expect(said.some((line) => line.includes("runs with this node's identity"))).toBe(true);
+      expect(output.some((line) => line.includes("runs with this node's identity"))).toBe(true);
     }
     const here = isMoved ? copy : original;
     for (const node of world.live.filter((one) => one !== copy || isMoved)) {

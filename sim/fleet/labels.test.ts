@@ -13,7 +13,10 @@ test.each(seeds(1, 3))(
       await world.boot();
       const [first, marked] = [defined(world.node(1).agent, "an agent"), world.node(3)];
       const labels = { disk: "ssd", rack: "7" };
-      await world.settle(first.fleet.marks.change(marked.name, { labels, taints: { gpu: true } }), 5_000);
+      await world.settle(
+        first.fleet.labelsAndTaints.change(marked.name, { labels, taints: { gpu: true } }),
+        5_000,
+      );
       const isKnown = (wanted: object) => (): boolean =>
         [1, 2, 3, 4].every((node) => {
           const views = world.node(node).agent?.fleet.nodes() ?? [];
@@ -22,7 +25,7 @@ test.each(seeds(1, 3))(
         });
       expect(await world.until(isKnown({ labels, taints: ["gpu"] }), 5_000)).toBe(true);
       await world.settle(
-        first.fleet.marks.change(marked.name, { labels: { rack: null }, taints: {} }),
+        first.fleet.labelsAndTaints.change(marked.name, { labels: { rack: null }, taints: {} }),
         5_000,
       );
       world.killAgent(marked);

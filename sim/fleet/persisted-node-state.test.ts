@@ -50,12 +50,12 @@ test("other nodes' address blocks are persisted once a full disk has space again
 
 test("a deployment's private flag is persisted once a full disk has space again", async () => {
   const { disk, run, ports } = machine();
-  let told: readonly string[] = [];
+  let reported: readonly string[] = [];
   const started = async (): Promise<KnownReach> => {
     const reach = new KnownReach({
       ...ports,
       following: { follow: () => {}, unfollow: () => {} },
-      overlay: { setPrivateDeployments: async (names) => void (told = names) },
+      overlay: { setPrivateDeployments: async (names) => void (reported = names) },
     });
     await reach.start();
     return reach;
@@ -76,7 +76,7 @@ test("a deployment's private flag is persisted once a full disk has space again"
   disk.isFull = false;
   await run(10_000);
   await (await started()).sync();
-  expect(told).toEqual(["shop/db"]);
+  expect(reported).toEqual(["shop/db"]);
 });
 
 const count = { key: "count", schema: v.number(), subject: "a count" };

@@ -25,12 +25,12 @@ const text = (from: Uint8Array): string => new TextDecoder().decode(from);
 /** Creates three nodes. The link between `a` and `c` is down, so `b` relays for them. */
 async function cutApart(forgottenByC?: string) {
   const network = new MemoryNetwork({ clock, rng: createRng(1) }, { link: perfectLink });
-  const heard: string[] = [];
+  const received: string[] = [];
   const posted = Promise.withResolvers<void>();
   const handlers = (name: string): TransportHandlers => ({
     datagram: () => {},
     post: (from, channel, payload) => {
-      heard.push(`${name}: ${channel} ${text(payload)} from ${from[0]}`);
+      received.push(`${name}: ${channel} ${text(payload)} from ${from[0]}`);
       posted.resolve();
     },
     call: async (from, method, payload) => {
@@ -57,28 +57,28 @@ async function cutApart(forgottenByC?: string) {
   await start(c, a);
   network.cut(a?.id ?? "", c?.id ?? "");
   const far = c ?? { id: "", addresses: [] };
-  return { network, near, far, heard, posted: posted.promise };
+  return { network, near, far, heard: received, posted: posted.promise };
 }
 
 test("posts and calls are relayed around a broken link, and the receiver sees the original sender", async () => {
-  const { near, far, heard, posted } = await cutApart();
+  const { near, far, heard: received, posted } = await cutApart();
   expect(text(await near.call(far, "m", bytes("hello"), { timeoutMs: 1_000 }))).toBe("c got hello from a");
   near.post(far, "raft", bytes("beat"));
   await posted;
-  expect(heard).toEqual(["c: raft beat from a"]);
+  expect(received).toEqual(["c: raft beat from a"]);
 });
 
 test("a forgotten node is rejected through a relay too, even if the relay does not know that it was forgotten", async () => {
-  const { near, far, heard } = await cutApart(a?.id);
+  const { near, far, heard: received } = await cutApart(a?.id);
   const asked = near.call(far, "m", bytes("hello"), { timeoutMs: 1_000 });
   expect(await asked.catch(String)).toContain("the caller has been removed from the fleet");
   near.post(far, "raft", bytes("beat"));
   const stream = await near.open(far, "s", bytes("x"), { timeoutMs: 1_000 });
   const chunks = (async () => {
-    for await (const chunk of stream.incoming) heard.push(text(chunk));
+    for await (const chunk of stream.incoming) received.push(text(chunk));
   })();
   expect(await chunks.catch(() => "broken")).toBe("broken");
-  expect(heard).toEqual([]);
+  expect(received).toEqual([]);
 });
 
 test("an error on the target node is reported as remote, and a relay failure as unreachable", async () => {

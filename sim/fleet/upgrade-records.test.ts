@@ -24,7 +24,7 @@ const spec = {
 test.each([
   ["one row for each entry", false],
   ["one row for a whole index, as in format 1", true],
-])("legacy rows with %s are rewritten at the next start", async (_what, isWhole) => {
+])("legacy rows with %s are rewritten at the next start", async (_what, isComplete) => {
   const world = new World({ seed: 1, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
   const node = world.node(1);
   const store = () => defined(node.store, "a store");
@@ -49,7 +49,7 @@ test.each([
 
     const legacy = joinRows(current.map(({ record }) => record)).flatMap((record): readonly StoreWrite[] => {
       const old = defined(oldFormOf(record), "a legacy form");
-      if (old.kind === "charter" || isWhole) return [put(`${old.kind}:${old.key}`, old)];
+      if (old.kind === "charter" || isComplete) return [put(`${old.kind}:${old.key}`, old)];
       return old.entries.map((entry) => put(`index:${old.key}:${entry.name}`, { ...old, entries: [entry] }));
     });
     const writes: readonly StoreWrite[] = [

@@ -49,12 +49,12 @@ async function inspect() {
 }
 
 async function voters(): Promise<readonly string[]> {
-  const answer = await world.settle(
+  const response = await world.settle(
     agentOf(defined(world.live[0], "a live node")).deployments.cohort(key),
     5_000,
   );
-  assert(answer?.ok === true, JSON.stringify(answer));
-  return answer.value.members
+  assert(response?.ok === true, JSON.stringify(response));
+  return response.value.members
     .filter(({ roles }) => roles.includes("voter") || roles.includes("steward"))
     .map(({ name }) => name);
 }

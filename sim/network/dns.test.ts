@@ -10,11 +10,11 @@ import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 async function declare(world: World, name: string, replicas: number, reach: Reach = {}): Promise<void> {
   const { deployments } = defined(world.live[0]?.agent, "an agent");
   const spec = { namespace: "default", name, replicas, template: templateOf(name, 0), ...reach };
-  const answer = await world.settle(
+  const response = await world.settle(
     deployments.declare(spec, { requestId: `${name} ${world.clock.now()}`, createOnly: false }),
     10_000,
   );
-  assert(answer?.ok === true, JSON.stringify(answer));
+  assert(response?.ok === true, JSON.stringify(response));
 }
 
 async function resolve(world: World, node: SimulatedNode, name: string) {
@@ -73,19 +73,19 @@ test("a replica's DNS query is answered, by the next agent if none is running", 
     const [endpoint] = [...web.node.network.attachments.values()].map((one) => one.endpoint);
     const ask = (name: string) => {
       const packet = encode({ type: "query", id: 7, questions: [{ name, type: "A" }] });
-      return web.node.questions.ask({ packet, from: defined(endpoint, "its link").ipv6, isStream: false });
+      return web.node.questions.query({ packet, from: defined(endpoint, "its link").ipv6, isStream: false });
     };
-    const told = async (name: string) =>
+    const reported = async (name: string) =>
       decode(Buffer.from((await world.settle(ask(name), 5_000)) ?? [])).answers?.map(
         (one) => "data" in one && one.data,
       );
-    const service = await told("db");
+    const service = await reported("db");
     expect(service).toEqual([expect.stringMatching(/^10\.223\./)]);
     world.killAgent(web.node);
     const asked = ask("db.default.muster.internal");
     await world.startAgent(web.node);
-    const answer = decode(Buffer.from((await world.settle(asked, 5_000)) ?? []));
-    expect(answer.answers).toMatchObject([{ data: service?.[0] }]);
+    const response = decode(Buffer.from((await world.settle(asked, 5_000)) ?? []));
+    expect(response.answers).toMatchObject([{ data: service?.[0] }]);
   } finally {
     await world.close();
   }

@@ -67,16 +67,16 @@ async function leadingFleet(seed: number, nodes: number) {
     wanted: number,
     change: (options: { requestId: string; createOnly: boolean }) => Promise<unknown>,
   ) => {
-    const answer = await world.settle(change({ requestId: `r${++requests}`, createOnly: false }), 10_000);
-    assert(answer !== undefined, "an answer");
-    const isWhole = async (): Promise<boolean> => {
+    const response = await world.settle(change({ requestId: `r${++requests}`, createOnly: false }), 10_000);
+    assert(response !== undefined, "an answer");
+    const isComplete = async (): Promise<boolean> => {
       const view = await world.settle(deployments.inspect(key), 5_000);
       if (view?.ok !== true) return wanted === 0;
       const { running, replicas, templateHash } = view.value;
       return running === wanted && replicas.every((one) => one.templateHash === templateHash);
     };
-    for (let looks = 0; !(await isWhole()); looks += 1) {
-      assert(looks < 1_000, "the deployment gets whole");
+    for (let polls = 0; !(await isComplete()); polls += 1) {
+      assert(polls < 1_000, "the deployment gets whole");
       await world.run(100);
     }
   };

@@ -49,11 +49,11 @@ async function fleetOf(seed: number, nodes: number) {
   const declare = async (name: string, replicas: number): Promise<void> => {
     const agent = defined(world.live[0]?.agent, "an agent");
     const options = { requestId: `r${++requests}`, createOnly: false };
-    const answer = await world.settle(agent.deployments.declare(specOf(name, replicas), options), 10_000);
-    assert(answer?.ok === true, `refused: ${JSON.stringify(answer)}`);
-    const isWhole = (): boolean =>
+    const response = await world.settle(agent.deployments.declare(specOf(name, replicas), options), 10_000);
+    assert(response?.ok === true, `refused: ${JSON.stringify(response)}`);
+    const isComplete = (): boolean =>
       world.running().filter((one) => one.deployment === `default/${name}`).length === replicas;
-    expect(await world.until(isWhole, 20_000)).toBe(true);
+    expect(await world.until(isComplete, 20_000)).toBe(true);
   };
   return { world, declare };
 }

@@ -12,8 +12,8 @@ function specOf(namespace: string, name: string, more: Reach = {}): DeploymentSp
   return { namespace, name, replicas: 1, template: templateOf(name, 0), ...more };
 }
 
-async function ask<T>(world: World, question: Promise<T>): Promise<T> {
-  return defined(await world.settle(question, 10_000), "an answer");
+async function ask<T>(world: World, request: Promise<T>): Promise<T> {
+  return defined(await world.settle(request, 10_000), "an answer");
 }
 
 async function declare(world: World, node: SimulatedNode, spec: DeploymentSpec) {
@@ -21,14 +21,14 @@ async function declare(world: World, node: SimulatedNode, spec: DeploymentSpec) 
   return ask(world, defined(node.agent, "an agent").deployments.declare(spec, options));
 }
 
-const told = (world: World): readonly string[] => [
+const reported = (world: World): readonly string[] => [
   ...new Set(world.live.map(({ routes }) => routes.openNamespaces.join())),
 ];
 
 /** Waits until all nodes have exactly these open namespaces. */
-async function heard(world: World, names: string): Promise<void> {
-  await world.until(() => told(world).join(" ") === names, propagationMs);
-  expect(told(world)).toEqual([names]);
+async function received(world: World, names: string): Promise<void> {
+  await world.until(() => reported(world).join(" ") === names, propagationMs);
+  expect(reported(world)).toEqual([names]);
 }
 
 test("namespaces start closed, and a request to one node opens or closes them on all", async () => {
@@ -38,19 +38,19 @@ test("namespaces start closed, and a request to one node opens or closes them on
     await world.boot();
     for (const [at, namespace] of ["default", "shop", "blog"].entries())
       expect(await declare(world, world.node(at + 1), specOf(namespace, "web"))).toMatchObject({ ok: true });
-    await heard(world, "");
+    await received(world, "");
     const { namespaces } = defined(world.node(7).agent, "an agent");
     expect(await ask(world, namespaces.list())).toEqual(
       ["blog", "default", "shop"].map((name) => ({ name, isOpen: false, deployments: 1 })),
     );
     const changed = async (name: string, isOpen: boolean) => {
-      const answer = await ask(world, namespaces.set(name, isOpen));
-      return answer.ok && answer.value.changed;
+      const response = await ask(world, namespaces.set(name, isOpen));
+      return response.ok && response.value.changed;
     };
     expect([await changed("shop", true), await changed("shop", true)]).toEqual([true, false]);
     expect(world.node(7).routes.openNamespaces).toEqual(["shop"]);
     await changed("blog", true);
-    await heard(world, "blog,shop");
+    await received(world, "blog,shop");
 
     // Republishing a directory record or restarting agents must not open or close a namespace.
     expect(await changed("blog", false)).toBe(true);
@@ -59,7 +59,7 @@ test("namespaces start closed, and a request to one node opens or closes them on
       world.killAgent(node);
       await world.startAgent(node);
     }
-    await heard(world, "shop");
+    await received(world, "shop");
     expect(await ask(world, namespaces.set("shp", true))).toMatchObject({
       ok: false,
       error: { code: "not-found", next: expect.stringContaining("blog, default, shop") },

@@ -172,9 +172,9 @@ async function leftAfterMs(seed: number): Promise<number | undefined> {
       world.live.filter(({ routes }) =>
         [...routes.services.values()].some(({ replicas }) => replicas.some(({ node }) => node === id)),
       ).length;
-    const isWhole = (): boolean =>
+    const isComplete = (): boolean =>
       world.live.every(({ routes }) => [...routes.services.values()][0]?.replicas.length === 6);
-    expect(await world.until(isWhole, 10_000)).toBe(true);
+    expect(await world.until(isComplete, 10_000)).toBe(true);
     const rng = createRng(seed);
     await world.run(1_000 + rng.int(1_000));
     const victim = world.node(1 + rng.int(7));

@@ -22,8 +22,8 @@ test("two deployments that got the same port concurrently each keep it on their 
     return deployments.declare(name in awayFrom ? { ...spec, place } : spec, options());
   };
   const declare = async (name: string, version: number, replicas = 2): Promise<void> => {
-    const answer = await world.settle(ask(name, version, replicas), 10_000);
-    assert(answer?.ok === true, JSON.stringify(answer));
+    const response = await world.settle(ask(name, version, replicas), 10_000);
+    assert(response?.ok === true, JSON.stringify(response));
   };
   const view = async (name: string) => {
     const { deployments } = defined(world.node(2).agent, "an agent");
@@ -87,8 +87,8 @@ test("an update can restrict a published port to one address in a single-node fl
     }));
     const spec = { ...key, replicas: 1, template: { ...template, containers } };
     const options = { requestId: address ?? "first", createOnly: false };
-    const answer = await world.settle(deployments.declare(spec, options), 10_000);
-    assert(answer?.ok === true, JSON.stringify(answer));
+    const response = await world.settle(deployments.declare(spec, options), 10_000);
+    assert(response?.ok === true, JSON.stringify(response));
     await world.run(20_000);
   };
   try {

@@ -91,7 +91,7 @@ test("a problem that all replicas report is shown once, and survives the loss of
   expect(await reported()).toMatchObject([{ ...disk, replicas: [0, 1, 2] }]);
   const { steward, replicas } = await inspect();
   for (const node of world.nodes) if (node.id === steward) world.powerOff(node);
-  for (let looks = 0; looks < 40; looks++) {
+  for (let polls = 0; polls < 40; polls++) {
     await world.run(250);
     expect(await reported()).toHaveLength(1);
   }

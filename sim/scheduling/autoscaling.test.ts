@@ -37,7 +37,7 @@ async function fleet({ nodes = 3 } = {}) {
   await world.boot();
   let requests = 0;
   const api = () => defined(world.live[0]?.agent, "an agent").deployments;
-  const ask = async <T>(question: Promise<T>) => defined(await world.settle(question, 10_000), "an answer");
+  const ask = async <T>(request: Promise<T>) => defined(await world.settle(request, 10_000), "an answer");
   const write = () => ({ requestId: `${(requests += 1)}`, createOnly: false });
   const view = async () => {
     const found = await ask(api().inspect(web));
@@ -137,8 +137,8 @@ test("the replica count survives a restore, a recovery after quorum loss and a m
       .slice(0, 2);
     for (const a of away) for (const b of world.nodes) if (!away.includes(b)) world.net.cut(a.id, b.id);
     await world.run(45_000);
-    const anew = await view();
-    expect([anew.epoch > before.epoch, anew.desired]).toEqual([true, 4]);
+    const recovered = await view();
+    expect([recovered.epoch > before.epoch, recovered.desired]).toEqual([true, 4]);
     load.percent = 2_000;
     await world.run(60_000);
     expect(await view()).toMatchObject({ desired: 5, scale: { isOverloaded: true } });

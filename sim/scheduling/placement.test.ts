@@ -41,18 +41,18 @@ test.each(seeds(3, 8))(
       const checker = new SafetyChecker(world);
       const apart = specOf("web", 2, { on: [`runs!=${namespace}/db`] });
       const specs = [apart, specOf("db", 2, { perNode: 1 })];
-      const answers = specs.map(async (spec, index) =>
+      const responses = specs.map(async (spec, index) =>
         defined(world.node(index + 1).agent, "an agent").deployments.declare(spec, {
           requestId: spec.name,
           createOnly: true,
         }),
       );
-      await world.settle(Promise.all(answers), 5_000);
-      const isWhole = (): boolean => {
+      await world.settle(Promise.all(responses), 5_000);
+      const isComplete = (): boolean => {
         checker.check();
         return world.running().length === 4;
       };
-      expect(await world.until(isWhole, 60_000)).toBe(true);
+      expect(await world.until(isComplete, 60_000)).toBe(true);
       const [web, db] = [new Set(nodesOf(world, "web")), nodesOf(world, "db")];
       expect(db.filter((node) => web.has(node))).toEqual([]);
       expect(checker.violations).toEqual([]);
@@ -65,7 +65,7 @@ test.each(seeds(2, 4))(
     inWorld(seed, 4, async (world) => {
       const { fleet, deployments } = defined(world.node(1).agent, "an agent");
       const mark = async (node: string, disk: string | null): Promise<unknown> =>
-        world.settle(fleet.marks.change(node, { labels: { disk }, taints: {} }), 5_000);
+        world.settle(fleet.labelsAndTaints.change(node, { labels: { disk }, taints: {} }), 5_000);
       const [first, second, third] = [2, 3, 4].map((index) => world.node(index).name);
       await mark(defined(first, "a name"), "ssd");
       await mark(defined(second, "a name"), "ssd");
@@ -93,7 +93,10 @@ test.each(seeds(2, 6))(
   async (seed) =>
     inWorld(seed, 4, async (world) => {
       const agent = defined(world.node(1).agent, "an agent");
-      await world.settle(agent.fleet.marks.change("n2", { labels: {}, taints: { gpu: true } }), 5_000);
+      await world.settle(
+        agent.fleet.labelsAndTaints.change("n2", { labels: {}, taints: { gpu: true } }),
+        5_000,
+      );
       const checker = new SafetyChecker(world);
       const spec = specOf("log", 1, { everywhere: true });
       await world.settle(agent.deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
@@ -105,7 +108,10 @@ test.each(seeds(2, 6))(
         if (!(await world.until(isSo, 60_000))) expect(nodesOf(world, "log")).toEqual(nodes);
       };
       await isOn("n1", "n3", "n4");
-      await world.settle(agent.fleet.marks.change("n2", { labels: {}, taints: { gpu: false } }), 5_000);
+      await world.settle(
+        agent.fleet.labelsAndTaints.change("n2", { labels: {}, taints: { gpu: false } }),
+        5_000,
+      );
       await isOn("n1", "n2", "n3", "n4");
       world.powerOff(world.node(3));
       await isOn("n1", "n2", "n4");

@@ -52,8 +52,8 @@ class Fleet {
     return defined(this.world.node(node).agent, "an agent");
   }
 
-  async ask<T>(question: Promise<T>): Promise<T> {
-    return defined(await this.world.settle(question, 30_000), "an answer");
+  async ask<T>(request: Promise<T>): Promise<T> {
+    return defined(await this.world.settle(request, 30_000), "an answer");
   }
 
   set(node: number, quota: Quota) {

@@ -29,12 +29,12 @@ async function declared(image: string, first: (world: World) => Promise<void>) {
     const template = templateOf("web", 0);
     const containers = template.containers.map((container) => ({ ...container, image }));
     const spec = { ...key, replicas: 3, template: { ...template, containers } };
-    const askedAt = world.clock.now();
+    const requestedAt = world.clock.now();
     const outcome = await world.settle(
       deployments.declare(spec, { requestId: "r", createOnly: true }),
       20_000,
     );
-    const tookMs = world.clock.now() - askedAt;
+    const tookMs = world.clock.now() - requestedAt;
     const cohort = await world.settle(deployments.cohort(key), 5_000);
     expect(world.failures).toEqual([]);
     return { outcome, tookMs, members: cohort?.ok === true ? cohort.value.members.length : 0 };

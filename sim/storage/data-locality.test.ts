@@ -26,10 +26,10 @@ class Fleet {
     ask: (agent: NonNullable<World["nodes"][number]["agent"]>, requestId: string) => Promise<unknown>,
   ): Promise<WriteResponse> {
     const agent = defined(this.world.live[0]?.agent, "an agent");
-    const answer = (await this.world.settle(ask(agent, `r${++this.#requests}`), 20_000)) as
+    const response = (await this.world.settle(ask(agent, `r${++this.#requests}`), 20_000)) as
       { ok: true; value: WriteResponse } | undefined;
-    assert(answer?.ok === true, `refused: ${JSON.stringify(answer)}`);
-    return answer.value;
+    assert(response?.ok === true, `refused: ${JSON.stringify(response)}`);
+    return response.value;
   }
 
   declare(declared: DeploymentSpec = spec): Promise<WriteResponse> {

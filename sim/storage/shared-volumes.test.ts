@@ -56,8 +56,8 @@ async function declare(world: World, spec: DeploymentSpec, from: number): Promis
   for (let attempt = 0; attempt < 200; attempt++) {
     const { agent } = defined(world.nodes[(from + attempt) % world.nodes.length], "a node");
     const request = { requestId: `${spec.name} ${from}`, createOnly: false };
-    const answer = agent?.deployments.declare(spec, request).catch(() => undefined);
-    if ((await Promise.race([answer, later(world, 4_000)]))?.ok === true) return;
+    const response = agent?.deployments.declare(spec, request).catch(() => undefined);
+    if ((await Promise.race([response, later(world, 4_000)]))?.ok === true) return;
     await later(world, 200);
   }
 }
@@ -169,9 +169,9 @@ test("node crashes during a volume's creation never leave two copies", async () 
         if (world.rng.next() < 0.5) await world.run(world.rng.next() * 15_000);
       }
       for (const node of world.nodes) if (node.agent === undefined) await world.startAgent(node);
-      const isWhole = await world.until(() => runsTogether(world), 120_000);
+      const isComplete = await world.until(() => runsTogether(world), 120_000);
       expect([seed, await copiesOfSharedVolumes(world.nodes)]).toEqual([seed, []]);
-      assert(isWhole, `seed ${seed}: they run on one machine`);
+      assert(isComplete, `seed ${seed}: they run on one machine`);
       expect(world.failures).toEqual([]);
     } finally {
       await world.close();

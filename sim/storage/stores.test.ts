@@ -270,11 +270,11 @@ test("an idle watch transfers no keys, reports none as deleted, and delivers the
   await put(world.node(1), "k", "one");
   const read = spyOn(StoreRoute.prototype, "read");
   const reading = new AbortController();
-  const told: unknown[] = [];
+  const reported: unknown[] = [];
   const lines = agentOf(world.node(2)).watch.open({ kinds: ["value"], signal: reading.signal });
   const over = (async () => {
     if (lines.ok)
-      for await (const batch of lines.value) told.push(...batch.filter((line) => "value" in line));
+      for await (const batch of lines.value) reported.push(...batch.filter((line) => "value" in line));
   })();
   await world.run(5_000);
   expect(await read.mock.results.at(-2)?.value).toMatchObject({
@@ -283,7 +283,7 @@ test("an idle watch transfers no keys, reports none as deleted, and delivers the
   read.mockRestore();
   await put(world.node(1), "k", "two");
   await world.run(5_000);
-  expect(told).toMatchObject([{ version: "1" }, { version: "2" }]);
+  expect(reported).toMatchObject([{ version: "1" }, { version: "2" }]);
   reading.abort();
   await world.settle(over, 20_000);
 });

@@ -78,10 +78,10 @@ class Fleet implements AsyncDisposable {
   }
 
   async declare(spec: DeploymentSpec): Promise<void> {
-    const answer = await this.ask((agent, requestId) =>
+    const response = await this.ask((agent, requestId) =>
       agent.deployments.declare(spec, { requestId, createOnly: false }),
     );
-    assert(answer.ok, JSON.stringify(answer));
+    assert(response.ok, JSON.stringify(response));
   }
 
   scale(name: string, replicas: number) {
@@ -116,13 +116,13 @@ class Fleet implements AsyncDisposable {
   }
 
   async begun(request: Partial<MoveRequest>): Promise<MoveView> {
-    const answer = await this.begin(request);
-    assert(answer.ok, JSON.stringify(answer));
-    return answer.value;
+    const response = await this.begin(request);
+    assert(response.ok, JSON.stringify(response));
+    return response.value;
   }
 
   async ended({ id, from }: MoveView): Promise<MoveView> {
-    for (let looks = 0; looks < 1_000; looks++) {
+    for (let polls = 0; polls < 1_000; polls++) {
       const view = (await this.ask((agent) => agent.moves.list(from))).moves.find((one) => one.id === id);
       if (view !== undefined && isOver(view)) return view;
       await this.world.run(100);
@@ -276,12 +276,12 @@ test("an unsuitable target, a slow copy, a cancellation or a deletion aborts a m
     fleet.world.running().map(({ promise, node }) => `${promise} ${node.machine.all()[0]?.spec.id}`);
   const before = promises();
   const refusal = async (request: Partial<MoveRequest>) => {
-    const answer = await fleet.begin(request);
-    return answer.ok ? "" : answer.error.message;
+    const response = await fleet.begin(request);
+    return response.ok ? "" : response.error.message;
   };
   expect(await refusal({ to: from.name })).toContain("already");
   expect(await refusal({ to: "n9" })).toBe("no node is named n9");
-  to.volumes.roomBytes = 21_000;
+  to.volumes.capacityBytes = 21_000;
   expect(await refusal({ to: to.name })).toContain("of free disk space");
   await fleet.declare({ ...db, place: { on: [`node!=${to.name}`] } });
   expect(await refusal({ to: to.name })).toContain(`with node=${to.name}`);

@@ -43,8 +43,8 @@ export async function exclusiveStorm(seed: number): Promise<ExclusiveStormResult
     const spec = { ...key, replicas, template: templateOf("web", 0), guarantee: "exclusive" } as const;
     const agent = defined(world.node(1).agent, "an agent");
     await world.settle(agent.deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
-    const isWhole = (): boolean => world.running().length === replicas;
-    if (!(await world.until(isWhole, 10_000)))
+    const isRecovered = (): boolean => world.running().length === replicas;
+    if (!(await world.until(isRecovered, 10_000)))
       return { problems: ["the deployment did not start"], instances: 0 };
     for (let round = 0; round < rounds; round++) {
       await injectFault(world, rng);
@@ -52,7 +52,7 @@ export async function exclusiveStorm(seed: number): Promise<ExclusiveStormResult
     }
     world.net.healAll();
     for (const node of world.nodes) if (node.agent === undefined) await world.startAgent(node);
-    const problems = (await world.until(isWhole, convergeMs))
+    const problems = (await world.until(isRecovered, convergeMs))
       ? []
       : [`${world.running().length} replicas run in the end`];
     return { problems: [...problems, ...checker.violations, ...world.failures], instances: checker.count };

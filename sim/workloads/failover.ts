@@ -37,8 +37,8 @@ export async function failover(seed: number, victim: "any" | "steward"): Promise
     if (node === undefined) return { seed, recoveredAfterMs: undefined };
     world.powerOff(node);
     const from = world.clock.now();
-    const isWhole = await world.until(() => running(world) === replicas, limitMs, 5);
-    return { seed, recoveredAfterMs: isWhole ? world.clock.now() - from : undefined };
+    const isRecovered = await world.until(() => running(world) === replicas, limitMs, 5);
+    return { seed, recoveredAfterMs: isRecovered ? world.clock.now() - from : undefined };
   } finally {
     await world.close();
   }

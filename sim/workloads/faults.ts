@@ -62,7 +62,7 @@ export class Faults {
    */
   afterAcknowledgement(name: string): void {
     const world = this.#world;
-    const { deadlyAnswers: killOnAckRate } = this.#profile;
+    const { killOnAckRate } = this.#profile;
     if (this.#isOver || killOnAckRate === 0 || this.#rng.next() >= killOnAckRate) return;
     const isOfAll = this.#rng.int(2) === 0;
     const members = world.live.filter(({ agent }) =>
@@ -164,10 +164,10 @@ export class Faults {
    * it, or if the target does not respond.
    */
   #setAvailability(node: SimulatedNode, availability = this.#pick(availabilities) ?? "open"): void {
-    const asked = this.#pick(this.#world.live)?.agent;
-    if (asked === undefined) return;
+    const agent = this.#pick(this.#world.live)?.agent;
+    if (agent === undefined) return;
     this.#world.trace(`${node.name} is to be ${availability}`);
-    asked.fleet.availabilities.set(node.name, availability).catch((error: unknown) => {
+    agent.fleet.availabilities.set(node.name, availability).catch((error: unknown) => {
       this.#world.failures.push(`availability of ${node.name}: ${String(error)}`);
     });
   }
@@ -249,10 +249,10 @@ export class Faults {
 
   #loseMajority(): boolean {
     const world = this.#world;
-    const led = world.live.flatMap(
+    const leading = world.live.flatMap(
       ({ agent }) => agent?.cohorts().filter(({ isSteward }) => isSteward) ?? [],
     );
-    const voters = this.#pick(led)?.status().voters ?? [];
+    const voters = this.#pick(leading)?.status().voters ?? [];
     const lost = world.nodes.filter(({ id, isPowered }) => isPowered && voters.includes(id));
     const count = Math.floor(voters.length / 2) + 1;
     if (lost.length > 0) world.trace(`quorum loss among ${voters.length} voters`);
@@ -318,7 +318,7 @@ export class Faults {
 
   #canSpare(node: SimulatedNode): boolean {
     const gone = new Set(this.#world.nodes.filter(({ isGone }) => isGone).map(({ id }) => id));
-    const led = new Set<string>();
+    const leading = new Set<string>();
     for (const other of this.#world.live)
       for (const group of other.agent?.cohorts() ?? []) {
         const { voters } = group.status();
@@ -330,10 +330,10 @@ export class Faults {
             agent?.cohorts().some((own) => own.id === group.id && own.state !== undefined),
         );
         if (holders.length < voters.length) return false;
-        if (group.isSteward) led.add(group.id);
+        if (group.isSteward) leading.add(group.id);
       }
     // Without a leader, it is unknown which nodes a cohort needs.
-    return (node.agent?.cohorts() ?? []).every(({ id }) => led.has(id));
+    return (node.agent?.cohorts() ?? []).every(({ id }) => leading.has(id));
   }
 
   #pick<T>(items: readonly T[]): T | undefined {

@@ -63,7 +63,7 @@ export interface Profile {
   /** Maximum number of replicas in a request. */
   readonly replicasMax: number;
   /** Probability that the agents with a write are killed at the moment it is acknowledged. */
-  readonly deadlyAnswers: number;
+  readonly killOnAckRate: number;
   /** Initial minimum and maximum duration of a disk sync. */
   readonly syncMs: readonly [number, number];
 }
@@ -89,9 +89,9 @@ const everything: Weights = {
   majority: 0,
 };
 
-const whole: Weights = { ...everything, cut: 0, weather: 0 };
+const withoutPartitions: Weights = { ...everything, cut: 0, weather: 0 };
 const usersOnly: Weights = {
-  ...whole,
+  ...withoutPartitions,
   request: 40,
   powerOff: 0,
   killAgent: 0,
@@ -118,12 +118,12 @@ export function profileOf(rng: Rng): Profile {
         : { entriesPerSnapshot: 200, tailEntries: 50 },
     weights: everything,
     replicasMax: 6,
-    deadlyAnswers: 0,
+    killOnAckRate: 0,
     syncMs: [0.3, 1.3] as const,
   };
   switch (kind) {
     case 0:
-      return { ...base, name: "no partitions", weights: whole };
+      return { ...base, name: "no partitions", weights: withoutPartitions };
     case 1:
       return {
         ...base,
@@ -144,7 +144,7 @@ export function profileOf(rng: Rng): Profile {
         ...base,
         name: "answers",
         weights: { ...usersOnly, bringBack: 30 },
-        deadlyAnswers: 0.3,
+        killOnAckRate: 0.3,
         // Unsynced writes are lost with the agent, so slow syncs put more at risk.
         syncMs: [5, 100],
       };
@@ -168,7 +168,7 @@ export function partitionedProfile({ nodes, log }: Profile): Profile {
     log,
     weights: { ...usersOnly, request: 25, heal: 0, crashContainer: 0, join: 0, killAgent: 1 },
     replicasMax: 4,
-    deadlyAnswers: 0,
+    killOnAckRate: 0,
     syncMs: [0.3, 1.3],
   };
 }

@@ -96,16 +96,16 @@ async function hold(scene: Scenario, node: SimulatedNode, agent: Agent): Promise
   const reading = new AbortController();
   const rate = world.options.clockRates?.[node.index - 1] ?? 1;
   const openedAt = world.clock.now();
-  const asked = await agent.stores.lock(store, {
+  const result = await agent.stores.lock(store, {
     lock: "a",
     by: node.name,
     keep: true,
     signal: reading.signal,
   });
-  if (!asked.ok) return;
+  if (!result.ok) return;
   let holding: Holding | undefined;
   let beats = rng.int(8);
-  for await (const line of asked.value) {
+  for await (const line of result.value) {
     if (holding !== undefined && (!line.held || line.fence !== holding.fence || beats-- === 0)) break;
     if (!line.held) continue;
     holding = { lock: "a", fence: line.fence };

@@ -63,7 +63,7 @@ const calmMs = 15_000;
  * replaced.
  */
 const failureMs = 60_000;
-const answerMs = 5_000;
+const responseTimeoutMs = 5_000;
 const repairsMax = 10;
 /**
  * The longest delay from when a leader learns of an imbalance until a replica moves to a less loaded node.
@@ -81,17 +81,17 @@ export async function storm(options: StormOptions): Promise<StormResult> {
   const isDrained = options.seed % 5 === 3 && options.profile === undefined;
   const drain = isDrained ? drainWeight : drawn.weights.drain;
   // In every fourth fleet, deployments lose their quorum and are recovered.
-  const isAnew = options.seed % 4 === 1 && options.profile === undefined;
-  const majority = isAnew ? majorityWeight : drawn.weights.majority;
+  const testsQuorumLoss = options.seed % 4 === 1 && options.profile === undefined;
+  const majority = testsQuorumLoss ? majorityWeight : drawn.weights.majority;
   // Half of those fleets have nodes that return with an old disk. The others have one exclusive deployment.
-  const isExclusive = isAnew && options.seed % 8 === 5;
+  const isExclusive = testsQuorumLoss && options.seed % 8 === 5;
   // Every eighth fleet has repeated partitions.
   const isParted = [10, 15].includes(options.seed % 16) && options.profile === undefined;
   const stormy = {
     ...drawn,
-    ...(isAnew ? { recoverAfterMs } : {}),
-    ...(isExclusive ? { exclusive: drawn.deployments.slice(0, 1) } : { hasOldDisks: isAnew }),
-    ...(isAnew || options.profile !== undefined ? {} : extraFaultsOf(options.seed, drawn)),
+    ...(testsQuorumLoss ? { recoverAfterMs } : {}),
+    ...(isExclusive ? { exclusive: drawn.deployments.slice(0, 1) } : { hasOldDisks: testsQuorumLoss }),
+    ...(testsQuorumLoss || options.profile !== undefined ? {} : extraFaultsOf(options.seed, drawn)),
     weights: { ...drawn.weights, drain, majority },
   };
   const profile = isParted ? { ...partitionedProfile(drawn), recoverAfterMs } : stormy;
@@ -254,10 +254,10 @@ class Storm {
       // A pending request may declare another failing version.
       return this.#users.pending === 0 && this.#users.failing.size === 0;
     };
-    let isMended = await this.#world.until(isOver, failureMs, stepMs);
-    for (let attempt = 0; !isMended && attempt < repairsMax; attempt++) {
+    let isRepaired = await this.#world.until(isOver, failureMs, stepMs);
+    for (let attempt = 0; !isRepaired && attempt < repairsMax; attempt++) {
       this.#users.repair();
-      isMended = await this.#world.until(isOver, answerMs, stepMs);
+      isRepaired = await this.#world.until(isOver, responseTimeoutMs, stepMs);
     }
   }
 

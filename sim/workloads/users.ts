@@ -81,7 +81,7 @@ export class Users {
     if (this.#requests % turnsEach === 0)
       this.#toggleNamespace(agent, this.#requests % (2 * turnsEach) === 0);
     if (this.#profile.place !== undefined && this.#requests % taintsEach === 0) this.#changeLabels(agent);
-    const answer = this.#send(agent, {
+    const response = this.#send(agent, {
       name,
       what,
       replicas,
@@ -90,7 +90,7 @@ export class Users {
       createOnly: kind === 9,
       isBad,
     });
-    void this.#awaitResponse({ requestId, name }, node, answer);
+    void this.#awaitResponse({ requestId, name }, node, response);
   }
 
   /** The replica counts of deployments whose version is failing, according to any member. */
@@ -142,7 +142,7 @@ export class Users {
     const disk = this.#requests % (4 * taintsEach) === 0 ? "hdd" : null;
     const change = { labels: { disk }, taints: { broken: this.#requests % (2 * taintsEach) === 0 } };
     this.#world.trace(`labels and taints of ${name}: ${JSON.stringify(change)}`);
-    agent.fleet.marks.change(name, change).catch((error: unknown) => {
+    agent.fleet.labelsAndTaints.change(name, change).catch((error: unknown) => {
       if (!(error instanceof ProblemError))
         this.#world.failures.push(`changing labels and taints failed: ${String(error)}`);
     });
@@ -187,7 +187,7 @@ export class Users {
   async #awaitResponse(
     { requestId, name }: { readonly requestId: string; readonly name: string },
     { life }: SimulatedNode,
-    answer: Promise<Outcome<WriteResponse, Problem>>,
+    response: Promise<Outcome<WriteResponse, Problem>>,
   ): Promise<void> {
     const { clock } = this.#world;
     this.pending += 1;
@@ -204,11 +204,11 @@ export class Users {
     };
     wait();
     try {
-      const outcome = await answer;
+      const outcome = await response;
       if (!isWaiting) return;
       this.#note(requestId, outcome);
       if (outcome.ok) this.#onAcknowledged(name);
-      if (outcome.ok && this.#profile.deadlyAnswers > 0) this.#pollReads(name);
+      if (outcome.ok && this.#profile.killOnAckRate > 0) this.#pollReads(name);
     } catch (error) {
       // A node with a failing disk reports an error, and the outcome of the write is unknown.
       if (error instanceof ProblemError) this.refused += 1;
@@ -228,11 +228,11 @@ export class Users {
 
   async #readOnce(name: string): Promise<void> {
     const agent = this.#pick(this.#world.live)?.agent;
-    const askedAt = this.#world.clock.now();
+    const requestedAt = this.#world.clock.now();
     const view = await agent?.deployments.cohort({ namespace: "default", name });
     if (view?.ok !== true || view.value.freshness.source !== "steward") return;
     const { group, epoch, freshness } = view.value;
-    this.#ledger.read({ group, epoch, index: freshness.index, askedAt });
+    this.#ledger.read({ group, epoch, index: freshness.index, requestedAt });
   }
 
   #note(requestId: string, outcome: Outcome<WriteResponse, Problem>): void {

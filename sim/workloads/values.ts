@@ -61,8 +61,8 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
   };
   const isRead = async (): Promise<boolean> => {
     const before = checker.keys;
-    const asked = world.live[rng.int(nodes)]?.agent?.stores.values(stormStore, {});
-    const read = asked && (await world.settle(asked, 5_000));
+    const pending = world.live[rng.int(nodes)]?.agent?.stores.values(stormStore, {});
+    const read = pending && (await world.settle(pending, 5_000));
     if (read?.ok === true) checker.found(read.value.values, before);
     // Without an acknowledged write there may be no store.
     return read?.ok === true || before.length === 0;

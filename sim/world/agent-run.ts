@@ -195,7 +195,7 @@ export function mortalOverlay(overlay: Overlay, life: AgentRun): Overlay {
     view: async () => call(async () => overlay.view()),
     watchPaths: (changed) => overlay.watchPaths(() => life.deliver(changed)),
     measure: async () => call(async () => overlay.measure()),
-    trace: async (question) => call(async () => overlay.trace(question)),
+    trace: async (request) => call(async () => overlay.trace(request)),
     within: (open) => overlay.within(open),
   };
 }

@@ -307,7 +307,7 @@ export class World {
         seal: new FileSeal(new Uint8Array(32)),
         keyring,
         prober: new MemoryProber(() => ({
-          isWell: this.rng.next() >= this.sickness,
+          isHealthy: this.rng.next() >= this.sickness,
           detail: "asked",
         })),
         clock,

@@ -1,6 +1,6 @@
 /** The API for nodes and invites. */
 import type { Availability } from "../model/fleet/member.ts";
-import type { MarksChange, NodeMarks } from "../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaintsChange, LabelsAndTaints } from "../model/fleet/labels-and-taints.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
@@ -23,7 +23,7 @@ export interface NodeAvailability {
 }
 
 /** A node's labels and taints after a change. */
-export interface MarkedNode extends NodeMarks {
+export interface MarkedNode extends LabelsAndTaints {
   /** The node's id. */
   readonly node: string;
   readonly name: string;
@@ -71,9 +71,9 @@ export interface FleetApi {
      */
     set(node: string, availability: Availability): Promise<Outcome<NodeAvailability, Problem>>;
   };
-  readonly marks: {
+  readonly labelsAndTaints: {
     /** Changes the labels and taints of a node, given by name or id prefix. */
-    change(node: string, change: MarksChange): Promise<Outcome<MarkedNode, Problem>>;
+    change(node: string, change: LabelsAndTaintsChange): Promise<Outcome<MarkedNode, Problem>>;
   };
   /**
    * Permanently removes a node, given by name or id prefix. The fleet's keys are rotated on all other nodes,

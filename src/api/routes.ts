@@ -18,7 +18,7 @@ import type {
   NameView,
   TraceView,
 } from "../model/network/network-views.ts";
-import type { MarksChange } from "../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaintsChange } from "../model/fleet/labels-and-taints.ts";
 import type { Quota, Intent } from "../model/quota/quota.ts";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
 import type { ProblemReport, ProblemReceipt } from "../model/problems/reported-problems.ts";
@@ -99,7 +99,7 @@ interface FleetRoutes {
   "GET /v1/nodes": Bare<readonly NodeView[]>;
   "PUT /v1/nodes": WithBody<{ node: string; availability: Availability }, NodeAvailability>;
   "DELETE /v1/nodes": WithQuery<{ node: string; force: boolean }, ForgottenView>;
-  "POST /v1/nodes/labels": WithBody<{ node: string } & MarksChange, MarkedNode>;
+  "POST /v1/nodes/labels": WithBody<{ node: string } & LabelsAndTaintsChange, MarkedNode>;
   "POST /v1/invites": WithBody<{ ttlMs: number; once?: boolean }, Awaited<ReturnType<FleetApi["invite"]>>>;
   "GET /v1/invites": Bare<InvitesView>;
   "DELETE /v1/invites": WithQuery<{ invite: string }, Awaited<ReturnType<FleetApi["invites"]["revoke"]>>>;

@@ -39,7 +39,7 @@ export async function apply(
   const steps = works.flatMap((work) => work.steps);
   let written = await writeEach(steps, (step) => step.write());
   for (const work of works) if (!written.isCutOff) written = await work.finish(written);
-  const reported = works.flatMap((work) => work.told ?? work.steps);
+  const reported = works.flatMap((work) => work.reportOrder ?? work.steps);
   const places = new Map(reported.map((key, at) => [deploymentName(key), at]));
   const placeOf = ({ key }: Write): number => places.get(deploymentName(key)) ?? 0;
   let done: SeveralWrites = {

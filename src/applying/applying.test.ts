@@ -72,9 +72,9 @@ test("a decision that needs the caller is raised as an OpenQuestion, and an opti
   const publishing = (name: string): string =>
     `{ name: ${name}, image: web, application: shop, ports: ["8080:80"] }`;
   const part = await read(publishing("old"));
-  const isWhole = { question: { kind: "is-whole", application: "shop" } };
-  await expect(plan(client, part, { prune: true })).rejects.toMatchObject(isWhole);
-  await expect(apply(client, part, { prune: true })).rejects.toMatchObject(isWhole);
+  const isComplete = { question: { kind: "is-whole", application: "shop" } };
+  await expect(plan(client, part, { prune: true })).rejects.toMatchObject(isComplete);
+  await expect(apply(client, part, { prune: true })).rejects.toMatchObject(isComplete);
   expect(await client.deployments(undefined)).toEqual([]);
 
   await reached((await apply(client, part)).writes);

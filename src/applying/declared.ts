@@ -12,7 +12,7 @@ export interface Declared {
    * Applications that the declarations define completely, as `NAMESPACE/NAME`. Only these can be pruned.
    * Setting `application` in a declaration is not enough, because other files may hold other members.
    */
-  readonly whole?: ReadonlySet<string>;
+  readonly fullyDeclared?: ReadonlySet<string>;
   /** Members of these applications that are not declared this time but must not be pruned. */
   readonly kept?: readonly Key[];
   /** Extra data and notes from Compose files. Their services are included in `declarations`. */
@@ -43,16 +43,16 @@ export function asApplication(declared: Declared, application: string): Declared
   return {
     ...declared,
     declarations: declared.declarations.map((one) => (services.has(one.spec) ? one : asPart(one))),
-    whole: new Set([
+    fullyDeclared: new Set([
       ...parts.map(({ namespace }) => `${namespace}/${application}`),
-      ...(declared.whole ?? []),
+      ...(declared.fullyDeclared ?? []),
     ]),
   };
 }
 
 /** Throws OpenQuestion if the declarations are not known to define a complete application. */
-export function refuseBlindPrune({ declarations, whole = new Set() }: Declared): void {
-  if (whole.size > 0) return;
+export function refuseBlindPrune({ declarations, fullyDeclared = new Set() }: Declared): void {
+  if (fullyDeclared.size > 0) return;
   const application = declarations.map(({ spec }) => spec.application).find((name) => name !== undefined);
   throw new OpenQuestion({ kind: "is-whole", application });
 }

@@ -81,7 +81,7 @@ export function observedSurroundings(options: ReadOptions, read: string[] = []):
   };
   return {
     ...disk,
-    look: (path) => disk.look(accessed(path)),
+    stat: (path) => disk.stat(accessed(path)),
     filesBelow: (path) => disk.filesBelow(accessed(path)),
     read(path) {
       const content = disk.read(accessed(path));
@@ -143,7 +143,7 @@ export async function readDeclarations(sources: readonly Source[], options: Read
   const services = composed.value.specs.map((spec) => ({ kind: "deployment", spec }) as const);
   return {
     declarations: [...own.value, ...services],
-    whole: new Set([composed.value.project]),
+    fullyDeclared: new Set([composed.value.project]),
     composed: composed.value,
     coverage,
   };

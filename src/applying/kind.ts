@@ -55,7 +55,7 @@ export interface Work {
   /** The steps in execution order. */
   readonly steps: readonly Step[];
   /** The order in which to report the writes, if it differs from the execution order. */
-  readonly told?: readonly Key[];
+  readonly reportOrder?: readonly Key[];
   /** Makes the writes that must follow all steps. Returns `written` with their results. */
   finish(written: SeveralWrites): Promise<SeveralWrites>;
   readonly left: readonly Key[];
@@ -72,7 +72,7 @@ export interface Kind<K extends DeclarationKind> {
   readonly name: K;
 
   /** Top-level keys that identify this kind. A document belongs to the first kind whose keys it all has. */
-  readonly marks: readonly string[];
+  readonly identifyingKeys: readonly string[];
   /** Parses a document. `namespace` is the default if the document does not set one. */
   read(document: SourceDocument, namespace: string): Outcome<Declaration, readonly Fault[]>;
   /**

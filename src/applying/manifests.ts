@@ -59,7 +59,7 @@ export function parseManifests(
         continue;
       }
       const kind = defined(
-        kinds.find(({ marks }) => hasAll(document, marks)),
+        kinds.find(({ identifyingKeys }) => hasAll(document, identifyingKeys)),
         "a kind without marks",
       );
       const read = kind.read(document, namespace);

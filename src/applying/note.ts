@@ -15,7 +15,7 @@ export type Note =
   | { readonly kind: "not-known"; readonly reason: string }
   /** No machine has the address of a published port. */
   | { readonly kind: "port-nowhere"; readonly place: HostPort }
-  | { readonly kind: "firewall"; readonly trouble: DeploymentProblem }
+  | { readonly kind: "firewall"; readonly problem: DeploymentProblem }
   /** The `metrics` label yields no scrape targets. */
   | { readonly kind: "not-scraped"; readonly reason: string }
   /** The update stops the only replica before its successor starts. */

@@ -79,7 +79,7 @@ function groupsOf(paths: readonly string[], options: CheckoutOptions): readonly 
 function refuseBrokenLinks(path: string, folder: string, surroundings: ComposeHost): void {
   for (const name of [...composeNames, ...overrideNames]) {
     const file = join(folder, name);
-    if (surroundings.look(file) === undefined && lstatSync(file, { throwIfNoEntry: false }) !== undefined)
+    if (surroundings.stat(file) === undefined && lstatSync(file, { throwIfNoEntry: false }) !== undefined)
       throw usageError(
         `${join(path, name)} is a link that does not point to a file in the repository`,
         "correct or remove the link",

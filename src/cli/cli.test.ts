@@ -557,7 +557,7 @@ describe("read-only commands", () => {
     const interrupt = new AbortController();
     const following = muster(["events", "-f"], {
       interrupted: interrupt.signal,
-      wrote: (said) => void (said.includes("default/redis") && interrupt.abort()),
+      wrote: (output) => void (output.includes("default/redis") && interrupt.abort()),
     });
     await muster(["run", "redis"]);
     const { code, out } = await following;

@@ -8,7 +8,7 @@ import { versionLengthMax, versionsMax } from "../core/cohort/versions/versions.
 import { promisesMax } from "../core/placement/promise-table.ts";
 import { accessNamesMax, grantNamespacesMax, usersMax } from "../model/permissions/access.ts";
 import { adviceCommands } from "../model/problems/advice-text.ts";
-import { marksBytesMax } from "../model/fleet/labels-and-taints.ts";
+import { labelsAndTaintsBytesMax } from "../model/fleet/labels-and-taints.ts";
 import { prerequisitesMax } from "../model/deployment/start-order.ts";
 import { constraintsMax } from "../model/scheduling/constraints.ts";
 import { problemCodes } from "../model/problems/problem.ts";
@@ -83,7 +83,7 @@ test("the API reference lists every problem code", () => {
 test("the limits reference matches the constants in the code", () => {
   const limits = {
     "Replicas per machine": promisesMax,
-    "Total size of a machine's labels and taints": marksBytesMax,
+    "Total size of a machine's labels and taints": labelsAndTaintsBytesMax,
     "Pending writes per deployment": waitingRequestsMax,
     "Lifetime of an invite": inviteTtlMsMax,
     "Users with [access](access.md)": usersMax,
@@ -104,7 +104,7 @@ test("the limits reference matches the constants in the code", () => {
     "Entries in each list of `place`": constraintsMax,
     "Entries in any other list, such as `ports`": fields.listLengthMax,
     "`stopTimeout`": fields.stopTimeoutMsMax,
-    "Any duration in a probe or in `update`": fields.spanMsMax,
+    "Any duration in a probe or in `update`": fields.durationMsMax,
     "`resources.pids`": pidsMax,
     "Minimum `resources.memory`": memoryBytesMin,
     "`logs.files`": fields.logFilesMax,

@@ -9,17 +9,17 @@ import type { CliContext } from "./terminal/console.ts";
 const unconcerned = ["access", "backup", "completion", "manifest", "nodes", "ui", "whoami"];
 
 /**
- * Sets the default namespace before the command `words` runs. Does nothing if `-n` or the environment
+ * Sets the default namespace before the command `args` runs. Does nothing if `-n` or the environment
  * specifies a namespace.
  */
 export async function useGrantedNamespace(
   program: Program,
-  words: readonly string[],
+  args: readonly string[],
   context: CliContext,
 ): Promise<void> {
   const flags = program.opts();
   if (givenNamespace(program, flags, context) !== undefined) return;
-  if (commandScopeOf(words).reach !== "fleet" || unconcerned.includes(words[0] ?? "")) return;
+  if (commandScopeOf(args).reach !== "fleet" || unconcerned.includes(args[0] ?? "")) return;
   const isRemote = context.remote !== undefined;
   // Root has access to all namespaces, so the extra request is skipped on root's socket.
   if (!isRemote && basename(callersSocket(flags, context)) === socketName) return;
@@ -28,7 +28,7 @@ export async function useGrantedNamespace(
     .catch((error: unknown) => {
       // A remote failure is thrown here, because a second login would prompt for the password again.
       // Otherwise the command itself reports the failure if it needs the agent.
-      if (isRemote && !words.includes("--manifest")) throw error;
+      if (isRemote && !args.includes("--manifest")) throw error;
       return undefined;
     });
   const [only, ...others] = self?.namespaces ?? [];

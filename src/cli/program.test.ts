@@ -61,7 +61,7 @@ describe("hints for users of other tools", () => {
   });
 
   test("another tool's option gets a hint with the equivalent, or the reason why there is none", async () => {
-    const saysOf = async (...words: readonly string[]): Promise<string> => (await muster(words)).errors;
+    const saysOf = async (...args: readonly string[]): Promise<string> => (await muster(args)).errors;
     expect(await saysOf("run", "--ip", "192.0.2.7", "x")).toBe(
       "muster: unknown option '--ip'\nnext: not supported: replica addresses are assigned automatically; -p publishes a port\n",
     );
@@ -138,13 +138,13 @@ describe("help", () => {
     const names = commands.map(({ name }) => name);
     for (const [name, lines] of Object.entries(examples).filter(([one]) => names.includes(one)))
       for (const line of lines) {
-        const words =
+        const args =
           line
             .split(/[|<>&]/)[0]
             ?.split(" -- ")[0]
             ?.split(" ") ?? [];
-        const sub = tree.find(({ path }) => path === `/${name}/${words[2]}`);
-        for (const word of words.filter((one) => /^-[a-z-]/.test(one))) {
+        const sub = tree.find(({ path }) => path === `/${name}/${args[2]}`);
+        for (const word of args.filter((one) => /^-[a-z-]/.test(one))) {
           const known = [...flagsOf(`/${name}`), ...(sub === undefined ? [] : flagsOf(sub.path))];
           const single = /^-[a-z]{2,}$/.test(word)
             ? [...word.slice(1)].map((letter) => `-${letter}`)
@@ -222,7 +222,7 @@ describe("help", () => {
 async function proposals(shell: (typeof shells)[number], line: string): Promise<readonly string[]> {
   const script = join(directory, `muster.${shell}`);
   await Bun.write(script, completionScript(shell, await wholeTree()));
-  const words = line.split(" ");
+  const args = line.split(" ");
   const asked = {
     bash: [
       "bash",
@@ -231,7 +231,7 @@ async function proposals(shell: (typeof shells)[number], line: string): Promise<
       `source "$1"; shift; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _muster; printf '%s\\n' "\${COMPREPLY[@]}"`,
       "-",
       script,
-      ...words,
+      ...args,
     ],
     // The zsh completion system needs a terminal, so the test replaces its functions with stubs.
     zsh: [
@@ -241,7 +241,7 @@ async function proposals(shell: (typeof shells)[number], line: string): Promise<
       `_files() { print @path; }; compdef() {}; _describe() { print -l -- \${\${(P)2}%%:*}; }; script=$1; shift; source $script; words=("$@"); CURRENT=$#; PREFIX=$words[CURRENT]; _muster`,
       "-",
       script,
-      ...words,
+      ...args,
     ],
     fish: [
       "fish",
@@ -261,7 +261,7 @@ async function proposals(shell: (typeof shells)[number], line: string): Promise<
   return out
     .split("\n")
     .map((one) => one.split("\t")[0] ?? "")
-    .filter((one) => one !== "" && one.startsWith(words.at(-1) ?? ""))
+    .filter((one) => one !== "" && one.startsWith(args.at(-1) ?? ""))
     .toSorted();
 }
 

@@ -95,11 +95,11 @@ function aimedProblem(problem: ReportedProblem, { aim }: CliContext): ReportedPr
 }
 
 /**
- * Converts a Commander error to a usage failure. `words` starts with the command name. If the command is
+ * Converts a Commander error to a usage failure. `args` starts with the command name. If the command is
  * missing, Commander prints its help instead of an error.
  */
-function usageOf(error: CommanderError, errorOutput: string, words: readonly string[]): Error {
-  const [first = "", topic] = words;
+function usageOf(error: CommanderError, errorOutput: string, args: readonly string[]): Error {
+  const [first = "", topic] = args;
   if (error.code === "commander.help" && first === "help" && topic !== undefined)
     return usageFailure(`unknown command '${topic}'`, "muster --help lists the commands");
   if (error.code === "commander.help") return usageFailure(`no command given\n\n${errorOutput.trimEnd()}`);
@@ -134,8 +134,8 @@ function migrationHintFor(
   if (code === "commander.unknownCommand") {
     // Take the subcommand from the error message, because options may come between it and the command.
     const [, unknown = topic] = /unknown command '([^']*)'/.exec(message) ?? [];
-    const whole = `${command} ${isCommand(command) ? unknown : topic}`;
-    const theirs = isCommand(command) || otherCommands.has(whole) ? whole : command;
+    const fullCommand = `${command} ${isCommand(command) ? unknown : topic}`;
+    const theirs = isCommand(command) || otherCommands.has(fullCommand) ? fullCommand : command;
     const ours = otherCommands.get(theirs);
     return ours === undefined ? unsupportedCommands.get(theirs) : `use ${ours}`;
   }

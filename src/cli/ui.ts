@@ -31,7 +31,7 @@ export function registerUi(program: Program, context: CliContext): void {
         );
       const { console, remote, env } = context;
       const socket = remote === undefined ? callersSocket(flags, context) : undefined;
-      const asking: DashboardOptions = {
+      const dashboardOptions: DashboardOptions = {
         client: connect(flags, context),
         namespace: givenNamespace(command, flags, context),
         aimed: context.aim?.advice ?? String,
@@ -39,11 +39,12 @@ export function registerUi(program: Program, context: CliContext): void {
           socket === undefined ? problem : { ...withOwnSocket(problem, socket, env), code: problem.code },
       };
       // An unreachable agent fails the command here, before the terminal is touched or an empty page is served.
-      const self = await asking.client.self();
-      if (flags.web !== true) return showInTerminal({ ...asking, self }, flags.lines === true, context);
+      const self = await dashboardOptions.client.self();
+      if (flags.web !== true)
+        return showInTerminal({ ...dashboardOptions, self }, flags.lines === true, context);
       const { runWebDashboard } = await import("../addons/ui/server/run.ts");
       await runWebDashboard({
-        ...asking,
+        ...dashboardOptions,
         isReadOnly: flags.readOnly === true,
         port: flags.port ?? 0,
         signal: console.interrupted,

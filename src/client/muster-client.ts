@@ -12,7 +12,7 @@ import type { ExecRequest, ExecSession, TerminalSize } from "../model/container/
 import type { Gauge } from "../model/usage/program-gauge.ts";
 import type { Availability } from "../model/fleet/member.ts";
 import type { PastUsageQuery } from "../model/usage/past-usage.ts";
-import type { MarksChange } from "../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaintsChange } from "../model/fleet/labels-and-taints.ts";
 import type { HistoryEvent } from "../model/cohort/event.ts";
 import type { Pin } from "../model/images/pin.ts";
 import { ProblemError, type Problem } from "../model/problems/problem.ts";
@@ -41,7 +41,7 @@ export class MusterClient {
   readonly stores = new StoreClient({
     json: (route, sent, options) => this.#json(route, sent, options),
     lines: (route, sent, signal) => this.#values(route, sent, signal),
-    whole: (route, sent) => this.#whole(route, sent),
+    buffered: (route, sent) => this.#buffered(route, sent),
   });
   readonly configs = new ConfigsClient((route, sent) => this.#json(route, sent));
   readonly #connector: Connector;
@@ -99,7 +99,7 @@ export class MusterClient {
   }
 
   /** `node` is a name or an id prefix. */
-  changeMarks(node: string, { labels, taints }: MarksChange) {
+  changeLabelsAndTaints(node: string, { labels, taints }: LabelsAndTaintsChange) {
     return this.#json("POST /v1/nodes/labels", { body: { node, labels, taints } });
   }
 
@@ -167,8 +167,8 @@ export class MusterClient {
     const options = { headers: { ...writeHeaders(), ...pinsHeaders(pins) } };
     const text = await this.#text("POST /v1/deployments/:namespace/:name/restart", sent, options);
     // Without a replica in the query, the route responds with a WriteAnswer.
-    const answer: WriteResponse = JSON.parse(text);
-    return answer;
+    const response: WriteResponse = JSON.parse(text);
+    return response;
   }
 
   /** Restarts one or all containers of a replica in place. */
@@ -263,10 +263,10 @@ export class MusterClient {
   /** Streams logs. With `follow`, the stream resumes on the next machine if the current one dies. */
   async *logs(key: DeploymentKey, query: LogQuery): AsyncGenerator<ReplicaLogLine> {
     if (!query.follow) return yield* this.#logs(key, query);
-    const told = new ResumedLogs(query);
-    const open = (signal: AbortSignal) => this.#logs(key, { ...told.nextQuery(), signal });
+    const position = new ResumedLogs(query);
+    const open = (signal: AbortSignal) => this.#logs(key, { ...position.nextQuery(), signal });
     const lines = resumed(this, { open }, { signal: query.signal, onBreak: oneRoundOf(this.#connector) });
-    for await (const line of lines) if (told.isNew(line)) yield line;
+    for await (const line of lines) if (position.isNew(line)) yield line;
   }
 
   #logs(key: DeploymentKey, { signal, sinceMs, ...which }: LogQuery) {
@@ -478,7 +478,7 @@ export class MusterClient {
 
   #session<const R extends Route>(route: R, sent: RequestOf<R>, request: object): Promise<ExecSession> {
     return withFailover(this.#connector, "read", (connection) =>
-      openExecSession({ way: connection, connector: this.#connector }, route, sent, {
+      openExecSession({ connection, connector: this.#connector }, route, sent, {
         request,
         ...this.#untilInterrupted,
       }),
@@ -504,10 +504,10 @@ export class MusterClient {
     sent: RequestOf<R>,
     options: CallOptions = {},
   ): Promise<string> {
-    return new TextDecoder().decode((await this.#whole(route, sent, options)).bytes);
+    return new TextDecoder().decode((await this.#buffered(route, sent, options)).bytes);
   }
 
-  #whole<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions = {}) {
+  #buffered<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions = {}) {
     return bufferedRequest(this.#connector, route, sent, { ...this.#untilInterrupted, ...options });
   }
 
@@ -527,7 +527,7 @@ export class MusterClient {
 
   #fetch<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions): Promise<Response> {
     return withFailover(this.#connector, idempotencyOf(route), (connection) =>
-      send({ way: connection, connector: this.#connector }, route, sent, options),
+      send({ connection, connector: this.#connector }, route, sent, options),
     );
   }
 }

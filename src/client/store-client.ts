@@ -24,7 +24,7 @@ import { writeHeaders } from "./http/write-headers.ts";
 export interface StoreRequests {
   json<const R extends Route>(route: R, sent: RequestOf<R>, options?: CallOptions): Promise<ResponseOf<R>>;
   lines<const R extends Route>(route: R, sent: RequestOf<R>, signal: AbortSignal): AsyncIterable<Item<R>>;
-  whole<const R extends Route>(
+  buffered<const R extends Route>(
     route: R,
     sent: RequestOf<R>,
   ): Promise<{ readonly headers: Headers; readonly bytes: Uint8Array }>;
@@ -57,7 +57,7 @@ export class StoreClient {
   async get(store: StoreKey, key: string, query: Reading = {}): Promise<ReadValue | undefined> {
     try {
       const sent = { key: valueAt(store, key), query };
-      const { headers, bytes } = await this.#requests.whole(
+      const { headers, bytes } = await this.#requests.buffered(
         "GET /v1/stores/:namespace/:name/values/:key",
         sent,
       );

@@ -33,7 +33,7 @@ async function tryOverlay(existing: string): Promise<ProgramResult | undefined> 
   try {
     directory = mkdtempSync(join(existing, ".muster-doctor-"));
   } catch (error) {
-    return { exitCode: 1, out: "", said: errorMessage(error) };
+    return { exitCode: 1, out: "", stderr: errorMessage(error) };
   }
   try {
     const [lower, upper, work, merged] = ["lower", "upper", "work", "merged"].map((name) => {

@@ -4,7 +4,7 @@ import { examine } from "./examine.ts";
 import type { Finding } from "./finding.ts";
 import type { MachineFacts } from "./machine-facts.ts";
 
-const fine = { exitCode: 0, out: "", said: "" };
+const fine = { exitCode: 0, out: "", stderr: "" };
 const gib = 1024 ** 3;
 
 const healthy: MachineFacts = {
@@ -68,7 +68,7 @@ test("encryption is ok when the agent uses wireguard-go", () => {
     ...{ node: "1", nodeName: "n1", encryption: "wireguard", mtuBytes: 1_350 },
     ...{ problems: [], repairs: [], heldPorts: [] },
   };
-  const wireguard = { exitCode: 2, out: "", said: "Error: Unknown device type.\n" };
+  const wireguard = { exitCode: 2, out: "", stderr: "Error: Unknown device type.\n" };
   expect(found("encryption", { wireguard, network }).status).toBe("ok");
   expect(found("encryption", { wireguard }).status).toBe("warning");
 });
@@ -84,13 +84,13 @@ describe("hints for a machine that lacks something", () => {
   const without = (...names: readonly string[]) =>
     new Map([...healthy.programs].filter(([name]) => !names.includes(name)));
   const { disk } = healthy;
-  const noRoom = { exitCode: 1, out: "", said: "ENOSPC: no space left on device, mkdir\n" };
+  const noRoom = { exitCode: 1, out: "", stderr: "ENOSPC: no space left on device, mkdir\n" };
   const nftRefusal = (error: string) => ({
     exitCode: 1,
     out: "",
-    said: `/dev/stdin:8:1-6: Error: ${error}\nfib daddr type local dnat ip to\n~~~~        ^^^^^\n`,
+    stderr: `/dev/stdin:8:1-6: Error: ${error}\nfib daddr type local dnat ip to\n~~~~        ^^^^^\n`,
   });
-  const refusal = { exitCode: 1, out: "", said: "first line\nmount: wrong fs type\n" };
+  const refusal = { exitCode: 1, out: "", stderr: "first line\nmount: wrong fs type\n" };
   const silentNeighbour: MachineFacts["network"] = {
     ...{ node: "1", nodeName: "n1", encryption: "none", mtuBytes: 1_430 },
     ...{ problems: [], repairs: [], heldPorts: [] },
@@ -181,7 +181,7 @@ describe("hints for a machine that lacks something", () => {
     [
       "a kernel without nf_tables",
       "nftables",
-      { packetFilter: { ...fine, exitCode: 1, said: "netlink: Error: cache initialization failed: x\n" } },
+      { packetFilter: { ...fine, exitCode: 1, stderr: "netlink: Error: cache initialization failed: x\n" } },
       "failed",
       "modprobe",
     ],

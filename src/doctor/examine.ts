@@ -119,7 +119,7 @@ function overlay({ hasOverlay, disk }: MachineFacts): Finding {
     );
   if (disk.overlay === undefined)
     return warning("overlayfs", "available, but not tested", "run doctor as root");
-  if (/no space left|ENOSPC/i.test(disk.overlay.said))
+  if (/no space left|ENOSPC/i.test(disk.overlay.stderr))
     return warning(
       "overlayfs",
       "available, but the disk is too full to test it",
@@ -161,8 +161,8 @@ function runtime(facts: MachineFacts): Finding {
 }
 
 function required(facts: MachineFacts, program: string, need: Need, why: string): Finding {
-  const said = facts.programs.get(program);
-  if (said !== undefined) return ok(program, said);
+  const version = facts.programs.get(program);
+  if (version !== undefined) return ok(program, version);
   return failed(program, `not installed; ${why}`, install(facts, need));
 }
 
@@ -265,7 +265,7 @@ function port({ port: number, portUses, agentPid }: MachineFacts): Finding {
 
 interface FileSystem {
   readonly name: string;
-  readonly trouble?: string;
+  readonly problem?: string;
 }
 
 /** File systems by their statfs(2) magic number. */
@@ -275,23 +275,23 @@ const fileSystems: ReadonlyMap<number, FileSystem> = new Map([
   [0x9123_683e, { name: "btrfs" }],
   [0xf2f5_2010, { name: "f2fs" }],
   [0x2fc1_2fc1, { name: "zfs" }],
-  [0x0102_1994, { name: "tmpfs", trouble: "it is in memory, so promises and images are lost on reboot" }],
-  [0x794c_7630, { name: "overlay", trouble: "an overlay cannot be stacked on another overlay" }],
-  [0x6969, { name: "nfs", trouble: "locks and overlays do not work on it" }],
-  [0xff53_4d42, { name: "cifs", trouble: "it does not preserve file owners or modes" }],
-  [0x4d44, { name: "vfat", trouble: "it does not preserve file owners or modes" }],
-  [0x6573_5546, { name: "fuse", trouble: "overlay support depends on the FUSE driver" }],
+  [0x0102_1994, { name: "tmpfs", problem: "it is in memory, so promises and images are lost on reboot" }],
+  [0x794c_7630, { name: "overlay", problem: "an overlay cannot be stacked on another overlay" }],
+  [0x6969, { name: "nfs", problem: "locks and overlays do not work on it" }],
+  [0xff53_4d42, { name: "cifs", problem: "it does not preserve file owners or modes" }],
+  [0x4d44, { name: "vfat", problem: "it does not preserve file owners or modes" }],
+  [0x6573_5546, { name: "fuse", problem: "overlay support depends on the FUSE driver" }],
 ]);
 
 function diskType({ path, existing, type, overlay: tried }: DiskFacts): Finding {
   const system = fileSystems.get(type);
   const name = system?.name ?? `a file system of type 0x${type.toString(16)}`;
   const where = path === existing ? path : `${path} (to be created in ${existing})`;
-  if (system?.trouble === undefined) return ok("file-system", `${name} at ${where}`);
+  if (system?.problem === undefined) return ok("file-system", `${name} at ${where}`);
   const judge = type === 0x0102_1994 || tried?.exitCode === 0 ? warning : failed;
   return judge(
     "file-system",
-    `${name} at ${where}: ${system.trouble}`,
+    `${name} at ${where}: ${system.problem}`,
     "choose a --data-dir on ext4, xfs or btrfs",
   );
 }

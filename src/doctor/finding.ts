@@ -34,7 +34,7 @@ export function install(facts: MachineFacts, ...needs: readonly Need[]): string 
  * Returns a program's "Error:" line, or else its last non-empty line. nft prints the error's position below
  * the error line.
  */
-export function causeOf({ said: stderr, exitCode }: ProgramResult): string {
+export function causeOf({ stderr, exitCode }: ProgramResult): string {
   return (
     /\bError: (.+)/.exec(stderr)?.[1] ??
     stderr

@@ -106,14 +106,14 @@ function chainOf(name: string, rule: string): string {
  * the module.
  */
 async function missingModules(): Promise<readonly string[]> {
-  const answers = await Promise.all(
+  const results = await Promise.all(
     Object.entries(filterParts).map(async ([name, rule]) => {
       const table = `table inet muster-doctor {\n${chainOf(name, rule)}\n}\n`;
-      const answer = await tryProgram(["nft", "--check", "--file", "-"], table);
-      return answer?.exitCode === 0 ? [] : [name];
+      const result = await tryProgram(["nft", "--check", "--file", "-"], table);
+      return result?.exitCode === 0 ? [] : [name];
     }),
   );
-  const lacking = answers.flat();
+  const lacking = results.flat();
   // If every rule fails, the cause is not one of these modules.
   return lacking.length === Object.keys(filterParts).length ? [] : lacking;
 }

@@ -89,9 +89,9 @@ function isController(name: string): boolean {
 async function programVersions(): Promise<ReadonlyMap<string, string>> {
   const versions = new Map<string, string>();
   for (const name of versioned) {
-    const answer = await tryProgram([name, name === "ip" ? "-V" : "--version"]);
-    if (answer !== undefined)
-      versions.set(name, answer.out.split("\n")[0]?.trim() || `${name}, unknown version`);
+    const result = await tryProgram([name, name === "ip" ? "-V" : "--version"]);
+    if (result !== undefined)
+      versions.set(name, result.out.split("\n")[0]?.trim() || `${name}, unknown version`);
   }
   return versions;
 }
@@ -108,8 +108,8 @@ function hasFileSystem(name: string): boolean {
 const clockPrograms = ["chronyd", "ntpd", "ntpsec", "systemd-timesyn", "openntpd"];
 
 async function timeSyncStatus(): Promise<MachineFacts["time"]> {
-  const asked = await tryProgram(["timedatectl", "show", "--property", "NTPSynchronized", "--value"]);
-  if (asked?.out.trim() === "yes") return "synchronized";
+  const result = await tryProgram(["timedatectl", "show", "--property", "NTPSynchronized", "--value"]);
+  if (result?.out.trim() === "yes") return "synchronized";
   if (existsSync("/run/systemd/timesync/synchronized")) return "synchronized";
   const names = readdirSync("/proc")
     .filter((pid) => /^\d+$/.test(pid))

@@ -26,13 +26,13 @@ function stopped(policy: string, ...rules: readonly (readonly object[])[]): read
     .map(({ protocol }) => protocol);
 }
 
-const answers = [match({ ct: { key: "state" } }, ["established", "related"], "in"), accept];
+const results = [match({ ct: { key: "state" } }, ["established", "related"], "in"), accept];
 const loopback = [match({ meta: { key: "iifname" } }, "lo"), accept];
 
 test("a packet that matches no rule is handled by the chain's policy or its last rule", () => {
-  expect(stopped("accept", answers, loopback)).toEqual([]);
-  expect(stopped("drop", answers, loopback)).toEqual(["udp", "tcp"]);
-  expect(stopped("accept", answers, [{ counter: {} }, { reject: { type: "icmpx" } }])).toEqual([
+  expect(stopped("accept", results, loopback)).toEqual([]);
+  expect(stopped("drop", results, loopback)).toEqual(["udp", "tcp"]);
+  expect(stopped("accept", results, [{ counter: {} }, { reject: { type: "icmpx" } }])).toEqual([
     "udp",
     "tcp",
   ]);

@@ -5,7 +5,7 @@ import type { NodeNetworkView } from "../model/network/network-views.ts";
 export interface ProgramResult {
   readonly exitCode: number;
   readonly out: string;
-  readonly said: string;
+  readonly stderr: string;
 }
 
 export interface PortUse {

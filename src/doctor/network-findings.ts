@@ -13,12 +13,12 @@ export function moduleAdvice({ osRelease, kernelRelease }: MachineFacts, modules
 }
 
 export function packetFilter(facts: MachineFacts): Finding {
-  const said = facts.programs.get("nft");
-  if (said === undefined)
+  const version = facts.programs.get("nft");
+  if (version === undefined)
     return failed("nftables", "the program nft is not installed", install(facts, "nft"));
   if (facts.packetFilter === undefined)
-    return warning("nftables", `${said}; not tested`, "run doctor as root");
-  if (facts.packetFilter.exitCode === 0) return ok("nftables", said);
+    return warning("nftables", `${version}; not tested`, "run doctor as root");
+  if (facts.packetFilter.exitCode === 0) return ok("nftables", version);
   const lacking = facts.filterModulesLacking;
   if (lacking.length > 0)
     return failed(
@@ -28,7 +28,10 @@ export function packetFilter(facts: MachineFacts): Finding {
     );
   const cause = causeOf(facts.packetFilter);
   // Any other error with a text position comes from nft's own parser, before the kernel saw the rules.
-  if (/stdin:\d+:\d+\S* Error:/.test(facts.packetFilter.said) && !cause.startsWith("Could not process rule"))
+  if (
+    /stdin:\d+:\d+\S* Error:/.test(facts.packetFilter.stderr) &&
+    !cause.startsWith("Could not process rule")
+  )
     return failed(
       "nftables",
       `nft does not understand rules for published ports: ${cause}`,

@@ -23,5 +23,5 @@ export async function tryProgram(
   const env = { ...process.env, LC_ALL: "C" };
   const { exitCode, isKilled, stdout, stderr } = await runProgram([path, ...args], { input, env, timeoutMs });
   const late = isKilled ? `\n${name} did not exit within ${timeoutMs / 1000} s` : "";
-  return { exitCode, out: stdout, said: stderr + late };
+  return { exitCode, out: stdout, stderr: stderr + late };
 }

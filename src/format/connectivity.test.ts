@@ -10,7 +10,7 @@ interface Silence {
 /**
  * Returns the report of node `number`: which peers do not respond, and whether their packets still arrive.
  */
-function told(number: number, ...silences: readonly Silence[]) {
+function reported(number: number, ...silences: readonly Silence[]) {
   const silent = silences.map(({ of, isHeard = false, port = 7_441 }) => {
     return { node: `${of}`, nodeName: `n${of}`, address: `10.0.0.${of}`, port, isHeard };
   });
@@ -19,9 +19,9 @@ function told(number: number, ...silences: readonly Silence[]) {
 
 test("a node whose firewall blocks inbound packets is named once, with the port", () => {
   const ways = formatConnectivityProblems([
-    told(1, { of: 3, isHeard: true }),
-    told(2, { of: 3, isHeard: true }),
-    told(3, { of: 1 }, { of: 2 }),
+    reported(1, { of: 3, isHeard: true }),
+    reported(2, { of: 3, isHeard: true }),
+    reported(3, { of: 1 }, { of: 2 }),
   ]);
   expect(ways).toEqual([
     "no route to n3 from n1, n2: its UDP port 7441 is blocked for inbound packets. Open that port on n3 (10.0.0.3); run muster doctor there to find the rule",
@@ -30,31 +30,31 @@ test("a node whose firewall blocks inbound packets is named once, with the port"
 
 test("both nodes are suspected when neither receives the other's packets", () => {
   const advice = "Open UDP port 7441 on both sides, and in any firewall between them";
-  expect(formatConnectivityProblems([told(1, { of: 2 })])).toEqual([
+  expect(formatConnectivityProblems([reported(1, { of: 2 })])).toEqual([
     `no route to n2 from n1: no reply. ${advice}`,
   ]);
   expect(
     formatConnectivityProblems([
-      told(1, { of: 2 }),
-      told(2, { of: 1 }, { of: 3 }, { of: 4 }),
-      told(3, { of: 2 }),
+      reported(1, { of: 2 }),
+      reported(2, { of: 1 }, { of: 3 }, { of: 4 }),
+      reported(3, { of: 2 }),
     ]),
   ).toEqual([`no route to n2 from n1, n3, n4: no reply. ${advice}`]);
-  const encrypted = [told(1, { of: 2, port: 51_821 }), told(2, { of: 1, port: 51_820 })];
+  const encrypted = [reported(1, { of: 2, port: 51_821 }), reported(2, { of: 1, port: 51_820 })];
   expect(formatConnectivityProblems(encrypted)).toEqual([
     expect.stringContaining("Open UDP port 51820 and 51821 on both sides"),
   ]);
 });
 
 test("a node that is not in the overlay network is left to report its own problem", () => {
-  const other = { ...told(2), problems: ["another program has UDP port 7441 of this machine"] };
-  expect(formatConnectivityProblems([told(1, { of: 2 }), other])).toEqual([]);
+  const other = { ...reported(2), problems: ["another program has UDP port 7441 of this machine"] };
+  expect(formatConnectivityProblems([reported(1, { of: 2 }), other])).toEqual([]);
 });
 
 test("a long list of nodes is truncated, and a healthy fleet produces no lines", () => {
-  const many = Array.from({ length: 9 }, (_, index) => told(index + 1, { of: 10, isHeard: true }));
+  const many = Array.from({ length: 9 }, (_, index) => reported(index + 1, { of: 10, isHeard: true }));
   expect(formatConnectivityProblems(many)).toEqual([
     expect.stringMatching(/^no route to n10 from n1, n2, n3, n4, n5 and 4 more: /),
   ]);
-  expect(formatConnectivityProblems([told(1), { node: "2", nodeName: "n2", problems: [] }])).toEqual([]);
+  expect(formatConnectivityProblems([reported(1), { node: "2", nodeName: "n2", problems: [] }])).toEqual([]);
 });

@@ -1,7 +1,7 @@
 /** Tests the diagnosis of a deployment's problems together with its status line. */
 import { expect, test } from "bun:test";
 import type { NodeNetworkView } from "../model/network/network-views.ts";
-import { askedRestartCause } from "../model/cohort/promise.ts";
+import { requestedRestartCause } from "../model/cohort/promise.ts";
 import type { PortSpec } from "../model/deployment/spec.ts";
 import { singleContainer } from "../model/deployment/template.ts";
 import { problemsOf, type Circumstances } from "../model/problems/diagnosis.ts";
@@ -38,7 +38,7 @@ function viewOf(more: Partial<DeploymentView>): DeploymentView {
 }
 
 /** Returns the status line, and what its most severe problem needs. */
-function said(more: Partial<DeploymentView>, around: Partial<Circumstances> = {}): string {
+function output(more: Partial<DeploymentView>, around: Partial<Circumstances> = {}): string {
   const view = viewOf(more);
   const problems = problemsOf(view, { nowMs, ...around });
   return `${formatStatus(view, problems)} [${problems[0]?.needs ?? "nothing"}]`;
@@ -48,28 +48,30 @@ const rollout: RolloutView = { version: 2, declaredMs: 0, status: "under-way", f
 const old = replica({ templateHash: "old" });
 
 test("a running, completed or stopped deployment is healthy", () => {
-  expect(said({})).toBe("ok [nothing]");
-  expect(said({ desired: 0, replicas: [] })).toBe("ok [nothing]");
+  expect(output({})).toBe("ok [nothing]");
+  expect(output({ desired: 0, replicas: [] })).toBe("ok [nothing]");
   const done = replica({ phase: "completed", ready: false }, { phase: "completed", exitCode: 0 });
-  expect(said({ replicas: [done] })).toBe("completed [nothing]");
+  expect(output({ replicas: [done] })).toBe("completed [nothing]");
 });
 
 test("a restarted replica is healthy again after one minute per restart, and after ten minutes at most", () => {
   const after = (agoMs: number, restarts: number, end: Partial<ContainerView> = { exitCode: 1 }) =>
-    said({ replicas: [replica({ sinceMs: nowMs - agoMs }, { restarts, lastEnd: "exited with 1", ...end })] });
+    output({
+      replicas: [replica({ sinceMs: nowMs - agoMs }, { restarts, lastEnd: "exited with 1", ...end })],
+    });
   expect(after(3_000, 1)).toBe("restarted 3s ago: exited with 1 (replica 0 on n2) [attention]");
   expect([after(60_000, 1), after(600_000, 50)]).toEqual(["ok [nothing]", "ok [nothing]"]);
   expect(after(90_000, 2)).toStartWith("restarted");
   expect(after(3_000, 1, { exitCode: 0 })).toStartWith("restarted");
   // The cases are a power loss, a requested restart, and a clock that is hours ahead.
   expect(after(3_000, 1, {})).toBe("ok [nothing]");
-  expect(after(3_000, 1, { exitCode: 143, lastEnd: askedRestartCause })).toBe("ok [nothing]");
+  expect(after(3_000, 1, { exitCode: 143, lastEnd: requestedRestartCause })).toBe("ok [nothing]");
   expect(after(-7_200_000, 1)).toBe("ok [nothing]");
 });
 
 test("an unready replica needs only time at first, and attention after 15 s", () => {
   const unready = (sinceMs: number) =>
-    said({ replicas: [replica({ ready: false, sinceMs, message: "refused" })] });
+    output({ replicas: [replica({ ready: false, sinceMs, message: "refused" })] });
   expect(unready(nowMs - 1_000)).toBe("not ready: refused (replica 0 on n2) [time]");
   expect(unready(nowMs - 15_000)).toEndWith("[attention]");
 });
@@ -80,41 +82,41 @@ test("a failed replica needs user action, unless it is about to be removed", () 
       { phase: "completed", ready: false, ...more },
       { phase: "completed", exitCode: 7, message: "exited with 7" },
     );
-  expect(said({ replicas: [failed({})] })).toBe("failed: exited with 7 (replica 0 on n2) [person]");
-  expect(said({ replicas: [failed({ templateHash: "old" })] })).toEndWith("[attention]");
-  expect(said({ replicas: [failed({}), replica({ replica: 1 })] })).toEndWith("[attention]");
-  expect(said({ desired: 2, replicas: [failed({}), failed({ replica: 1 })] })).toContain(
+  expect(output({ replicas: [failed({})] })).toBe("failed: exited with 7 (replica 0 on n2) [person]");
+  expect(output({ replicas: [failed({ templateHash: "old" })] })).toEndWith("[attention]");
+  expect(output({ replicas: [failed({}), replica({ replica: 1 })] })).toEndWith("[attention]");
+  expect(output({ desired: 2, replicas: [failed({}), failed({ replica: 1 })] })).toContain(
     "on n2), and 1 more",
   );
 });
 
 test("the diagnosis is linear in the number of replicas, because it runs on the agent's main thread", () => {
-  let looks = 0;
+  let polls = 0;
   const replicas = Array.from({ length: 500 }, (_, at) => ({
     ...replica({ replica: at }),
     get phase() {
-      looks += 1;
+      polls += 1;
       return "running" as const;
     },
   }));
-  expect(said({ desired: replicas.length, replicas })).toBe("ok [nothing]");
-  expect(looks).toBeLessThan(50 * replicas.length);
+  expect(output({ desired: replicas.length, replicas })).toBe("ok [nothing]");
+  expect(polls).toBeLessThan(50 * replicas.length);
 });
 
 test("the status is not ok while an old version runs, or the replica count is wrong", () => {
-  expect(said({ replicas: [old], rollout })).toBe("updating: 0 of 1 replicas are up to date [time]");
-  expect(said({ desired: 2 })).toBe("changing [time]");
-  expect(said({ replicas: [replica(), replica({ phase: "releasing", ready: false })] })).toBe(
+  expect(output({ replicas: [old], rollout })).toBe("updating: 0 of 1 replicas are up to date [time]");
+  expect(output({ desired: 2 })).toBe("changing [time]");
+  expect(output({ replicas: [replica(), replica({ phase: "releasing", ready: false })] })).toBe(
     "changing [time]",
   );
 });
 
 test("after a rollback the status starts with ok, and ends with the failure", () => {
   const failure = { version: 2, templateHash: "bad", cause: "it exits" };
-  expect(said({ rollout: { ...rollout, failure } })).toBe(
+  expect(output({ rollout: { ...rollout, failure } })).toBe(
     "ok; version 2 failed and was rolled back: it exits [person]",
   );
-  expect(said({ rollout: { ...rollout, failure }, replicas: [old] })).toStartWith("version 2 failed");
+  expect(output({ rollout: { ...rollout, failure }, replicas: [old] })).toStartWith("version 2 failed");
 });
 
 test("an update that a failed prerequisite cancelled is reported as cancelled", () => {
@@ -124,16 +126,16 @@ test("an update that a failed prerequisite cancelled is reported as cancelled", 
     cause: "shop/migrate has failed",
     wasHeld: true,
   } as const;
-  expect(said({ rollout: { ...rollout, failure } })).toBe(
+  expect(output({ rollout: { ...rollout, failure } })).toBe(
     "ok; update to version 2 cancelled: shop/migrate has failed [person]",
   );
 });
 
 test("a pause needs user action if it holds back an update", () => {
   const paused = { ...rollout, status: "paused" } as const;
-  expect(said({ rollout: paused })).toBe("ok; updates are paused [attention]");
-  expect(said({ rollout: paused, replicas: [old] })).toMatch(/^updates are paused; updating.*\[person\]$/);
-  expect(said({ rollout: paused, replicas: [old, replica({ replica: 1 })] })).toEndWith("[attention]");
+  expect(output({ rollout: paused })).toBe("ok; updates are paused [attention]");
+  expect(output({ rollout: paused, replicas: [old] })).toMatch(/^updates are paused; updating.*\[person\]$/);
+  expect(output({ rollout: paused, replicas: [old, replica({ replica: 1 })] })).toEndWith("[attention]");
 });
 
 test("a node that has the data but refuses the replica is reported with the volume and the fixes", () => {
@@ -155,8 +157,8 @@ test("a node that has the data but refuses the replica is reported with the volu
     ],
   ]);
   // The leader reports only text, without structured reasons.
-  expect(said({ replicas: [], unplaced: ["words"] })).toBe("not scheduled: words [attention]");
-  expect(said({ replicas: [replica({ misfit: "without disk=big" })] })).toStartWith(
+  expect(output({ replicas: [], unplaced: ["words"] })).toBe("not scheduled: words [attention]");
+  expect(output({ replicas: [replica({ misfit: "without disk=big" })] })).toStartWith(
     "misplaced: replica 0 runs on n2, which does not have disk=big",
   );
 });
@@ -167,15 +169,17 @@ test("a network problem is shown whichever node reports it", () => {
     return { network: { nodes: [{ ...one, heldPorts: [], ...more }], unreachable: [] } };
   };
   const held = { port: 80, protocol: "tcp", namespace: "shop", name: "db", holder: "nginx" };
-  expect(said({}, node({ heldPorts: [held] }))).toBe("port 80/tcp on n3 is in use by nginx [person]");
-  expect(said({}, node({ heldPorts: [{ ...held, name: "web" }] }))).toBe("ok [nothing]");
+  expect(output({}, node({ heldPorts: [held] }))).toBe("port 80/tcp on n3 is in use by nginx [person]");
+  expect(output({}, node({ heldPorts: [{ ...held, name: "web" }] }))).toBe("ok [nothing]");
   const silent = { node: "b", nodeName: "n2", address: "", port: 1, isHeard: false };
-  expect(said({}, node({ silent: [silent] }))).toBe("its replicas on n2 are unreachable from n3 [attention]");
-  expect(said({}, node({ silent: [{ ...silent, node: "a" }] }))).toBe("ok [nothing]");
+  expect(output({}, node({ silent: [silent] }))).toBe(
+    "its replicas on n2 are unreachable from n3 [attention]",
+  );
+  expect(output({}, node({ silent: [{ ...silent, node: "a" }] }))).toBe("ok [nothing]");
 });
 
 test("the status of a deployment without a leader does not end with ok", () => {
-  expect(said({ freshness: { source: "member", node: "a", index: 1 } })).toBe(
+  expect(output({ freshness: { source: "member", node: "a", index: 1 } })).toBe(
     "no leader responds; last known: healthy [attention]",
   );
 });
@@ -188,7 +192,7 @@ test("a firewall is reported only if it blocks the deployment's traffic", () => 
       ...{ problems: [], repairs: [], heldPorts: [], firewall },
     };
     const template = singleContainer({ image: "db:1", ports });
-    return said({ spec: { ...spec, template } }, { network: { nodes: [node], unreachable: [] } });
+    return output({ spec: { ...spec, template } }, { network: { nodes: [node], unreachable: [] } });
   };
   const port = { container: 80, published: 8080, protocol: "tcp" } as const;
   expect([behind("n2", [port]), behind("n2", []), behind("n1", [port])]).toEqual([

@@ -33,11 +33,11 @@ export function formatProblem(
 /** Returns the first problem of each kind, with a count of the others. */
 export function summary(
   problems: readonly DeploymentProblem[],
-  words = formatSymptom,
-): readonly { readonly trouble: DeploymentProblem; readonly what: string }[] {
+  format = formatSymptom,
+): readonly { readonly problem: DeploymentProblem; readonly what: string }[] {
   return [...Map.groupBy(problems, ({ kind }) => kind).values()].flatMap(([problem, ...alike]) => {
     const more = alike.length === 0 ? "" : `, and ${alike.length} more`;
-    return problem === undefined ? [] : { trouble: problem, what: `${words(problem)}${more}` };
+    return problem === undefined ? [] : { problem, what: `${format(problem)}${more}` };
   });
 }
 
@@ -46,15 +46,15 @@ export function summary(
  */
 export function details(
   problems: readonly DeploymentProblem[],
-  words = formatSymptom,
+  format = formatSymptom,
 ): ReturnType<typeof summary> {
   const groups = Map.groupBy(problems, (one) => (one.kind === "reported" ? `reported ${one.id}` : one.kind));
-  return [...groups.values()].flatMap((group) => summary(group, words));
+  return [...groups.values()].flatMap((group) => summary(group, format));
 }
 
 /** Returns key-value rows: each problem, followed by its hint. */
 export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): readonly [string, string][] {
-  return details(problems).flatMap(({ trouble: problem, what }): [string, string][] => {
+  return details(problems).flatMap(({ problem, what }): [string, string][] => {
     if (problem.needs === "time") return [["in progress", what]];
     const { next } = formatProblem(key, problem);
     // The status of a reported problem starts with the same word as the label.
@@ -82,20 +82,20 @@ export function formatStatus(
   view: Key & Pick<DeploymentView, "desired" | "running" | "job">,
   problems: readonly DeploymentProblem[],
   nowMs = Date.now(),
-  words = formatSymptom,
+  format = formatSymptom,
 ): string {
   const [first, ...rest] = problems;
   if (first?.kind === "no-steward")
-    return `${formatSymptom(first)}; last known: ${rest.length === 0 ? "healthy" : formatStatus(view, rest, nowMs, words)}`;
+    return `${formatSymptom(first)}; last known: ${rest.length === 0 ? "healthy" : formatStatus(view, rest, nowMs, format)}`;
   if (view.job !== undefined && first?.kind !== "deleting")
     return (
-      [...formatBriefProblems(view, problems, words), ...formatJobStatus(view.job, nowMs)].join("; ") ||
+      [...formatBriefProblems(view, problems, format), ...formatJobStatus(view.job, nowMs)].join("; ") ||
       "no run yet"
     );
   const state = view.desired > 0 && view.running === 0 ? "completed" : "ok";
   return [
     ...(problems.every(isAboutVersions) ? [state] : []),
-    ...formatBriefProblems(view, problems, words),
+    ...formatBriefProblems(view, problems, format),
   ].join("; ");
 }
 
@@ -114,9 +114,9 @@ function isAboutVersions(problem: DeploymentProblem): boolean {
 export function formatBriefProblems(
   key: Key,
   problems: readonly DeploymentProblem[],
-  words = formatSymptom,
+  format = formatSymptom,
 ): readonly string[] {
-  return summary(problems, words).map(({ trouble: problem, what }) =>
+  return summary(problems, format).map(({ problem, what }) =>
     "volumes" in problem ? `${what}; ${formatProblem(key, problem).next}` : what,
   );
 }

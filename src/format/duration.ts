@@ -12,19 +12,19 @@ export function formatAge(ageMs: number): string {
 }
 
 /** Formats a duration as a user would type it, in the largest unit that divides it. One minute is `60s`. */
-export function formatDuration(spanMs: number): string {
-  if (spanMs > 0 && spanMs % 86_400_000 === 0) return `${spanMs / 86_400_000}d`;
-  if (spanMs > 0 && spanMs % 3_600_000 === 0) return `${spanMs / 3_600_000}h`;
-  if (spanMs > 60_000 && spanMs % 60_000 === 0) return `${spanMs / 60_000}m`;
-  return spanMs % 1000 === 0 ? `${spanMs / 1000}s` : `${spanMs}ms`;
+export function formatDuration(durationMs: number): string {
+  if (durationMs > 0 && durationMs % 86_400_000 === 0) return `${durationMs / 86_400_000}d`;
+  if (durationMs > 0 && durationMs % 3_600_000 === 0) return `${durationMs / 3_600_000}h`;
+  if (durationMs > 60_000 && durationMs % 60_000 === 0) return `${durationMs / 60_000}m`;
+  return durationMs % 1000 === 0 ? `${durationMs / 1000}s` : `${durationMs}ms`;
 }
 
 /** The two largest units: `12s`, `4m10s`, `26h5m`. */
-export function formatRunTime(spanMs: number): string {
-  const seconds = Math.max(0, Math.round(spanMs / 1_000));
+export function formatRunTime(durationMs: number): string {
+  const seconds = Math.max(0, Math.round(durationMs / 1_000));
   if (seconds < 60) return `${seconds}s`;
-  const [whole, units] = seconds < 3_600 ? [seconds, "ms"] : [Math.floor(seconds / 60), "hm"];
-  return `${Math.floor(whole / 60)}${units[0]}${whole % 60 === 0 ? "" : `${whole % 60}${units[1]}`}`;
+  const [total, units] = seconds < 3_600 ? [seconds, "ms"] : [Math.floor(seconds / 60), "hm"];
+  return `${Math.floor(total / 60)}${units[0]}${total % 60 === 0 ? "" : `${total % 60}${units[1]}`}`;
 }
 
 /** `0.9 s`, `42 s`, `3 min 5 s`. */

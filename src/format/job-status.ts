@@ -57,10 +57,10 @@ export function formatActiveRun(
   { number, begunMs, completed, completions, skipped }: RunAtWork,
   nowMs: number,
 ): string {
-  const spanMs = nowMs - (begunMs ?? nowMs);
-  const span = spanMs < 86_400_000 ? formatAge(spanMs) : `${Math.floor(spanMs / 3_600_000)}h`;
+  const durationMs = nowMs - (begunMs ?? nowMs);
+  const duration = durationMs < 86_400_000 ? formatAge(durationMs) : `${Math.floor(durationMs / 3_600_000)}h`;
   return [
-    `run ${number} ${begunMs === undefined ? "has not started yet" : `running for ${span}`}`,
+    `run ${number} ${begunMs === undefined ? "has not started yet" : `running for ${duration}`}`,
     ...(completions > 1 ? [`${completed} of ${completions} done`] : []),
     ...(skipped === undefined ? [] : [`${counted(skipped, "time")} skipped`]),
   ].join(", ");

@@ -58,14 +58,14 @@ function formatBreach(breach: Breach): string {
   const who = someOf(breach.names);
   if (breach.kind === "unlimited") return `${who} would get more replicas without a limit`;
   const { resource, limit, more, names, held } = breach;
-  const words = (amount: number): string => formatAmount(resource, amount);
+  const format = (amount: number): string => formatAmount(resource, amount);
   const users = held
     .filter((use) => use[resource] > 0)
     .toSorted((a, b) => b[resource] - a[resource] || (a.name < b.name ? -1 : 1))
-    .map((use) => `${use.name} ${words(use[resource])}`);
+    .map((use) => `${use.name} ${format(use[resource])}`);
   const used =
-    users.length === 0 ? "nothing in use" : `${words(sumOf(held)[resource])} in use (${someOf(users)})`;
-  return `${who} ${names.length === 1 ? "asks" : "ask"} for ${words(more)} more, with ${used} and a quota of ${words(limit)}`;
+    users.length === 0 ? "nothing in use" : `${format(sumOf(held)[resource])} in use (${someOf(users)})`;
+  return `${who} ${names.length === 1 ? "asks" : "ask"} for ${format(more)} more, with ${used} and a quota of ${format(limit)}`;
 }
 
 function someOf(all: readonly string[]): string {

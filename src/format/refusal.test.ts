@@ -34,10 +34,10 @@ test.each<[string, UserChange, Partial<DeploymentSpec>]>([
 ])("a refusal that a cohort stores is reworded: %s", (expected, change, current) => {
   const command = { ...change, requestId: "r", atMs: 0, actor: "n1", proposal: 1 };
   const applied = applyCommand({ ...state, spec: { ...spec, ...current } }, command, state.index + 1);
-  const answer = applied.state.requests.get("r");
-  if (answer?.ok !== false) throw new Error("the request was not refused");
-  const { code, message, next } = formatRefusal(answer.error);
-  expect(code).toBe(answer.error.code);
+  const response = applied.state.requests.get("r");
+  if (response?.ok !== false) throw new Error("the request was not refused");
+  const { code, message, next } = formatRefusal(response.error);
+  expect(code).toBe(response.error.code);
   expect(`${message}; ${next}`).toContain(expected.replace("NAME", deploymentName(spec)));
 });
 

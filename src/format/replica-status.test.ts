@@ -7,7 +7,7 @@ import { waitsFor } from "./replica-status.ts";
 
 const template = singleContainer({ image: "nginx:1.27" });
 
-function wordsOf(replica: Partial<ReplicaView>, runtime?: string): string | undefined {
+function textOf(replica: Partial<ReplicaView>, runtime?: string): string | undefined {
   const container: ContainerReport = {
     name: "main",
     isInit: false,
@@ -53,10 +53,10 @@ function wordsOf(replica: Partial<ReplicaView>, runtime?: string): string | unde
 }
 
 test("a starting replica shows the image that it pulls, unless it has its own message", () => {
-  expect(wordsOf({})).toBe("pulling nginx:1.27");
-  expect(wordsOf({ message: "no such image" })).toBe("no such image");
-  expect(wordsOf({ phase: "running" })).toBeUndefined();
+  expect(textOf({})).toBe("pulling nginx:1.27");
+  expect(textOf({ message: "no such image" })).toBe("no such image");
+  expect(textOf({ phase: "running" })).toBeUndefined();
   // The node has not reported the containers yet.
-  expect(wordsOf({ containers: [] })).toBeUndefined();
-  expect(wordsOf({}, "process")).toBeUndefined();
+  expect(textOf({ containers: [] })).toBeUndefined();
+  expect(textOf({}, "process")).toBeUndefined();
 });

@@ -75,8 +75,8 @@ export function registerChaos(program: Program, context: CliContext): void {
           if (json !== true) await context.console.write(`${describe(made)}\n`);
         }
         if (json === true) {
-          const said = { rounds: rounds.map(rounded), summary: summaries(rounds) };
-          await context.console.write(`${JSON.stringify(said)}\n`);
+          const report = { rounds: rounds.map(rounded), summary: summaries(rounds) };
+          await context.console.write(`${JSON.stringify(report)}\n`);
         } else if (options.rounds > 1) await context.console.write(formatSummary(rounds));
       });
     });

@@ -129,8 +129,8 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
       const missing = now === undefined ? "no node responds" : witness.missing(now);
       if (missing !== undefined) return missing;
       // A leader takes a moment to notice that it has lost its quorum.
-      const led = await witness.cohort();
-      return led !== undefined && hasMajority(led, (name) => lab.isOn(name))
+      const cohort = await witness.cohort();
+      return cohort !== undefined && hasMajority(cohort, (name) => lab.isOn(name))
         ? undefined
         : "most of its voters are without power";
     });

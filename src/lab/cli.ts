@@ -146,10 +146,10 @@ export function registerLab(program: Program, context: CliContext): void {
   command("exec", "run a command on a machine of the lab")
     .argument("<machine>", `such as n1, or ${switchName} for the network between the machines`)
     .argument("<command...>", "the command to run; put -- before it. muster runs the machine's own binary")
-    .action(async (machine, words, _options, self) => {
+    .action(async (machine, argv, _options, self) => {
       const given = self.optsWithGlobals();
       await reportLabErrors(async () => {
-        const args = Lab.open(placeOf(given, context.env)).commandFor(machine, words, process.cwd());
+        const args = Lab.open(placeOf(given, context.env)).commandFor(machine, argv, process.cwd());
         const child = Bun.spawn([...args], { stdio: ["inherit", "inherit", "inherit"] });
         const code = await child.exited;
         context.exitCode = code;

@@ -230,8 +230,8 @@ export class Lab {
   commandFor(name: string, args: readonly string[], workingDirectory = "/"): readonly string[] {
     const [first = "sh", ...rest] = args;
     const binary = name === switchName ? this.#file.binary : this.binaryOf(name);
-    const words = first === "muster" ? [...binary, ...rest] : [first, ...rest];
-    if (name === switchName) return inNamespace(this.#switch.namespace, words);
+    const argv = first === "muster" ? [...binary, ...rest] : [first, ...rest];
+    if (name === switchName) return inNamespace(this.#switch.namespace, argv);
     const pid = this.#mustBeOn(this.machine(name));
     const directory = existsSync(`/proc/${pid}/root${workingDirectory}`) ? workingDirectory : "/";
     return inMachine(pid, [
@@ -243,7 +243,7 @@ export class Lab {
       "-u",
       "MUSTER_CONTEXT",
       `MUSTER_SOCKET=${this.socketOf(name)}`,
-      ...words,
+      ...argv,
     ]);
   }
 

@@ -20,9 +20,9 @@ const pollMs = 5;
 const logTailChars = 1_500;
 
 /** Starts the agent and resolves when its API responds. The agent outlives this process. */
-export async function startAgent(place: AgentLocation, words: readonly string[]): Promise<void> {
+export async function startAgent(place: AgentLocation, args: readonly string[]): Promise<void> {
   const log = openSync(place.logPath, "a", 0o600);
-  const child = Bun.spawn(inMachine(place.pid, words), {
+  const child = Bun.spawn(inMachine(place.pid, args), {
     cwd: "/",
     stdin: "ignore",
     stdout: log,
@@ -66,8 +66,8 @@ export function agentPids(place: AgentLocation): readonly number[] {
   const namespace = pidNamespace(place.pid);
   if (namespace === undefined) return [];
   return allPids().filter((pid) => {
-    const words = argumentsOf(pid) ?? [];
-    return words.includes("up") && words.includes(place.dataDirectory) && pidNamespace(pid) === namespace;
+    const args = argumentsOf(pid) ?? [];
+    return args.includes("up") && args.includes(place.dataDirectory) && pidNamespace(pid) === namespace;
   });
 }
 

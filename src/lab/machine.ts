@@ -115,7 +115,7 @@ export async function powerOffMarked(isMark: (argument: string) => boolean): Pro
  */
 function killNsenters(machine: number): void {
   const entry = inMachine(machine, []);
-  const isEntry = (words: readonly string[]): boolean => entry.every((word, at) => words[at] === word);
+  const isEntry = (args: readonly string[]): boolean => entry.every((word, at) => args[at] === word);
   for (const pid of allPids()) if (isEntry(argumentsOf(pid) ?? [])) killProcess(pid);
 }
 

@@ -106,21 +106,21 @@ const docsSchema = v.object({
 
 function manualsOf(entries: object, parent: string): readonly FieldManual[] {
   return Object.entries(entries).flatMap(([name, schema]: [string, unknown]): readonly FieldManual[] => {
-    const words = docsOf(schema);
-    if (words === undefined) return [];
+    const docs = docsOf(schema);
+    if (docs === undefined) return [];
     const path = parent === "" ? name : `${parent}.${name}`;
     const inside = insideOf(schema);
-    const absent = words.absent ?? defaultOf(schema);
+    const absent = docs.absent ?? defaultOf(schema);
     return [
       {
         path,
         name,
-        type: words.type,
+        type: docs.type,
         isRequired: !isOptional(schema),
         isList: inside.isList,
         ...omitUndefined({ default: absent }),
-        meaning: words.meaning,
-        example: words.example,
+        meaning: docs.meaning,
+        example: docs.example,
         fields: inside.entries === undefined ? [] : manualsOf(inside.entries, path),
       },
     ];

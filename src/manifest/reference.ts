@@ -56,8 +56,13 @@ function addSections(
  */
 function hasAll(other: FieldManual, field: FieldManual): boolean {
   return field.fields.every((one) => {
-    const twin = other.fields.find(({ name }) => name === one.name);
-    return twin !== undefined && twin.type === one.type && twin.meaning === one.meaning && hasAll(twin, one);
+    const counterpart = other.fields.find(({ name }) => name === one.name);
+    return (
+      counterpart !== undefined &&
+      counterpart.type === one.type &&
+      counterpart.meaning === one.meaning &&
+      hasAll(counterpart, one)
+    );
   });
 }
 

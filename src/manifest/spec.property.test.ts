@@ -48,7 +48,7 @@ import { equivalentManifest } from "./testing/other-notation-harness.ts";
 
 const name = fc.stringMatching(/^[a-z0-9][a-z0-9-]{0,8}[a-z0-9]$/).filter((text) => text !== "tmpfs");
 const port = fc.integer({ min: 1, max: 65_535 });
-const spanMs = fc.oneof(
+const durationMs = fc.oneof(
   fc.integer({ min: 1, max: 3_600_000 }),
   fc.constantFrom(1_000, 60_000, 3_600_000, 90_000, 500),
 );
@@ -90,9 +90,9 @@ const probe = (most: number): fc.Arbitrary<Probe> =>
   fc
     .record({
       action,
-      initialDelayMs: fc.oneof(fc.constant(0), spanMs),
-      periodMs: spanMs,
-      timeoutMs: spanMs,
+      initialDelayMs: fc.oneof(fc.constant(0), durationMs),
+      periodMs: durationMs,
+      timeoutMs: durationMs,
       successThreshold: fc.integer({ min: 1, max: most }),
       failureThreshold: fc.integer({ min: 1, max: 1_000 }),
     })
@@ -276,7 +276,7 @@ const template: fc.Arbitrary<ReplicaTemplate> = fc
       ),
       restart: fc.constantFrom("always" as const, "on-failure" as const, "never" as const),
       restartLimit: fc.integer({ min: 1, max: 1_000 }),
-      stopTimeoutMs: spanMs,
+      stopTimeoutMs: durationMs,
       runtime: fc.constantFrom("runc", "/usr/bin/crun"),
       hostname: fc.constantFrom("web", "web.example.com"),
       extraHosts: fc.array(fc.constantFrom("db:192.0.2.7", "db:::1", "my_db.example.com:host-gateway"), {

@@ -143,7 +143,7 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
         clock,
         logger,
         restore,
-        lookAt: (at: readonly string[]) => agent.fleet.addFormerAddresses(at),
+        addSearchAddresses: (at: readonly string[]) => agent.fleet.addFormerAddresses(at),
       };
       await restoreFleet(
         { ...restoring, access: agent.access, quotas: agent.quotas, stores: agent.stores },

@@ -100,7 +100,7 @@ export class Modules {
     this.#options = options;
     const { clock, logger, entropy } = ports;
     this.condition = new OwnCondition({ ...ports, changed: agent.conditionChanged }, options);
-    const { availability, marks } = this.condition;
+    const { availability, labelsAndTaints } = this.condition;
     this.turn = new Turn({ ...ports, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
     this.membership = new Membership(ports, {
@@ -163,19 +163,19 @@ export class Modules {
       membership: this.membership,
       promiseTable: this.promiseTable,
       groups,
-      ...{ availability, marks },
+      ...{ availability, labelsAndTaints },
     };
     const isSearching = (): boolean => this.membership.isSearching;
-    const founding = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
-    this.recovery = new Recovery(founding, { recoverAfterMs: options.recoverAfterMs });
-    this.stores = new Stores({ ...founding, recovery: this.recovery });
-    const store = new ConfigRepository(new ConfigValues(this.stores, entropy), ports.seal);
+    const bootstrapPorts = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
+    this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
+    this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
+    const repository = new ConfigRepository(new ConfigValues(this.stores, entropy), ports.seal);
     this.requests = openRequests(
       {
-        ...founding,
+        ...bootstrapPorts,
         ...{ charterOf, portsOfOthers },
         quotas: this.quotas,
-        withFirstCopies: (deployments, spec) => withFirstCopies({ repository: store }, deployments, spec),
+        withFirstCopies: (deployments, spec) => withFirstCopies({ repository }, deployments, spec),
         following: this.following,
         network: this.network,
         reporter: this.reporter,
@@ -188,8 +188,8 @@ export class Modules {
       options,
     );
     const { deployments } = this.requests;
-    this.moving = new Moving({ ...parts, deployments, change: (...asked) => deployments.change(...asked) });
-    this.configs = new Configs({ ...founding, deployments, repository: store });
+    this.moving = new Moving({ ...parts, deployments, change: (...args) => deployments.change(...args) });
+    this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
     this.watching = this.#createWatching(view);
     peers.handleRaw(cloneCheckMethod, async (from, payload) => this.twins.respond(from, payload));
     peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
@@ -197,17 +197,23 @@ export class Modules {
 
   /** Returns the snapshot of the fleet that is passed to cohorts. */
   fleetSnapshot(): Members {
-    const { requested: condition, marks } = this.condition;
+    const { requested: condition, labelsAndTaints } = this.condition;
     const { forgotten } = this.ports.keyring;
-    const lastHeardMs = (id: string): number | undefined => this.membership.deaths.of(id).heardMs;
-    const localState = { self: this.#options.id, condition, marks: marks.current, forgotten, lastHeardMs };
+    const lastSeenMs = (id: string): number | undefined => this.membership.deaths.of(id).heardMs;
+    const localState = {
+      self: this.#options.id,
+      condition,
+      labelsAndTaints: labelsAndTaints.current,
+      forgotten,
+      lastSeenMs,
+    };
     return fleetSnapshot(this.membership.members(), localState);
   }
 
   #createTable(
     given: Pick<PromiseTableDriverPorts, "volumes" | "volumeHomes" | "portsOfOthers" | "charterOf">,
   ): PromiseTableDriver {
-    const { availability, marks } = this.condition;
+    const { availability, labelsAndTaints } = this.condition;
     const questions = {
       peers: this.peers,
       groups: this.groups,
@@ -226,10 +232,10 @@ export class Modules {
         mayReportProblems: () =>
           outdatedNodeNames(fleetOf(this.fleetSnapshot()), reportedProblemsSince).length === 0,
         isClosed: () => availability.current !== "open",
-        marks: () => marks.current,
+        labelsAndTaints: () => labelsAndTaints.current,
         report: (report, cohort) => this.reporter.submit(this.meters.restarts.observe(report), cohort),
         changed: this.#agent.promiseTableChanged,
-        askLeases: leaseRequests({ ...this.ports, ...questions }),
+        requestLeases: leaseRequests({ ...this.ports, ...questions }),
       },
       { ...this.#options, node: this.#options.id, supervisor: supervisorDefaults },
     );
@@ -273,7 +279,7 @@ export class Modules {
         ...this.ports,
         free: () => freeOf(this.promiseTable.summary()),
         promises: () => this.promiseTable.summary().lines.length,
-        marks: () => this.condition.marks.current,
+        labelsAndTaints: () => this.condition.labelsAndTaints.current,
         // Membership emits no event for this node's own changes, but the local cohorts depend on its load
         // too.
         gossip: (meta) => this.membership.updateMeta(meta, this.#agent.scheduleFleetChanged),

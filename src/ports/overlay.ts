@@ -126,7 +126,7 @@ export interface OverlayView {
    */
   readonly problems?: readonly string[];
   /** The paths to all peers that have been probed so far. */
-  readonly ways?: readonly OverlayPath[];
+  readonly paths?: readonly OverlayPath[];
   /** Whether traffic to other nodes is encrypted. `partly` means that it is encrypted to some of them. */
   readonly encryption: "none" | "partly" | "wireguard";
   /**
@@ -234,7 +234,7 @@ export interface Overlay {
   leave(): Promise<void>;
   view(): Promise<OverlayView>;
   /**
-   * Calls `changed` whenever a peer stops or resumes responding through the overlay. `ways` in the view
+   * Calls `changed` whenever a peer stops or resumes responding through the overlay. `paths` in the view
    * already reflects the change.
    */
   watchPaths(changed: () => void): void;
@@ -244,7 +244,7 @@ export interface Overlay {
    * Traces a packet on this node, and returns the steps up to and including the first that blocks it.
    * Requires `join`.
    */
-  trace(question: PacketTraceRequest): Promise<readonly PacketStep[]>;
+  trace(request: PacketTraceRequest): Promise<readonly PacketStep[]>;
   /**
    * Calls `open` in the network namespace where replicas send DNS queries. Replicas can reach the sockets
    * that it opens synchronously.

@@ -10,7 +10,7 @@ import type { ProbeAction } from "../model/container/probe.ts";
 export type NetworkAction = Exclude<ProbeAction, { readonly kind: "exec" }>;
 
 export interface ProbeResult {
-  readonly isWell: boolean;
+  readonly isHealthy: boolean;
   /** A one-line, user-facing description of the result. */
   readonly detail: string;
 }

@@ -80,7 +80,7 @@ export interface Store {
    * Returns false if the disk has little more free space than the store's own reserve. Callers must then
    * start no new work.
    */
-  hasRoom(): boolean;
+  hasFreeSpace(): boolean;
   close(): Promise<void>;
 }
 

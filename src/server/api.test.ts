@@ -243,8 +243,8 @@ describe("requests", () => {
   });
 
   test("a wrong method gets 405 with the allowed methods", async () => {
-    const answer = await raw("/v1/deployments/default/web", { method: "PATCH" });
-    expect([answer.status, answer.headers.get("allow")]).toEqual([405, "GET, PUT, DELETE, HEAD"]);
+    const response = await raw("/v1/deployments/default/web", { method: "PATCH" });
+    expect([response.status, response.headers.get("allow")]).toEqual([405, "GET, PUT, DELETE, HEAD"]);
   });
 
   test("If-Match accepts a list of versions or *", async () => {
@@ -278,8 +278,8 @@ describe("requests", () => {
     for (const path of ["/v1/status", "/metrics", "/v1/openapi.json", "/v1/deployments/default/web/exec"])
       for (const wrong of [undefined, "Bearer ", `Bearer ${token}x`, token]) {
         const headers = wrong === undefined ? {} : { authorization: wrong };
-        const answer = await fetch(url + path, { headers });
-        expect([answer.status, answer.headers.get("www-authenticate")]).toEqual([401, "Bearer"]);
+        const response = await fetch(url + path, { headers });
+        expect([response.status, response.headers.get("www-authenticate")]).toEqual([401, "Bearer"]);
       }
   });
 

@@ -104,9 +104,9 @@ test("the size limit also applies to a JSON body without Content-Length", async 
   const body = new ReadableStream<Uint8Array>({
     pull: (controller) => controller.enqueue(new Uint8Array(64 * 1024).fill(32)),
   });
-  const answer = await problemOf("/v1/invites", { method: "POST", body }).catch(() => undefined);
+  const response = await problemOf("/v1/invites", { method: "POST", body }).catch(() => undefined);
   // The server may close the connection without responding. The test only requires that it stops reading.
-  if (answer !== undefined) expect(answer[2]).toContain("larger than");
+  if (response !== undefined) expect(response[2]).toContain("larger than");
   expect((await client.status()).name).toBe("n1");
 });
 

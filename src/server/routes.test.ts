@@ -47,15 +47,15 @@ test.each([
 test("a program receives the routes of the deployments that name it, from any namespace", async () => {
   await root.client.declare({ ...specWith("{other: {}}"), name: "db" }, { createOnly: true });
   await root.client.declare(specWith("{proxy: {port: 80}, other: {}}"), { createOnly: true });
-  const told = new Map<string, Route | undefined>();
+  const reported = new Map<string, Route | undefined>();
   const end = new AbortController();
   for await (const line of watchFleet(proxy.client, { kinds: ["route"] }, { signal: end.signal })) {
     if ("synced" in line) end.abort();
     if (!("route" in line)) continue;
-    told.set(line.route, "is" in line ? line.is : undefined);
+    reported.set(line.route, "is" in line ? line.is : undefined);
     expect(await proxy.client.ack(line.n)).toEqual({ isKnown: true });
   }
-  expect([...told]).toMatchObject([["shop/web", { settings: { port: 80 } }]]);
+  expect([...reported]).toMatchObject([["shop/web", { settings: { port: 80 } }]]);
   expect(await proxy.client.ack(1)).toEqual({ isKnown: false });
 });
 
@@ -87,9 +87,9 @@ test.each([
   ["a viewer", viewer, "kinds=route&program=proxy", 403],
   ["a program for another one", proxy, "kinds=route&program=other", 403],
 ])("a route watch by %s gets the expected status", async (_who, { socketPath }, query, status) => {
-  const answer = await fetch(`http://muster/v1/watch?${query}`, { unix: socketPath });
-  await answer.body?.cancel();
-  expect(answer.status).toBe(status);
+  const response = await fetch(`http://muster/v1/watch?${query}`, { unix: socketPath });
+  await response.body?.cancel();
+  expect(response.status).toBe(status);
 });
 
 test("a conditional write fails if programs has changed, and plan and inspect show the field", async () => {

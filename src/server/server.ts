@@ -34,7 +34,7 @@ export interface ApiOptions {
   /** Also serve `/metrics` and `/targets`, and nothing else, on this address. There is no authentication. */
   readonly metrics?: { readonly hostname: string; readonly port: number };
   /** Also serve each user who has access, on a separate socket. */
-  readonly people?: UserSocketsOptions;
+  readonly users?: UserSocketsOptions;
   /** Also serve each replica with `api`, on a separate socket. */
   readonly programs?: ProgramsOptions;
 }
@@ -113,7 +113,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
     await Promise.all(servers.map((server) => server.stop(true)));
     throw error;
   }
-  const users = options.people && (await serveUserSockets(api.access, serve, options.people));
+  const users = options.users && (await serveUserSockets(api.access, serve, options.users));
   return {
     port,
     metricsPort,

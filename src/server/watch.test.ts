@@ -56,9 +56,9 @@ test("a client resumes from the versions in its lines, even in a namespace named
 
 test("a request with more than 25,000 names of one kind is rejected", async () => {
   const event = Object.fromEntries(Array.from({ length: 25_001 }, (_, at) => [`a/b${at}`, ""]));
-  const answer = await ask("", { kinds: ["node"], have: { event } });
-  expect(answer.status).toBe(400);
-  expect(await answer.json()).toMatchObject({ problem: { places: [{ path: "have.event" }] } });
+  const response = await ask("", { kinds: ["node"], have: { event } });
+  expect(response.status).toBe(400);
+  expect(await response.json()).toMatchObject({ problem: { places: [{ path: "have.event" }] } });
 });
 
 test.each([
@@ -66,16 +66,16 @@ test.each([
   ["lists in lists, which never end", "[".repeat(60_001)],
   ["numbers after a text that ends in a backslash", `["\\\\",${"0,".repeat(60_000)}0]`],
 ])("a body of too many %s is refused before it is parsed", async (_what, body) => {
-  const answer = await fetch("http://muster/v1/watch", { unix: root.socketPath, method: "POST", body });
-  expect(await answer.json()).toMatchObject({
+  const response = await fetch("http://muster/v1/watch", { unix: root.socketPath, method: "POST", body });
+  expect(await response.json()).toMatchObject({
     problem: { code: "invalid-request", message: "the body has more than 60000 values" },
   });
 });
 
 test("the maximum number of deployments and histories fits the value limit, even with JSON punctuation in versions", async () => {
   const versions = Object.fromEntries(Array.from({ length: 25_000 }, (_, at) => [`a/b${at}`, '",[{']));
-  const answer = await ask("", { have: { deployment: versions, event: versions }, tail: -1 });
-  expect(await answer.json()).toMatchObject({ problem: { places: [{ path: "tail" }] } });
+  const response = await ask("", { have: { deployment: versions, event: versions }, tail: -1 });
+  expect(await response.json()).toMatchObject({ problem: { places: [{ path: "tail" }] } });
 });
 
 test.each([

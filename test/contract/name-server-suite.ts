@@ -9,7 +9,7 @@ export interface NameServerHarness {
   /** Opens the name server as a restarted agent would. */
   reopen(): NameServer;
   /** Sends a query as a replica would. Returns undefined on timeout. */
-  ask(packet: Uint8Array, isStream: boolean, patienceMs: number): Promise<Uint8Array | undefined>;
+  query(packet: Uint8Array, isStream: boolean, patienceMs: number): Promise<Uint8Array | undefined>;
   /** The replica's address. */
   readonly address: string;
   dispose(): Promise<void>;
@@ -63,7 +63,7 @@ export function runNameServerSuite(name: string, open: () => Promise<NameServerH
 
     test.each([false, true])("a query carries the client's address (TCP: %p)", async (isStream) => {
       await harness.server.start(reply);
-      expect(addressIn(await harness.ask(queryFor("web"), isStream, longTimeoutMs))).toBe("10.223.0.7");
+      expect(addressIn(await harness.query(queryFor("web"), isStream, longTimeoutMs))).toBe("10.223.0.7");
       expect(queries.at(-1)).toMatchObject({ from: harness.address, isStream });
     });
 
@@ -71,7 +71,7 @@ export function runNameServerSuite(name: string, open: () => Promise<NameServerH
       "an external name is forwarded to the host's resolver (TCP: %p)",
       async (isStream) => {
         await harness.server.start(reply);
-        const answer = await harness.ask(queryFor("example.com"), isStream, longTimeoutMs);
+        const answer = await harness.query(queryFor("example.com"), isStream, longTimeoutMs);
         expect(addressIn(answer)).toBe(hostResolverAddress);
         expect(decode(Buffer.from(answer ?? [])).id).toBe(4_711);
       },
@@ -79,14 +79,14 @@ export function runNameServerSuite(name: string, open: () => Promise<NameServerH
 
     test("a dropped query gets no response and does not affect the next query", async () => {
       await harness.server.start(reply);
-      expect(await harness.ask(queryFor("silence"), false, silenceMs)).toBeUndefined();
-      expect(addressIn(await harness.ask(queryFor("web"), false, longTimeoutMs))).toBe("10.223.0.7");
+      expect(await harness.query(queryFor("silence"), false, silenceMs)).toBeUndefined();
+      expect(addressIn(await harness.query(queryFor("web"), false, longTimeoutMs))).toBe("10.223.0.7");
     });
 
     test("queries sent while the agent is down are answered after it restarts", async () => {
       await harness.server.start(reply);
       await harness.server.close();
-      const answers = ["web", "example.com"].map((one) => harness.ask(queryFor(one), false, longTimeoutMs));
+      const answers = ["web", "example.com"].map((one) => harness.query(queryFor(one), false, longTimeoutMs));
       await harness.reopen().start(reply);
       expect((await Promise.all(answers)).map(addressIn)).toEqual(["10.223.0.7", hostResolverAddress]);
     });

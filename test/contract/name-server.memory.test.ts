@@ -10,7 +10,7 @@ runNameServerSuite("memory", async () => {
     server: reopen(),
     reopen,
     address,
-    ask: async (packet, isStream) => questions.ask({ packet, from: address, isStream }),
+    query: async (packet, isStream) => questions.query({ packet, from: address, isStream }),
     dispose: async () => {},
   };
 });

@@ -36,7 +36,7 @@ export function runProberSuite(name: string, open: () => Promise<ProberHarness>)
     const probe = async (action: NetworkAction): Promise<boolean> => {
       const answer = await harness.prober.probe(action, [harness.address], new AbortController().signal);
       expect(answer.detail).not.toBe("");
-      return answer.isWell;
+      return answer.isHealthy;
     };
 
     test("http: 2xx and 3xx are healthy, and redirects are not followed", async () => {
@@ -64,12 +64,12 @@ export function runProberSuite(name: string, open: () => Promise<ProberHarness>)
       const abort = new AbortController();
       const answer = harness.prober.probe(http(harness.ports.silent, "/"), [harness.address], abort.signal);
       abort.abort();
-      expect((await answer).isWell).toBe(false);
+      expect((await answer).isHealthy).toBe(false);
     });
 
     test("a probe without an address fails", async () => {
       const action: NetworkAction = { kind: "tcp", port: harness.ports.silent };
-      expect((await harness.prober.probe(action, [], new AbortController().signal)).isWell).toBe(false);
+      expect((await harness.prober.probe(action, [], new AbortController().signal)).isHealthy).toBe(false);
     });
   });
 }

@@ -11,7 +11,7 @@ function isWell(action: NetworkAction, address: string | undefined): boolean {
 }
 
 runProberSuite("memory", async () => ({
-  prober: new MemoryProber((action, [address]) => ({ isWell: isWell(action, address), detail: "played" })),
+  prober: new MemoryProber((action, [address]) => ({ isHealthy: isWell(action, address), detail: "played" })),
   address: "memory",
   ports,
   dispose: async () => {},

@@ -88,7 +88,7 @@ test("the next address is probed when the first refuses the connection", async (
   const port = serveHttp();
   const prober = new NetworkProber();
   const signal = new AbortController().signal;
-  expect((await prober.probe(http(port, "/fine"), ["::1", address], signal)).isWell).toBe(true);
+  expect((await prober.probe(http(port, "/fine"), ["::1", address], signal)).isHealthy).toBe(true);
   const answer = await prober.probe(http(port, "/broken"), [address, "::1"], signal);
   expect(answer.detail).toBe("HTTP 503");
 });
@@ -154,14 +154,14 @@ async function serveSlowly(pieces: number): Promise<{ port: number; sent: Promis
 test("a response of normal size is read completely, so that the server is not interrupted while writing", async () => {
   const { port, sent } = await serveSlowly(10);
   const answer = await new NetworkProber().probe(http(port, "/"), [address], new AbortController().signal);
-  expect(answer).toEqual({ isWell: true, detail: "HTTP 200" });
+  expect(answer).toEqual({ isHealthy: true, detail: "HTTP 200" });
   expect(await sent).toBe(10 * 1024);
 });
 
 test("the prober stops reading an endless response", async () => {
   const { port, sent } = await serveSlowly(1_000_000);
   const answer = await new NetworkProber().probe(http(port, "/"), [address], new AbortController().signal);
-  expect(answer).toEqual({ isWell: true, detail: "HTTP 200" });
+  expect(answer).toEqual({ isHealthy: true, detail: "HTTP 200" });
   expect(await sent).toBeLessThan(1_000_000 * 1024);
 });
 
@@ -177,5 +177,5 @@ test("a probe fails if the response body times out", async () => {
     [address],
     AbortSignal.timeout(200),
   );
-  expect(answer).toEqual({ isWell: false, detail: "no answer in time" });
+  expect(answer).toEqual({ isHealthy: false, detail: "no answer in time" });
 });

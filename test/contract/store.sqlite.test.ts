@@ -127,10 +127,10 @@ describe("sqlite store", () => {
     // Growth uses up the database's free pages, so the space is reserved again.
     await store.commit([{ kind: "put", table: "node", key: "b", value: new Uint8Array(1_000_000) }]);
     store.setAside();
-    expect(store.hasRoom()).toBe(true);
+    expect(store.hasFreeSpace()).toBe(true);
     const empty = await fillDisk();
     try {
-      expect(store.hasRoom()).toBe(false);
+      expect(store.hasFreeSpace()).toBe(false);
       await commitAll("first");
       await store.close();
       store = SqliteStore.open(directory);

@@ -30,10 +30,10 @@ describe.if(runsHere)("doctor", () => {
       env: { ...process.env, MUSTER_CONFIG: "/dev/null", MUSTER_LISTEN: "[::]:7499" },
     });
     const report: unknown = JSON.parse(await new Response(child.stdout).text());
-    return { code: await child.exited, said: report };
+    return { code: await child.exited, stderr: report };
   };
   test("the checks pass on this machine and leave nothing behind", async () => {
-    const { code, said: report } = await doctor();
+    const { code, stderr: report } = await doctor();
     expect(report).toMatchObject({ ok: true });
     expect(JSON.stringify(report)).toContain("test mount under");
     expect(code).toBe(0);
@@ -48,7 +48,7 @@ describe.if(runsHere)("doctor", () => {
       "nft",
       "add table ip filter; add chain ip filter F { type filter hook forward priority 0; policy drop; }",
     );
-    const { code, said: report } = await doctor();
+    const { code, stderr: report } = await doctor();
     server.stop(true);
     expect(code).toBe(1);
     expect(report).toMatchObject({ ok: false });
@@ -59,7 +59,7 @@ describe.if(runsHere)("doctor", () => {
   });
 
   const hintFor = async (check: string): Promise<string | undefined> => {
-    const { said: report } = await doctor();
+    const { stderr: report } = await doctor();
     const found = JSON.stringify(report).match(new RegExp(`\\{"check":"${check}"[^{}]*\\}`))?.[0];
     const finding: unknown = JSON.parse(found ?? "null");
     if (typeof finding !== "object" || finding === null) throw new Error(`nothing about ${check}`);
@@ -110,7 +110,7 @@ describe.if(runsHere)("doctor", () => {
 
   test("a program that uses the tunnel port is named", async () => {
     const socket = await Bun.udpSocket({ port: tunnelDefaults.port });
-    const { code, said: report } = await doctor();
+    const { code, stderr: report } = await doctor();
     socket.close();
     expect(code).toBe(0);
     expect(JSON.stringify(report)).toContain(`UDP port ${tunnelDefaults.port} is taken by`);

@@ -82,7 +82,7 @@ export async function makeNameServerRig() {
     /** Starts another upstream resolver, on the same port as the first. */
     resolve,
     name,
-    ask: async (packet: Uint8Array, isStream: boolean, patienceMs: number) => {
+    query: async (packet: Uint8Array, isStream: boolean, patienceMs: number) => {
       const answer = isStream ? queryByTcp(within, packet) : queryByUdp(within, packet);
       // The absence of a response can only be detected by waiting.
       return Promise.race([answer, Bun.sleep(patienceMs)]).then((given) => given ?? undefined);

@@ -22,7 +22,7 @@ if (canRun("the host's name server", networkPrograms))
     });
     afterEach(() => rig.dispose());
 
-    const ask = async (isStream = false) => rig.ask(queryFor("example.com"), isStream, longTimeoutMs);
+    const ask = async (isStream = false) => rig.query(queryFor("example.com"), isStream, longTimeoutMs);
     const codeOf = (answer: Uint8Array | undefined) => (answer?.[3] ?? 0) & 15;
 
     test("fails over to the next resolver, and returns to the first once it responds", async () => {
@@ -93,7 +93,7 @@ if (canRun("the host's name server", networkPrograms))
 
     test("matches each of many concurrent queries to its response", async () => {
       const names = Array.from({ length: 200 }, (_, index) => `host-${index}.example.com`);
-      const answers = await Promise.all(names.map((name) => rig.ask(queryFor(name), false, longTimeoutMs)));
+      const answers = await Promise.all(names.map((name) => rig.query(queryFor(name), false, longTimeoutMs)));
       const answered = answers.map((answer) => decode(Buffer.from(answer ?? [])).questions?.[0]?.name);
       expect(answered).toEqual(names);
     });

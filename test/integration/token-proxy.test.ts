@@ -51,7 +51,7 @@ function serve(agent: string): void {
   const own = (proxy = serveTokenProxy({
     host,
     files,
-    makeClient: tokenHolderFactory(agent),
+    createHolder: tokenHolderFactory(agent),
     listen,
     beatMs: 50,
   }));

@@ -220,7 +220,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       );
       const way = await waitFor("the peer is unresponsive", async () => {
         await tunnels[0]?.measure();
-        const found = tunnels[0]?.state().ways.find(({ node }) => node === second.place.node);
+        const found = tunnels[0]?.state().paths.find(({ node }) => node === second.place.node);
         return found?.roundTripMs === undefined ? found : undefined;
       });
       expect(way).toMatchObject({ address: "10.77.0.2", port });

@@ -21,7 +21,7 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
   const pathOf = async (from: RigNode, to: RigNode): Promise<OverlayPath | undefined> => {
     for (const { tunnel } of rig.nodes) await tunnel.repair();
     await from.tunnel.measure();
-    return from.tunnel.state().ways.find(({ node }) => node === to.place.node);
+    return from.tunnel.state().paths.find(({ node }) => node === to.place.node);
   };
 
   test("both ends detect the block, and one learns that only one direction is blocked", async () => {

@@ -88,11 +88,11 @@ export class MemoryOverlay implements Overlay {
   }
 
   async view(): Promise<OverlayView> {
-    const ways = this.#routes.peers.map(({ node, address }) => ({
+    const paths = this.#routes.peers.map(({ node, address }) => ({
       ...{ node, address, port: 7_441 },
       ...{ roundTripMs: this.#routes.silent.has(node) ? undefined : 0.25, isHeard: true },
     }));
-    return { encryption: "none", mtuBytes: 1_430, repairs: [], ways };
+    return { encryption: "none", mtuBytes: 1_430, repairs: [], paths };
   }
 
   watchPaths(changed: () => void): void {
@@ -101,12 +101,12 @@ export class MemoryOverlay implements Overlay {
 
   async measure(): Promise<void> {}
 
-  async trace(question: PacketTraceRequest): Promise<readonly PacketStep[]> {
+  async trace(request: PacketTraceRequest): Promise<readonly PacketStep[]> {
     const detail = "allowed by the rules";
-    if (question.part === "tunnel") return [{ at: "tunnel", passes: true, detail }];
-    if (question.part === "whole") return [{ at: "way", passes: true, detail }];
-    if (question.part === "arriving") return [{ at: "interface", passes: true, detail }];
-    const { node } = question.to;
+    if (request.part === "tunnel") return [{ at: "tunnel", passes: true, detail }];
+    if (request.part === "whole") return [{ at: "way", passes: true, detail }];
+    if (request.part === "arriving") return [{ at: "interface", passes: true, detail }];
+    const { node } = request.to;
     const isRouted =
       node === this.#routes.place?.node || this.#routes.peers.some((peer) => peer.node === node);
     return [{ at: "fabric", passes: isRouted, detail }];

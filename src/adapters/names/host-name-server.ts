@@ -134,7 +134,7 @@ export class HostNameServer implements NameServer {
       if (replied.kind === "answer") return replied.packet;
       if (replied.kind === "silence") return undefined;
       const { packet, isStream } = query;
-      return (await this.#resolvers.ask(packet, isStream, replied.resolvers)) ?? servfailFor(packet);
+      return (await this.#resolvers.query(packet, isStream, replied.resolvers)) ?? servfailFor(packet);
     } finally {
       this.#pending -= 1;
       if (this.#pending === 0) {

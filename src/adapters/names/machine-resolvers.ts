@@ -41,7 +41,7 @@ export class MachineResolvers {
   constructor(ports: { readonly clock: Clock }, options: MachineResolversOptions) {
     this.#clock = ports.clock;
     this.#options = options;
-    this.#sockets = new ResolverSockets(ports, { port: options.port, answerTimeoutMs: responseTimeoutMs });
+    this.#sockets = new ResolverSockets(ports, { port: options.port, responseTimeoutMs });
     this.#read = { atMs: -Infinity, text: undefined, resolvers: [] };
   }
 
@@ -50,7 +50,7 @@ export class MachineResolvers {
    * retried over TCP. A UDP client gets the truncated response and retries by itself. `resolvers` overrides
    * the machine's resolvers.
    */
-  async ask(
+  async query(
     packet: Uint8Array,
     isStream: boolean,
     resolvers?: readonly string[],

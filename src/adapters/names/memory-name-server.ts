@@ -10,7 +10,7 @@ export class MemoryDnsQueries {
   #server = Promise.withResolvers<Reply>();
 
   /** Returns the response, if any. Waits while no agent is running. */
-  async ask(question: NameQuestion): Promise<Uint8Array | undefined> {
+  async query(question: NameQuestion): Promise<Uint8Array | undefined> {
     const reply = await this.#server.promise;
     const replied = await reply(question);
     return replied.kind === "answer" ? replied.packet : undefined;

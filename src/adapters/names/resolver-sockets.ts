@@ -22,14 +22,14 @@ const idleSocketsMax = 16;
 
 export class ResolverSockets {
   readonly #clock: Clock;
-  readonly #options: { readonly port: number; readonly answerTimeoutMs: number };
+  readonly #options: { readonly port: number; readonly responseTimeoutMs: number };
   readonly #idle = new Map<string, PooledSocket[]>();
   /** Generation of the reusable sockets. Sockets opened before `close` are not reused. */
   #generation = 0;
 
   constructor(
     ports: { readonly clock: Clock },
-    options: { readonly port: number; readonly answerTimeoutMs: number },
+    options: { readonly port: number; readonly responseTimeoutMs: number },
   ) {
     this.#clock = ports.clock;
     this.#options = options;
@@ -41,7 +41,7 @@ export class ResolverSockets {
     if (pooled === undefined) return undefined;
     const id = randomId();
     const response = await new Promise<Uint8Array | undefined>((resolve) => {
-      const cancel = this.#clock.at(this.#clock.now() + this.#options.answerTimeoutMs, () =>
+      const cancel = this.#clock.at(this.#clock.now() + this.#options.responseTimeoutMs, () =>
         resolve(undefined),
       );
       pooled.take = (given) => {
@@ -63,10 +63,10 @@ export class ResolverSockets {
 
   /** Sends a query over TCP, with a length prefix. */
   async queryTcp(resolver: string, packet: Uint8Array): Promise<Uint8Array | undefined> {
-    const { port, answerTimeoutMs } = this.#options;
+    const { port, responseTimeoutMs } = this.#options;
     const { promise, resolve } = Promise.withResolvers<Uint8Array | undefined>();
     const end = (): void => resolve(undefined);
-    const cancel = this.#clock.at(this.#clock.now() + answerTimeoutMs, end);
+    const cancel = this.#clock.at(this.#clock.now() + responseTimeoutMs, end);
     let received = new Uint8Array();
     const connecting = Bun.connect({
       hostname: resolver,
@@ -120,12 +120,12 @@ export class ResolverSockets {
     }
   }
 
-  #putBack(resolver: string, pooled: PooledSocket, hasAnswered: boolean): void {
+  #putBack(resolver: string, pooled: PooledSocket, hasReplied: boolean): void {
     pooled.queries += 1;
     const idle = this.#idle.get(resolver) ?? [];
     // Close the socket after a timeout, so that a late response cannot be mistaken for the next query's.
     const isSpent = pooled.queries >= queriesPerSocket || pooled.round !== this.#generation;
-    if (!hasAnswered || isSpent || idle.length >= idleSocketsMax) {
+    if (!hasReplied || isSpent || idle.length >= idleSocketsMax) {
       pooled.socket.close();
       return;
     }

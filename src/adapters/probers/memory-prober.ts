@@ -2,13 +2,13 @@ import type { NetworkAction, ProbeResult, Prober } from "../../ports/prober.ts";
 
 /** A fake prober for the simulator and tests. A callback decides which replicas are healthy. */
 export class MemoryProber implements Prober {
-  readonly #answer: (action: NetworkAction, addresses: readonly string[]) => ProbeResult;
+  readonly #respond: (action: NetworkAction, addresses: readonly string[]) => ProbeResult;
 
-  constructor(answer: (action: NetworkAction, addresses: readonly string[]) => ProbeResult) {
-    this.#answer = answer;
+  constructor(respond: (action: NetworkAction, addresses: readonly string[]) => ProbeResult) {
+    this.#respond = respond;
   }
 
   async probe(action: NetworkAction, addresses: readonly string[]): Promise<ProbeResult> {
-    return this.#answer(action, addresses);
+    return this.#respond(action, addresses);
   }
 }

@@ -21,10 +21,10 @@ export class NetworkProber implements Prober {
     signal: AbortSignal,
   ): Promise<ProbeResult> {
     const probeAddress = probeFor(action);
-    let last: ProbeResult = { isWell: false, detail: "the replica has no address" };
+    let last: ProbeResult = { isHealthy: false, detail: "the replica has no address" };
     for (const address of addresses) {
       const attempt = await withinSignal(probeAddress(address, signal), signal);
-      last = { isWell: attempt.isWell, detail: attempt.detail };
+      last = { isHealthy: attempt.isHealthy, detail: attempt.detail };
       if (attempt.isRefused !== true) break;
     }
     return last;
@@ -44,7 +44,7 @@ function probeFor(action: NetworkAction): Probe {
 
 /** Resolves with the attempt's result, or with a timeout result as soon as `signal` aborts. */
 function withinSignal(attempt: Promise<Attempt>, signal: AbortSignal): Promise<Attempt> {
-  const timedOut: Attempt = { isWell: false, detail: "no answer in time" };
+  const timedOut: Attempt = { isHealthy: false, detail: "no answer in time" };
   return new Promise((resolve) => {
     const onAbort = (): void => resolve(timedOut);
     if (signal.aborted) onAbort();
@@ -83,16 +83,16 @@ async function probeHttp(
     if (bytes > bodyBytesMax) break;
   }
   const { status } = response;
-  return { isWell: status >= 200 && status < 400, detail: `HTTP ${status}` };
+  return { isHealthy: status >= 200 && status < 400, detail: `HTTP ${status}` };
 }
 
 const refusals: ReadonlySet<unknown> = new Set(["ECONNREFUSED", "ConnectionRefused"]);
 
 function failureOf(error: unknown): Attempt {
   const code = error instanceof Error && "code" in error ? error.code : undefined;
-  if (refusals.has(code)) return { isWell: false, detail: "connection refused", isRefused: true };
+  if (refusals.has(code)) return { isHealthy: false, detail: "connection refused", isRefused: true };
   const message = errorMessage(error);
-  return { isWell: false, detail: message.split("\n")[0] ?? "" };
+  return { isHealthy: false, detail: message.split("\n")[0] ?? "" };
 }
 
 function hostOf(address: string): string {

@@ -16,7 +16,7 @@ export function probeTcp(port: number, address: string, signal: AbortSignal): Pr
     };
     socket.once("connect", () => {
       close();
-      resolve({ isWell: true, detail: "connected" });
+      resolve({ isHealthy: true, detail: "connected" });
     });
     socket.once("error", (error) => {
       close();

@@ -72,7 +72,7 @@ export class MemoryStore implements Store {
     return done.promise;
   }
 
-  hasRoom(): boolean {
+  hasFreeSpace(): boolean {
     return !this.#disk.isFull;
   }
 

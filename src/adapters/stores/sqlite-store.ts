@@ -92,7 +92,7 @@ export class SqliteStore implements Store {
     return done.promise;
   }
 
-  hasRoom(): boolean {
+  hasFreeSpace(): boolean {
     return hasFreeSpace(dirname(this.#path));
   }
 

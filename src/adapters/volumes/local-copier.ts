@@ -85,8 +85,8 @@ class LocalCopier implements VolumeCopier {
   }
 
   send(volume: OwnedVolume, stream: Duplex): VolumeSender {
-    const words = [...this.#options.command, "send", this.#volumePathOf(volume)];
-    return new SendingProcess(stream, { words, volume: volume.volume });
+    const args = [...this.#options.command, "send", this.#volumePathOf(volume)];
+    return new SendingProcess(stream, { words: args, volume: volume.volume });
   }
 
   async receive(copy: MovingVolume, stream: Duplex): Promise<void> {
@@ -112,14 +112,14 @@ class LocalCopier implements VolumeCopier {
   }
 
   async #receive(copy: MovingVolume, stream: Duplex): Promise<void> {
-    const [path, whole] = [this.#pathOf("incoming", copy), this.#pathOf("whole", copy)];
+    const [path, completedCopy] = [this.#pathOf("incoming", copy), this.#pathOf("whole", copy)];
     await this.#volumes.expect(copy.owner, []);
-    if ((await ifExists(lstat(path))) !== undefined || (await ifExists(lstat(whole))) !== undefined)
+    if ((await ifExists(lstat(path))) !== undefined || (await ifExists(lstat(completedCopy))) !== undefined)
       throw new Error("this move already has a copy on this node");
     await mkdir(path, { mode: 0o700 });
     try {
       await receivePasses([...this.#options.command, "receive", path], stream);
-      await renameDurably(path, whole);
+      await renameDurably(path, completedCopy);
     } catch (error) {
       await discard(path);
       throw error;

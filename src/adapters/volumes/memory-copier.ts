@@ -48,7 +48,7 @@ export class MemoryCopier implements VolumeCopier {
   }
 
   async freeBytes(): Promise<number> {
-    return this.#volumes.roomBytes;
+    return this.#volumes.capacityBytes;
   }
 
   send({ owner, volume }: OwnedVolume, stream: Duplex): VolumeSender {
@@ -95,7 +95,7 @@ export class MemoryCopier implements VolumeCopier {
         if (!this.#receiving.has(stream)) throw new Error("it was dropped");
         for (const name of removed) entry.files.delete(name);
         for (const [name, text] of written) entry.files.set(name, text);
-        if (bytesOf(entry.files) > this.#volumes.roomBytes) throw new Error("the disk is full");
+        if (bytesOf(entry.files) > this.#volumes.capacityBytes) throw new Error("the disk is full");
         entry.isWhole = isLast;
         await stream.write(jsonLine({})).catch(() => {});
       }
@@ -118,7 +118,7 @@ export class MemoryCopier implements VolumeCopier {
   async takeIntoUse(move: string, users: readonly VolumeUser[], atMs: number): Promise<void> {
     const { incoming } = this.#volumes;
     const copies = [...incoming.values()].filter((copy) => copy.move === move);
-    const part = copies.find(({ isWhole }) => !isWhole);
+    const part = copies.find(({ isWhole: isComplete }) => !isComplete);
     if (part !== undefined)
       throw volumeFailure(`volume ${part.volume} cannot be used`, part.volume, "its copy is incomplete");
     for (const copy of copies) {

@@ -20,7 +20,7 @@ export class MemoryVolumes implements VolumeStore {
   readonly incoming = new Map<string, IncomingCopy & { readonly files: MemoryFiles }>();
   readonly old = new Map<string, OldCopy & { readonly files: MemoryFiles }>();
   /** Free disk space. */
-  roomBytes = 2 ** 40;
+  capacityBytes = 2 ** 40;
   readonly #files = new Map<string, MemoryFiles>();
   readonly #held = new Map<string, StoredVolume>();
   readonly #users = new Map<DeploymentId, Map<number, VolumeUser>>();

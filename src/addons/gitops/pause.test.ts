@@ -28,7 +28,7 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-const muster = (words: string, input?: string) => node.muster(`${words} -n shop`, input);
+const muster = (text: string, input?: string) => node.muster(`${text} -n shop`, input);
 const running = (signal: AbortSignal) => ({ client, self, values: { every: "9999m" }, signal, log() {} });
 const oneRound = () => round(running(new AbortController().signal), async () => head);
 const desired = async () => (await client.inspect({ ...self, name: "web" })).desired;
@@ -126,13 +126,13 @@ test("each manual change of a managed deployment prints the command that pauses 
       "the rollout is done",
       async () => (await client.inspect({ ...self, name: "web" })).rollout?.status === "done" || undefined,
     );
-  for (const words of ["scale web 2", "stop web", "apply -f -", "rollout undo web", "delete web"]) {
+  for (const text of ["scale web 2", "stop web", "apply -f -", "rollout undo web", "delete web"]) {
     await oneRound();
     await settled();
-    expect((await muster(words, other)).errors, words).toMatch(note);
-    if (words !== "delete web") await settled();
+    expect((await muster(text, other)).errors, text).toMatch(note);
+    if (text !== "delete web") await settled();
   }
   await muster("apply -f -", "{ name: mine, image: web }");
-  for (const words of ["scale mine 2", "stop --all"])
-    expect((await muster(words)).errors).not.toContain("GitOps");
+  for (const text of ["scale mine 2", "stop --all"])
+    expect((await muster(text)).errors).not.toContain("GitOps");
 });

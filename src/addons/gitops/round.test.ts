@@ -19,12 +19,12 @@ const { signal } = new AbortController();
 let node: MemoryNode;
 let client: MusterClient;
 let head: Checkout;
-let said: string[];
+let output: string[];
 
 beforeEach(async () => {
   node = await createMemoryNode();
   client = new MusterClient(node.socketPath);
-  said = [];
+  output = [];
 });
 afterEach(() => node.close());
 
@@ -37,7 +37,7 @@ async function push(files: Readonly<Record<string, string>>): Promise<void> {
 }
 
 async function look(values: Values = {}, checkOut = async () => head): Promise<Status> {
-  await round({ client, self, values, signal, log: (line) => said.push(line) }, checkOut);
+  await round({ client, self, values, signal, log: (line) => output.push(line) }, checkOut);
   return (await readStatus(client, self, false)).status;
 }
 
@@ -55,8 +55,8 @@ const names = async () =>
 const view = (name: string) => client.inspect({ namespace: "shop", name });
 const until = (name: string, isSo: (view: DeploymentView) => boolean) =>
   waitFor(`${name} gets there`, async () => (isSo(await view(name)) ? true : undefined));
-const byHand = async (words: string, input?: string) =>
-  expect(await node.muster(`${words} -n shop`, input)).toMatchObject({ code: 0 });
+const byHand = async (text: string, input?: string) =>
+  expect(await node.muster(`${text} -n shop`, input)).toMatchObject({ code: 0 });
 const service = (name: string, more = ""): string => `{ name: ${name}, image: web, ${more} }`;
 
 test("a commit is applied once, drift is reverted, and only managed deployments are pruned", async () => {
@@ -109,9 +109,9 @@ test.each([
     await look();
     await push(files);
     expect(await look()).toMatchObject({ outcome: "refused", faults: [expect.stringMatching(cause)] });
-    const told = [...said];
+    const reported = [...output];
     await look();
-    expect([said, await names()]).toEqual([told, ["web"]]);
+    expect([output, await names()]).toEqual([reported, ["web"]]);
     await push({ "a.yaml": service("a") });
     expect(await applied()).toMatchObject({ faults: [] });
     expect(await names()).toEqual(["a"]);
@@ -209,9 +209,9 @@ test("an unreachable repository is logged once, and drift is not reverted meanwh
   await push({ "web.yaml": service("web") });
   await look();
   await byHand("scale web 2");
-  said = [];
+  output = [];
   for (const _ of [1, 2]) await look({}, () => Promise.reject(new Error("no route")));
-  expect([said, (await view("web")).desired]).toEqual([["stalled: no route"], 2]);
+  expect([output, (await view("web")).desired]).toEqual([["stalled: no route"], 2]);
 });
 
 test("a Compose file can use files from the repository, but not the add-on's environment", async () => {
@@ -263,7 +263,7 @@ test("the cause is logged again for each commit that is rejected for it", async 
     await push({ "web.yaml": service("web", "replicas: many") });
     await look();
   }
-  expect(said.filter((line) => line.includes("web.yaml:1:"))).toHaveLength(2);
+  expect(output.filter((line) => line.includes("web.yaml:1:"))).toHaveLength(2);
 });
 
 const pointer = "version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 9\n";

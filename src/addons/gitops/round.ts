@@ -124,21 +124,21 @@ async function applyCommit(
       const declarations = specs
         .filter(({ name, programs }) => declared.includes(name) || (movesHosts && programs !== undefined))
         .map((spec) => ({ kind: "deployment", spec }) as const);
-      const whole = new Set([deploymentName(self)]);
+      const fullyDeclared = new Set([deploymentName(self)]);
       const { writes, refusals } = await apply(
         client,
-        { declarations, whole, kept: [self, ...specs, ...off], routed, coverage },
+        { declarations, fullyDeclared, kept: [self, ...specs, ...off], routed, coverage },
         { prune, areRunning: async () => starting.length === 0 },
       );
-      const isUntouched = isNew && !writes.some(({ answer }) => answer.changed);
+      const isUntouched = isNew && !writes.some(({ response }) => response.changed);
       if (refusals.some((one) => isUntouched || !isCausedByCommit(one))) throw new AggregateError(refusals);
       faults.push(...refusals.flatMap(linesOf));
-      for (const { key, answer, end } of writes) {
+      for (const { key, response, end } of writes) {
         const one = differing.find(({ name }) => name === key.name);
         const wasDue = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
         if (end !== undefined) notYetPruned.delete(key.name);
         if (end !== undefined) log(`${key.name}: deleted`);
-        else if (one === undefined || !answer.changed) continue;
+        else if (one === undefined || !response.changed) continue;
         else if (isNew || wasDue) log(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
         else putBack = [...putBack, { atMs: Date.now(), what: formatDrift(one) }].slice(-putBackMax);
       }

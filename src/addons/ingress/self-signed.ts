@@ -32,10 +32,10 @@ export function selfSigned(subject: string): string {
     name,
     publicKey.export({ type: "spki", format: "der" }),
   );
-  const whole = sequence(
+  const certificate = sequence(
     body,
     ecdsaWithSha256,
     der(0x03, Buffer.from([0]), sign("sha256", body, privateKey)),
   );
-  return `${privateKey.export({ type: "pkcs8", format: "pem" }).toString()}${new X509Certificate(whole).toString()}`;
+  return `${privateKey.export({ type: "pkcs8", format: "pem" }).toString()}${new X509Certificate(certificate).toString()}`;
 }

@@ -28,12 +28,12 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
   let node: MemoryNode;
   let server: Bun.Subprocess;
   let port: number;
-  let said: string[];
+  let output: string[];
   const stops: (() => Promise<unknown>)[] = [];
 
   beforeEach(async () => {
     node = await createMemoryNode({ nodes: 3 });
-    said = [];
+    output = [];
     port = freePort();
   });
   afterEach(async () => {
@@ -71,7 +71,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
       ...more,
     };
     const [client, self] = [new MusterClient(node.socketPath), { namespace: "muster", name: "nats" }];
-    const running = nats.run({ client, self, values, signal: over.signal, log: (line) => said.push(line) });
+    const running = nats.run({ client, self, values, signal: over.signal, log: (line) => output.push(line) });
     stops.push(() => (over.abort(), running.catch(() => {})));
     return running;
   }
@@ -80,7 +80,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
   async function stored(subject: string): Promise<readonly { subject: string; cause: string }[]> {
     // nats-server 2.9.10 crashes if a message is requested from a stream that is still being created.
     await waitFor("the stream is there", async () =>
-      said.find((line) => line.includes("publishing to the stream")),
+      output.find((line) => line.includes("publishing to the stream")),
     );
     const connection = await reach();
     const { streams } = await jetstreamManager(connection);
@@ -123,7 +123,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
 
     server.kill();
     await server.exited;
-    await waitFor("it has noticed", async () => said.find((line) => line.includes("so events are queued")));
+    await waitFor("it has noticed", async () => output.find((line) => line.includes("so events are queued")));
     await node.world.startAgent(node.world.node(3));
     await node.muster("scale web 4 --wait");
     await serve();
@@ -134,17 +134,17 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
       JSON.parse(text),
     );
     expect(causes.length).toBeGreaterThan(20);
-    const told = await waitFor("all lines are there", async () => {
+    const reported = await waitFor("all lines are there", async () => {
       const all = await stored("muster.deployment.default.web.scaled");
       return all.filter(({ subject }) => subject.includes(".web.")).length >= causes.length ? all : undefined;
     });
     expect(
-      told
+      reported
         .filter(({ subject }) => subject.includes(".web."))
         .map(({ cause }) => cause)
         .slice(0, causes.length),
     ).toEqual(causes);
-    expect(told.flatMap(({ subject }) => /\.n3\.(.*)/.exec(subject)?.[1] ?? [])).toEqual([
+    expect(reported.flatMap(({ subject }) => /\.n3\.(.*)/.exec(subject)?.[1] ?? [])).toEqual([
       "joined",
       "dead",
       "back",
@@ -187,7 +187,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
     );
     await serve(["--config", edge]);
     void start();
-    await waitFor("the log has the advice", async () => said.find((line) => line.includes("--jetstream")));
+    await waitFor("the log has the advice", async () => output.find((line) => line.includes("--jetstream")));
     const behind = Bun.spawn(["nats-server", "--config", hub], { stdio: ["ignore", "ignore", "ignore"] });
     stops.push(() => (behind.kill("SIGKILL"), behind.exited));
     await stored("muster.machine.n1.joined");

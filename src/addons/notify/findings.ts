@@ -95,8 +95,8 @@ function deploymentFinding(deployment: DeploymentName, all: readonly DeploymentP
     isIncident: serious.some(({ kind }) => ["run-failed", "run-missed", "version-failed"].includes(kind)),
     headline: `${deployment}: ${first.what}`,
     details: [
-      ...hintsFor(first.trouble),
-      ...rest.flatMap(({ what, trouble: problem }) => [what, ...hintsFor(problem)]),
+      ...hintsFor(first.problem),
+      ...rest.flatMap(({ what, problem }) => [what, ...hintsFor(problem)]),
     ],
   };
 }

@@ -13,14 +13,14 @@ const self = { namespace: "muster", name: "notify" };
 let node: MemoryNode;
 let server: Bun.Server<undefined>;
 let taken: string[];
-let said: string[];
+let output: string[];
 let isBusy: boolean;
 let refusals: number;
 let stop: () => Promise<void>;
 
 beforeEach(async () => {
   node = await createMemoryNode({ nodes: 3 });
-  [taken, said, isBusy, refusals] = [[], [], false, 0];
+  [taken, output, isBusy, refusals] = [[], [], false, 0];
   server = Bun.serve({
     hostname: "127.0.0.1",
     port: 0,
@@ -47,12 +47,12 @@ function start(client = new MusterClient(node.socketPath)): void {
     gather: "1s",
     patience: "1s",
   };
-  const running = notify.run({ client, self, values, signal: over.signal, log: (line) => said.push(line) });
+  const running = notify.run({ client, self, values, signal: over.signal, log: (line) => output.push(line) });
   stop = () => (over.abort(), running);
 }
 
-const until = (lines: () => readonly string[], words: string) =>
-  waitFor(words, async () => lines().find((line) => line.includes(words)));
+const until = (lines: () => readonly string[], text: string) =>
+  waitFor(text, async () => lines().find((line) => line.includes(text)));
 
 test("a restarted add-on delivers pending messages without repeats, even if another receiver hangs", async () => {
   start();
@@ -63,7 +63,7 @@ test("a restarted add-on delivers pending messages without repeats, even if anot
   });
   isBusy = true;
   node.world.powerOff(node.world.node(3));
-  await until(() => said, "json returned 429; retrying in 2 s");
+  await until(() => output, "json returned 429; retrying in 2 s");
   await stop();
   isBusy = false;
   start();
@@ -71,7 +71,7 @@ test("a restarted add-on delivers pending messages without repeats, even if anot
   await node.world.startAgent(node.world.node(3));
   await until(() => taken, "n3 is back");
   expect(taken.slice(1)).toEqual(["n3 died", "n3 is back"]);
-  expect(said.join("\n")).not.toContain("secret");
+  expect(output.join("\n")).not.toContain("secret");
 });
 
 test("notifications are sent even if the store can be neither read nor written", async () => {
@@ -81,7 +81,7 @@ test("notifications are sent even if the store can be neither read nor written",
   node.world.powerOff(node.world.node(3));
   start(client);
   await until(() => taken, "n3 died");
-  await until(() => said, "cannot write to the store");
+  await until(() => output, "cannot write to the store");
   expect(taken).toEqual([expect.stringContaining("Muster will report"), "n3 died"]);
 });
 

@@ -101,13 +101,13 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
       const verdict = verdictOf(response, failures, Date.now());
       if (typeof verdict === "number") {
         if (!signal.aborted)
-          log(`${receiver.service} ${response.words}; retrying in ${Math.ceil(verdict / 1_000)} s`);
+          log(`${receiver.service} ${response.text}; retrying in ${Math.ceil(verdict / 1_000)} s`);
         failures += 1;
-        if (failures >= failuresReported) reportReceiver(receiver, response.words);
+        if (failures >= failuresReported) reportReceiver(receiver, response.text);
       } else {
-        if (verdict === "refused") log(`${receiver.service} ${response.words}; the message is dropped`);
+        if (verdict === "refused") log(`${receiver.service} ${response.text}; the message is dropped`);
         else if (failures > 0) log(`${receiver.service} accepts messages again`);
-        reportReceiver(receiver, verdict === "refused" ? response.words : undefined);
+        reportReceiver(receiver, verdict === "refused" ? response.text : undefined);
         outbox = dequeue(outbox, id, message, verdict === "taken" ? -dropped : 1);
         failures = 0;
       }
@@ -177,7 +177,7 @@ async function loadState({ client, self, log, signal }: RunContext): Promise<Sav
 async function send(
   { url, headers, body }: Post,
   stop: AbortSignal,
-): Promise<WebhookResponse & { readonly words: string }> {
+): Promise<WebhookResponse & { readonly text: string }> {
   const timeout = AbortSignal.timeout(requestTimeoutMs);
   try {
     // Following a redirect could send the token to another server, or turn the POST into a GET.
@@ -191,12 +191,12 @@ async function send(
     await response.body?.cancel().catch(() => {});
     const { status } = response;
     const advice = status >= 300 && status < 500 && status !== 429 ? ": check its URL and token" : "";
-    return { status, retryAfter: response.headers.get("retry-after"), words: `returned ${status}${advice}` };
+    return { status, retryAfter: response.headers.get("retry-after"), text: `returned ${status}${advice}` };
   } catch (error) {
     const code = error instanceof Error && "code" in error ? String(error.code) : "";
     const why = /^[A-Za-z_]+$/.test(code) ? ` (${code})` : "";
     return {
-      words: timeout.aborted
+      text: timeout.aborted
         ? `did not respond within ${requestTimeoutMs / 1_000} s`
         : `cannot be reached${why}`,
     };

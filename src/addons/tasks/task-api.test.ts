@@ -20,10 +20,10 @@ function apiOf(namespace: string, values: Values = {}) {
     log: () => {},
   });
   const ask = async (method: string, path: string, body?: string, headers: Record<string, string> = {}) => {
-    const answer = await api.handle(
+    const response = await api.handle(
       new Request(`http://localhost${path}`, { method, body: body ?? null, headers }),
     );
-    return { status: answer.status, text: await answer.text() };
+    return { status: response.status, text: await response.text() };
   };
   return { client, ask };
 }
@@ -110,6 +110,6 @@ test("the token and the task limit are enforced", async () => {
   const { ask } = apiOf("few", { token: "sesame", "max-tasks": "2" });
   expect((await ask("GET", "/nodes", undefined, { authorization: "Bearer other" })).status).toBe(401);
   const post = () => ask("POST", "/tasks", '{"image":"web"}', { authorization: "Bearer sesame" });
-  const answers = await Promise.all([post(), post(), post()]);
-  expect(answers.map(({ status }) => status)).toEqual([201, 201, 429]);
+  const responses = await Promise.all([post(), post(), post()]);
+  expect(responses.map(({ status }) => status)).toEqual([201, 201, 429]);
 });

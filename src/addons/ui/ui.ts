@@ -71,7 +71,7 @@ export const ui: Addon = {
     const proxy = serveTokenProxy({
       host: hostIn(values),
       files: await pageFiles(),
-      makeClient: clientsOf((await client.connection()).socketPath),
+      createHolder: clientsOf((await client.connection()).socketPath),
       listen: { hostname: "::", port },
     });
     log(`serving https://${hostIn(values)} through the ingress`);

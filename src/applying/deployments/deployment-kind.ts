@@ -14,7 +14,7 @@ import { formatMilestones, type Prerequisites } from "../../model/deployment/sta
 
 export const deploymentKind: Kind<"deployment"> = {
   name: "deployment",
-  marks: [],
+  identifyingKeys: [],
   read(document, namespace) {
     const spec = specOf(document, namespace);
     return spec.ok ? ok({ kind: "deployment", spec: spec.value }) : spec;
@@ -25,8 +25,8 @@ export const deploymentKind: Kind<"deployment"> = {
   work: workOfDeployments,
   wait: waitFor,
   formatChange: (change) => `${formatChange(change)}${formatAwaited(change, change.awaits)}`,
-  formatWrite: ({ key, answer, awaits, job }, reached) =>
-    `${answer.changed ? reached : "unchanged"}, ${job === undefined ? replicas(answer.desired) : formatJob(job, "replicas" in key && key.replicas === 0)}${reached === "accepted" ? formatAwaited(key, awaits) : ""}`,
+  formatWrite: ({ key, response, awaits, job }, reached) =>
+    `${response.changed ? reached : "unchanged"}, ${job === undefined ? replicas(response.desired) : formatJob(job, "replicas" in key && key.replicas === 0)}${reached === "accepted" ? formatAwaited(key, awaits) : ""}`,
 };
 
 function formatAwaited({ namespace }: Key, awaits: Prerequisites | undefined): string {

@@ -61,10 +61,10 @@ export async function handoverOf(
     views.find((view) => deploymentName(view) === deploymentName(spec));
   const blocked = candidates.filter((spec) => blockersOf(spec, viewOf(spec)).length > 0);
   const successors = blocked.filter((spec) => viewOf(spec) === undefined);
-  const inTheWay = new Set(blocked.flatMap((spec) => blockersOf(spec, viewOf(spec))));
+  const blockers = new Set(blocked.flatMap((spec) => blockersOf(spec, viewOf(spec))));
   return {
     blockers: left.filter(
-      (view) => inTheWay.has(view) || afterDeletions.some(({ namespace }) => namespace === view.namespace),
+      (view) => blockers.has(view) || afterDeletions.some(({ namespace }) => namespace === view.namespace),
     ),
     successors,
     last: [...new Set([...afterDeletions, ...(isPruning ? blocked : [])])].filter(

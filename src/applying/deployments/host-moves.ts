@@ -154,10 +154,10 @@ export class HostMoves {
       ready.map(({ from }) => from),
       declare,
     );
-    const answers = new Map(last.writes.map(({ key, answer }) => [deploymentName(key), answer]));
+    const responses = new Map(last.writes.map(({ key, response }) => [deploymentName(key), response]));
     const writes = written.writes.map((write) => {
-      const answer = answers.get(deploymentName(write.key));
-      return answer === undefined ? write : { ...write, answer: { ...answer, changed: true } };
+      const response = responses.get(deploymentName(write.key));
+      return response === undefined ? write : { ...write, response: { ...response, changed: true } };
     });
     return { ...last, writes, refusals: [...written.refusals, ...refusals, ...last.refusals] };
   }
@@ -167,7 +167,7 @@ export class HostMoves {
     const { refusals } = await this.#switch([...this.#pending.values()], async (spec) => ({
       kind: "deployment",
       key: spec,
-      answer: await this.#client.declare(spec, { createOnly: false }),
+      response: await this.#client.declare(spec, { createOnly: false }),
     }));
     return refusals;
   }

@@ -68,9 +68,9 @@ export async function withImagePort(
 
 /** Returns the TCP ports of the containers' images, in ascending order. */
 async function exposedPorts(client: MusterClient, { template }: DeploymentSpec): Promise<readonly number[]> {
-  const answers = await Promise.all(template.containers.map(({ image }) => client.imagePorts(image)));
-  const ports = answers
-    .flatMap((answer) => answer.exposedPorts)
+  const responses = await Promise.all(template.containers.map(({ image }) => client.imagePorts(image)));
+  const ports = responses
+    .flatMap((response) => response.exposedPorts)
     .map((text) => Number(/^(\d{1,5})(?:\/tcp)?$/i.exec(text)?.[1]))
     .filter((port) => port >= 1 && port <= 65_535);
   return [...new Set(ports)].toSorted((a, b) => a - b);

@@ -46,10 +46,13 @@ export async function tagsOfSpecs(
     tagsToResolve(spec.template, false).filter(
       (tag) => (pinFor(heldBy(spec), tag)?.origin ?? "node") !== "node",
     );
-  const asked = (spec: DeploymentSpec): readonly string[] => [...wantedOf(spec, options), ...running(spec)];
-  const answers = await resolveTags(client, tagged.flatMap(asked), options);
+  const imagesOf = (spec: DeploymentSpec): readonly string[] => [
+    ...wantedOf(spec, options),
+    ...running(spec),
+  ];
+  const responses = await resolveTags(client, tagged.flatMap(imagesOf), options);
   return (spec) => {
-    const own = answers.filter(({ image }) => asked(spec).includes(image));
+    const own = responses.filter(({ image }) => imagesOf(spec).includes(image));
     return compareDigests(own, wantedOf(spec, options), heldBy(spec));
   };
 }
@@ -60,14 +63,14 @@ export async function tagsOfRestarts(
   views: readonly DeploymentView[],
   options: PullOptions,
 ): Promise<(view: DeploymentView) => MovedTags> {
-  const answers = await resolveTags(
+  const responses = await resolveTags(
     client,
     views.flatMap(({ spec }) => wantedOf(spec, options)),
     options,
   );
   return ({ spec, pins: held = [] }) => {
     const wanted = wantedOf(spec, options);
-    const own = answers.filter(({ image }) => wanted.includes(image));
+    const own = responses.filter(({ image }) => wanted.includes(image));
     const tags = compareDigests(own, wanted, held);
     const kept = own.flatMap(({ image, digest }) =>
       digest === undefined ? (pinFor(held, image) ?? []) : [],
@@ -108,24 +111,24 @@ async function resolveTags(
   { pull }: PullOptions,
 ): Promise<readonly ResolvedTag[]> {
   const distinct = [...new Set(tags)];
-  const answers: ResolvedTag[] = [];
+  const responses: ResolvedTag[] = [];
   // Batches are sent sequentially, because the node resolves all tags of a batch concurrently.
   for (let from = 0; from < distinct.length; from += tagsPerRequestMax) {
-    const asking = client.tags(distinct.slice(from, from + tagsPerRequestMax));
-    answers.push(...((await (pull === undefined ? asking.catch(unlessRefused) : asking)) ?? []));
+    const pending = client.tags(distinct.slice(from, from + tagsPerRequestMax));
+    responses.push(...((await (pull === undefined ? pending.catch(unlessRefused) : pending)) ?? []));
   }
-  return answers;
+  return responses;
 }
 
 function compareDigests(
-  answers: readonly ResolvedTag[],
+  responses: readonly ResolvedTag[],
   wanted: readonly string[],
   held: readonly Pin[],
 ): MovedTags {
   const pins: Pin[] = [];
   const moved: MovedTag[] = [];
   const notes: Note[] = [];
-  for (const { image, digest, message = "its registry did not respond" } of answers) {
+  for (const { image, digest, message = "its registry did not respond" } of responses) {
     const isWanted = wanted.includes(image);
     if (digest === undefined) {
       if (isWanted) notes.push({ kind: "tag-not-known", image, reason: message });

@@ -17,7 +17,7 @@ export class OrderedWrites {
   readonly #sequence: Sequence;
   readonly #declare: Declare;
   readonly #differs: (spec: DeploymentSpec) => Promise<boolean>;
-  readonly #answers = new Map<DeploymentName, WriteResponse | "refused">();
+  readonly #responses = new Map<DeploymentName, WriteResponse | "refused">();
   /** Deployments that were declared before one of their prerequisites. */
   readonly #early = new Set<DeploymentName>();
 
@@ -38,10 +38,10 @@ export class OrderedWrites {
     if (wanted.length === 0 || !this.#sequence.hasOrder) return;
     for (const other of all) {
       const before = this.#sequence.viewOf(other)?.spec;
-      if (other === spec || before === undefined || this.#answers.has(deploymentName(other))) continue;
+      if (other === spec || before === undefined || this.#responses.has(deploymentName(other))) continue;
       const isNew = (volume: string): boolean => !sharedVolumesOf(before).includes(volume);
       const isFirst = sharedVolumesOf(other).some((volume) => wanted.includes(volume) && isNew(volume));
-      if (isFirst && this.#lacksAnswers(other)) await this.write(other);
+      if (isFirst && this.#lacksResponses(other)) await this.write(other);
     }
   }
 
@@ -49,10 +49,10 @@ export class OrderedWrites {
     const name = deploymentName(spec);
     try {
       const write = await this.#write(spec);
-      this.#answers.set(name, write.answer);
+      this.#responses.set(name, write.response);
       return write;
     } catch (error) {
-      this.#answers.set(name, "refused");
+      this.#responses.set(name, "refused");
       throw error;
     }
   }
@@ -69,7 +69,7 @@ export class OrderedWrites {
     const sequence = this.#sequence;
     const before = sequence.viewOf(spec);
     const awaited = sequence.awaitedBy(spec, (other) => this.#hasNewVersion(other));
-    const refused = Object.keys(awaited).find((name) => this.#answers.get(name) === "refused");
+    const refused = Object.keys(awaited).find((name) => this.#responses.get(name) === "refused");
     if (refused !== undefined && (await this.#differs(spec)))
       throw new ProblemError({
         code: "conflict",
@@ -78,18 +78,18 @@ export class OrderedWrites {
       });
     const afterVersions = Object.fromEntries(
       Object.keys(awaited).map((name) => {
-        const answer = this.#answers.get(name);
-        const { templateHash, epoch, index } = typeof answer === "object" ? answer : undeclaredVersion;
+        const response = this.#responses.get(name);
+        const { templateHash, epoch, index } = typeof response === "object" ? response : undeclaredVersion;
         return [name, { templateHash, epoch, index }];
       }),
     );
     const again = sequence.runsAgain(spec) ? ({ runsAgain: true } as const) : {};
     const write = await this.#declare(spec, { afterVersions, ...again });
     const isEarly =
-      this.#lacksAnswers(spec) || sequence.prerequisitesOf(spec).some((one) => this.isEarly(one));
+      this.#lacksResponses(spec) || sequence.prerequisitesOf(spec).some((one) => this.isEarly(one));
     if (isEarly) this.#early.add(deploymentName(spec));
     else this.#early.delete(deploymentName(spec));
-    if (before === undefined || before.templateHash === write.answer.templateHash) return write;
+    if (before === undefined || before.templateHash === write.response.templateHash) return write;
     // A schema migration cannot be rolled back, and neither can data written by a newer version.
     const isLasting = sequence.isJob(spec) || spec.template.restart !== "always" || keepsData(spec.template);
     const undoTo = before.rollout?.version;
@@ -100,13 +100,15 @@ export class OrderedWrites {
     };
   }
 
-  #lacksAnswers(spec: DeploymentSpec): boolean {
-    return this.#sequence.prerequisitesOf(spec).some((other) => !this.#answers.has(deploymentName(other)));
+  #lacksResponses(spec: DeploymentSpec): boolean {
+    return this.#sequence.prerequisitesOf(spec).some((other) => !this.#responses.has(deploymentName(other)));
   }
 
   /** Returns true if the deployment got a new version, or if that is not known yet. */
   #hasNewVersion(spec: DeploymentSpec): boolean {
-    const answer = this.#answers.get(deploymentName(spec));
-    return typeof answer !== "object" || answer.templateHash !== this.#sequence.viewOf(spec)?.templateHash;
+    const response = this.#responses.get(deploymentName(spec));
+    return (
+      typeof response !== "object" || response.templateHash !== this.#sequence.viewOf(spec)?.templateHash
+    );
   }
 }

@@ -13,13 +13,13 @@ import type { Declared } from "../declared.ts";
  */
 export async function findOrphans(
   client: MusterClient,
-  { declarations, composed, kept = [], whole = new Set() }: Declared,
+  { declarations, composed, kept = [], fullyDeclared = new Set() }: Declared,
   isToPrune: boolean,
 ): Promise<readonly DeploymentView[]> {
   const named = new Set(
     [...deploymentsIn(declarations), ...kept, ...(composed?.off ?? [])].map(deploymentName),
   );
-  const namespaces = [...new Set([...whole].map((name) => name.slice(0, name.indexOf("/"))))];
+  const namespaces = [...new Set([...fullyDeclared].map((name) => name.slice(0, name.indexOf("/"))))];
   const read = async () => {
     const listed = await Promise.all(namespaces.map((namespace) => client.deployments(namespace)));
     return listed.flat().filter((one) => one.status === "active" && !named.has(deploymentName(one)));
@@ -27,5 +27,5 @@ export async function findOrphans(
   const others = isToPrune
     ? allKnown(await readAll(read), "it is not known whether it is to be pruned")
     : (await read()).filter(isKnown);
-  return others.filter((view) => whole.has(`${view.namespace}/${view.spec.application}`));
+  return others.filter((view) => fullyDeclared.has(`${view.namespace}/${view.spec.application}`));
 }

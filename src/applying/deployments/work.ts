@@ -40,13 +40,13 @@ export async function workOfDeployments(
   const declare = async (spec: DeploymentSpec, order: DeclaredOrder): Promise<DeploymentWrite> => {
     const tags = tagsOf(spec);
     const missing = pathsToCreate(declared.composed?.missing ?? [], spec, there);
-    const answer = await withMountSources(spec, missing, () =>
+    const response = await withMountSources(spec, missing, () =>
       client.declare(moves.current(spec), { createOnly: false, pins: tags.pins, ...order }),
     );
     return {
       kind: "deployment",
       key: spec,
-      answer,
+      response,
       job: spec.job,
       notes: [...notesOf(spec), ...tagNotes(tags)],
     };
@@ -81,7 +81,7 @@ export async function workOfDeployments(
       .inOrder(quota.inOrder)
       .filter((spec) => !successors.includes(spec) && !last.includes(spec))
       .map((spec) => ({ namespace: spec.namespace, name: spec.name, write: () => write(spec) })),
-    told: quota.inOrder,
+    reportOrder: quota.inOrder,
     finish: (written) => moves.complete(written, write),
     left,
     prune,

@@ -10,7 +10,7 @@ import type { Prerequisites } from "../../model/deployment/start-order.ts";
 export interface DeploymentWrite {
   readonly kind: "deployment";
   readonly key: Key;
-  readonly answer: WriteResponse;
+  readonly response: WriteResponse;
   /** Set if the deployment is a job. */
   readonly job?: JobSpec | undefined;
   /** Notes in addition to those in the response. */
@@ -27,17 +27,17 @@ export interface DeploymentWrite {
 }
 
 export async function deletion(client: MusterClient, key: Key): Promise<DeploymentWrite> {
-  return { kind: "deployment", key, answer: await client.delete(key), end: "deleted" };
+  return { kind: "deployment", key, response: await client.delete(key), end: "deleted" };
 }
 
 export function waitFor(
   client: MusterClient,
-  { key, answer, end }: DeploymentWrite,
+  { key, response, end }: DeploymentWrite,
 ): (options: WaitOptions) => Promise<Reached> {
-  if (end === "deleted") return (options) => waitUntilGone(client, key, answer, options).then(() => "gone");
-  const whole = readinessWaiter(client, key, answer);
+  if (end === "deleted") return (options) => waitUntilGone(client, key, response, options).then(() => "gone");
+  const untilReady = readinessWaiter(client, key, response);
   return async (options) => {
-    const { running, desired, spec } = await whole(options);
+    const { running, desired, spec } = await untilReady(options);
     if (spec.job !== undefined)
       return spec.job.schedule === undefined && spec.replicas > 0 ? "completed" : "accepted";
     return running === 0 && desired > 0 ? "completed" : "running";

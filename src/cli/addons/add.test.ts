@@ -66,9 +66,9 @@ test("an invalid parameter is reported without its value, and nothing changes", 
     ["add tasks token=-", "standard input is empty"],
     ["add tasks token=@/nowhere", "cannot read the file of token"],
   ] as const;
-  for (const [words, said] of refusals) {
-    const { code, errors } = await node.muster(words);
-    expect([code, errors]).toEqual([2, expect.stringContaining(said)]);
+  for (const [text, output] of refusals) {
+    const { code, errors } = await node.muster(text);
+    expect([code, errors]).toEqual([2, expect.stringContaining(output)]);
     expect(errors).not.toContain("sesame");
   }
   const needy = { ...tasks, parameters: [{ name: "url", help: "where", required: true }] } as const;
@@ -89,8 +89,8 @@ test("a deployment with the add-on label but without api is not treated as an ad
   await node.muster(
     "run --name tasks -n shop -r 0 -l muster.program=tasks web -- internal-program tasks shop/tasks port=9",
   );
-  for (const words of ["add tasks -n shop", "add tasks -n shop --manifest"])
-    expect(await node.muster(words)).toMatchObject({
+  for (const text of ["add tasks -n shop", "add tasks -n shop --manifest"])
+    expect(await node.muster(text)).toMatchObject({
       out: "",
       errors: expect.stringContaining("is not the add-on tasks"),
     });
@@ -168,7 +168,7 @@ test("the image `muster` in a Compose file refers to a registry image", async ()
 });
 
 test("add --help and add --manifest work without an agent", async () => {
-  const ask = (words: string) => runAgainst(join(node.directory, "none.sock"), words.split(" "));
+  const ask = (text: string) => runAgainst(join(node.directory, "none.sock"), text.split(" "));
   expect((await ask("add tasks --help")).out).toMatch(/port +port on every node \(default: 8000\)/);
   expect((await ask("add tasks --manifest")).out).toContain("127.0.0.1:8000:8000");
   for (const address of ["0.0.0.0", "::", "192.0.2.7"])

@@ -10,7 +10,7 @@ import { exitCodeOf, formatProblem, reportsOf, usageFailure } from "../terminal/
 import { parseLaunchCommand, launchSubcommand, secretsFolder } from "./launch-command.ts";
 
 /** Runs the add-on and returns the exit code of the process. */
-export async function programMain(words: readonly string[], context: CliContext): Promise<number> {
+export async function programMain(args: readonly string[], context: CliContext): Promise<number> {
   const { console } = context;
   let pendingWrite = Promise.resolve();
   const log = (line: string): void => {
@@ -19,11 +19,11 @@ export async function programMain(words: readonly string[], context: CliContext)
       .catch(() => undefined);
   };
   try {
-    const launch = parseLaunchCommand([launchSubcommand, ...words]);
+    const launch = parseLaunchCommand([launchSubcommand, ...args]);
     const program = addonTable.find(({ name }) => name === launch?.program);
     if (launch === undefined || program === undefined)
       throw usageFailure(
-        `the Muster version on this machine has no add-on ${words[0] ?? ""}`,
+        `the Muster version on this machine has no add-on ${args[0] ?? ""}`,
         "upgrade the machine; muster add lists the add-ons of a version",
       );
     await program.run({

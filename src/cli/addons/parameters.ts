@@ -21,10 +21,10 @@ export const helpHintOf = ({ name }: Addon): string =>
  */
 export async function readParameters(
   program: Addon,
-  words: readonly string[],
+  args: readonly string[],
   console: Console,
 ): Promise<Values> {
-  const pairs = words.map((word, at) => {
+  const pairs = args.map((word, at) => {
     const [name, text] = parseKeyValue(word) ?? [];
     if (name === undefined || text === undefined || !/^[\w-]{1,64}$/.test(name))
       throw usageFailure(

@@ -62,8 +62,8 @@ export function registerRemove(program: Program, context: CliContext): void {
         });
       const key = { namespace: view.namespace, name: view.name };
       const hasStore = (await client.stores.list(key.namespace)).some(({ name }) => name === key.name);
-      const answer = await client.delete(key);
-      await waitWithProgress(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
+      const response = await client.delete(key);
+      await waitWithProgress(context, options.timeout, (wait) => waitUntilGone(client, key, response, wait));
       // The store is deleted only after the deployment, because a running add-on would create it again.
       const isDeleted = options.data === true && (await deleteStore(client, key));
       const store = isDeleted ? "deleted" : hasStore && options.data !== true ? "kept" : "none";
@@ -71,7 +71,7 @@ export function registerRemove(program: Program, context: CliContext): void {
       await show(
         context,
         flags,
-        { ...key, ...answer, store },
+        { ...key, ...response, store },
         () => deletionLine(key, true) + storeLines[store],
       );
     });

@@ -20,8 +20,8 @@ afterEach(() => node.close());
 
 const web = "name: web\nimage: web\nenv: {PW: {from: pw}}\nfiles: [{path: /pw, from: pw}]\n";
 
-async function out(words: string, input?: string): Promise<string> {
-  const ran = await node.muster(words, input);
+async function out(text: string, input?: string): Promise<string> {
+  const ran = await node.muster(text, input);
   expect(ran.code, ran.errors).toBe(0);
   return ran.out;
 }
@@ -47,8 +47,8 @@ test("a secret reaches the container's variable and file, and appears in no outp
   }
   expect(await out("events web")).toContain("secret pw version 2");
   expect(await out("rollout history web")).toMatch(/secret pw version 1[^]*secret pw version 2/);
-  for (const words of ["inspect web", "ps", "secret ls", "secret history pw", "events web", "promises"])
-    expect(await out(`${words} --json`)).not.toContain("hunter");
+  for (const text of ["inspect web", "ps", "secret ls", "secret history pw", "events web", "promises"])
+    expect(await out(`${text} --json`)).not.toContain("hunter");
   expect((await node.muster("config get pw")).errors).toContain("default/pw is a secret");
   expect((await node.muster("secret rm pw")).errors).toContain("is used by web");
   await out("delete web --yes --wait");
@@ -70,8 +70,8 @@ test("a rolled-back secret update stays rolled back until the value is set again
   await out("secret set pw --wait", "two");
   await out("rollout undo web --wait");
   expect(await out("apply -f - --wait", web)).toContain("unchanged");
-  for (const words of ["ps", "inspect web", "secret ls"])
-    expect(await out(words)).toContain("version 2 was undone");
+  for (const text of ["ps", "inspect web", "secret ls"])
+    expect(await out(text)).toContain("version 2 was undone");
   expect((await node.muster("secret set pw --wait", "two")).errors).toContain("stays on secret pw version 1");
   await out("secret set pw --again --wait", "two");
   expect(containers("web").map(({ spec }) => spec.env.at(-1))).toEqual(["PW=two"]);
@@ -149,8 +149,8 @@ test.each([
     "only a file with from",
   ],
   ["apply -f -", "name: a\nimage: web\nenv: {A: {form: pw}}", "{from: NAME}"],
-])("%s is refused, case %#", async (words, input, why) => {
-  const { errors } = await node.muster(words, input);
+])("%s is refused, case %#", async (text, input, why) => {
+  const { errors } = await node.muster(text, input);
   expect(errors).toContain(why);
   expect(errors).not.toContain("hunter2");
 });
@@ -327,13 +327,13 @@ test("an env file is parsed the same with any line ending or encoding", async ()
 
 test("a deeply nested body is rejected with the reason, and brackets inside a string do not count", async () => {
   const body = `{"name": "a", "content": ${"[".repeat(100_000)}${"]".repeat(100_000)}}`;
-  const answer = await fetch("http://muster/v1/configs/default", {
+  const response = await fetch("http://muster/v1/configs/default", {
     method: "PUT",
     body,
     unix: node.socketPath,
     headers: { "content-type": "application/json" },
   });
-  expect(await answer.json()).toMatchObject({
+  expect(await response.json()).toMatchObject({
     problem: { message: "the body is nested more than 128 levels deep" },
   });
   await out("config set a", `\\"${"[".repeat(200)}`);

@@ -121,16 +121,16 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
   const finish = async (
     flags: Parameters<typeof show>[1] & { readonly wait?: true; readonly timeout: number },
     { client, key }: { readonly client: MusterClient; readonly key: DeploymentKey },
-    answer: ConfigWriteResponse,
+    response: ConfigWriteResponse,
   ): Promise<void> => {
-    await show(context, flags, { ...key, ...answer }, () => formatSetResult(kind, key, answer));
+    await show(context, flags, { ...key, ...response }, () => formatSetResult(kind, key, response));
     if (flags.json !== true)
-      for (const name of await interruptedDeployments(client, key, answer))
+      for (const name of await interruptedDeployments(client, key, response))
         await context.console.writeError(`note: ${name}: ${stopsFirstWarning}\n`);
     if (flags.wait !== true) return;
     const ends = await waitWithProgress(context, flags.timeout, (wait) =>
       Promise.allSettled(
-        answer.users.map((user) => waitForConsumer(client, { key, user, version: answer.version }, wait)),
+        response.users.map((user) => waitForConsumer(client, { key, user, version: response.version }, wait)),
       ),
     );
     const lines = ends.flatMap((end) => (end.status === "fulfilled" ? end.value : []));
@@ -285,8 +285,8 @@ function formatSetResult(
   { version, changed, users }: ConfigWriteResponse,
 ): string {
   const lines = users.flatMap((user) => {
-    const words = effectMessages[user.effect];
-    return words === undefined ? [] : `${namespace}/${user.name}: ${words}\n`;
+    const text = effectMessages[user.effect];
+    return text === undefined ? [] : `${namespace}/${user.name}: ${text}\n`;
   });
   return `${kind} ${namespace}/${name}: ${changed ? "" : "unchanged, "}version ${version}\n${lines.join("")}`;
 }

@@ -40,10 +40,12 @@ export function registerDelete(program: Program, context: CliContext): void {
       }
       const key = deploymentTarget(name, flags.namespace);
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
-      const answer = await client.delete(key);
-      await noteGitops([{ key, answer }]);
+      const response = await client.delete(key);
+      await noteGitops([{ key, response }]);
       if (options.wait === true)
-        await waitWithProgress(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
-      await show(context, flags, { ...key, ...answer }, () => deletionLine(key, options.wait === true));
+        await waitWithProgress(context, options.timeout, (wait) =>
+          waitUntilGone(client, key, response, wait),
+        );
+      await show(context, flags, { ...key, ...response }, () => deletionLine(key, options.wait === true));
     });
 }

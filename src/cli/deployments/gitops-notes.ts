@@ -10,7 +10,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { CliContext } from "../terminal/console.ts";
 
 /** Prints a note for each write that has changed a managed deployment. */
-export type NoteGitops = (writes: readonly Pick<Write, "key" | "answer">[]) => Promise<void>;
+export type NoteGitops = (writes: readonly Pick<Write, "key" | "response">[]) => Promise<void>;
 
 /**
  * Returns the function that prints the notes. Call this before the change, because a deletion or a manual
@@ -33,7 +33,7 @@ export async function prepareGitopsNotes(
     }
   }
   return async (writes) => {
-    const changed = writes.filter(({ answer }) => answer.changed).map(({ key }) => deploymentName(key));
+    const changed = writes.filter(({ response }) => response.changed).map(({ key }) => deploymentName(key));
     for (const name of changed) {
       const { manager, note } = notes.get(name) ?? {};
       // `stop --all` and `delete --all` also stop the add-on, so nothing will revert the change.

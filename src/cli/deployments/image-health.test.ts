@@ -11,16 +11,16 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 
-const asking = (image: string): string => `{name: ${image}, image: ${image}, probes: {readiness: image}}`;
+const pending = (image: string): string => `{name: ${image}, image: ${image}, probes: {readiness: image}}`;
 
 test("a replica is ready if the image's health check passes or the image has none", async () => {
   for (const image of ["well", "web"])
-    expect((await node.muster("apply -f - --wait", asking(image))).errors).not.toContain("not ready");
+    expect((await node.muster("apply -f - --wait", pending(image))).errors).not.toContain("not ready");
   expect((await node.muster("image inspect well")).out).toMatch(/^health check: +"exit" "0"$/m);
 });
 
 test("a replica is not ready while the image's health check fails", async () => {
-  await node.muster("apply -f -", asking("sick"));
+  await node.muster("apply -f -", pending("sick"));
   let out = "";
   while (!out.includes("readiness probe failed: exited with 1"))
     ({ out } = await node.muster("inspect sick"));

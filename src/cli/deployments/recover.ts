@@ -19,7 +19,7 @@ export function registerRecover(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
-      const answer = await client.recover(key, options.mayRunTwice === true);
-      await showWrites(context, client, [{ kind: "deployment", key, answer }], flags);
+      const response = await client.recover(key, options.mayRunTwice === true);
+      await showWrites(context, client, [{ kind: "deployment", key, response }], flags);
     });
 }

@@ -166,8 +166,8 @@ async function restartOne(
       waitUntilRestarted(client, key, { replica, before }, options),
     );
   const done = { ...key, replica, restarted: true };
-  const words = flags.wait === true ? "restarted" : "being restarted";
-  await show(context, flags, done, () => `${deploymentName(key)}/${replica}: ${words}\n`);
+  const text = flags.wait === true ? "restarted" : "being restarted";
+  await show(context, flags, done, () => `${deploymentName(key)}/${replica}: ${text}\n`);
 }
 
 /** Replaces all replicas with a rolling update. */
@@ -179,6 +179,6 @@ async function restartAll(context: CliContext, key: Target["key"], flags: Restar
 }
 
 async function restarted(client: MusterClient, key: Target["key"], tags: MovedTags): Promise<Write> {
-  const answer = await client.restart(key, tags.pins);
-  return { kind: "deployment", key, answer, notes: tagNotes(tags) };
+  const response = await client.restart(key, tags.pins);
+  return { kind: "deployment", key, response, notes: tagNotes(tags) };
 }

@@ -11,8 +11,8 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-function muster(words: string, input = ""): Promise<CliResult> {
-  return runAgainst(node.socketPath, words.split(" "), input);
+function muster(text: string, input = ""): Promise<CliResult> {
+  return runAgainst(node.socketPath, text.split(" "), input);
 }
 
 const manifest = (version: number): string =>

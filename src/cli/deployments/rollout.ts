@@ -40,9 +40,9 @@ export function registerRollout(program: Program, context: CliContext): void {
     const view = await client.inspect(deploymentTarget(name, flags.namespace));
     const known = view.rollout;
     if (known === undefined) throw unknownRollout(view);
-    const words =
+    const text =
       flags.json === true ? "" : await formatFailedVersionOutput(context, client, view, failed?.(known));
-    await show(context, flags, known, () => format(view, known) + words);
+    await show(context, flags, known, () => format(view, known) + text);
   };
   const changeRollout = async (
     name: string,
@@ -52,19 +52,19 @@ export function registerRollout(program: Program, context: CliContext): void {
     const client = connect(flags, context);
     const key = deploymentTarget(name, flags.namespace);
     const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
-    const answer = await client.steer(key, change);
-    await noteGitops([{ key, answer }]);
-    const write = (answered: WriteResponse): Promise<void> =>
-      showWrites(context, client, [{ kind: "deployment", key, answer: answered }], flags);
-    if (change.kind !== "undo" || !answer.changed) return write(answer);
+    const response = await client.steer(key, change);
+    await noteGitops([{ key, response }]);
+    const write = (response: WriteResponse): Promise<void> =>
+      showWrites(context, client, [{ kind: "deployment", key, response }], flags);
+    if (change.kind !== "undo" || !response.changed) return write(response);
     const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
-    const notes = [...answer.notes, ...returnedValueNotes(await inspect())];
-    await write({ ...answer, notes }).catch(async (error: unknown) => {
+    const notes = [...response.notes, ...returnedValueNotes(await inspect())];
+    await write({ ...response, notes }).catch(async (error: unknown) => {
       const isOvertaken = error instanceof CommandFailure && error.problem.code === "conflict";
       const view = isOvertaken ? await inspect() : undefined;
-      if (view === undefined || !hasNewerValues(view, answer)) throw error;
+      if (view === undefined || !hasNewerValues(view, response)) throw error;
       const { templateHash, epoch, freshness } = view;
-      await write({ ...answer, templateHash, epoch, index: freshness.index, notes: [] });
+      await write({ ...response, templateHash, epoch, index: freshness.index, notes: [] });
     });
   };
   rollout
@@ -100,11 +100,11 @@ export function registerRollout(program: Program, context: CliContext): void {
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
       const key = deploymentTarget(name, flags.namespace);
-      const answer = await connect(flags, context).steer(key, { kind: "pause" });
+      const response = await connect(flags, context).steer(key, { kind: "pause" });
       await show(
         context,
         flags,
-        answer,
+        response,
         ({ changed }) => `${deploymentName(key)}: updates are paused${changed ? "" : " already"}\n`,
       );
     });
@@ -167,7 +167,7 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
       `${version}, ${versionContents(view.spec.template)}, declared ${formatAge(nowMs - declaredMs)} ago`,
     ],
     ["status", `${statusLabels[status] ?? status}, ${run} of ${view.desired} replicas run it`],
-    ...(status === "done" ? [] : watched(view, fresh, nowMs)).map((words) => ["watched", words] as const),
+    ...(status === "done" ? [] : watched(view, fresh, nowMs)).map((text) => ["watched", text] as const),
     ...problemFacts(view, problems),
   ]);
 }

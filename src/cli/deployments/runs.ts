@@ -61,11 +61,11 @@ export function registerRuns(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
-      const answer = await client.beginRun(key);
-      const number = defined(answer.run, "the number of the run");
+      const response = await client.beginRun(key);
+      const number = defined(response.run, "the number of the run");
       const about = `${deploymentName(key)}: run ${number}`;
       if (options.wait !== true) {
-        await show(context, flags, { ...key, ...answer }, () => `${about} begins\n`);
+        await show(context, flags, { ...key, ...response }, () => `${about} begins\n`);
         return;
       }
       const run = await waitForRun(client, key, number, options.timeout);
@@ -73,7 +73,7 @@ export function registerRuns(program: Program, context: CliContext): void {
         if (flags.json !== true) await printRunCrashOutput(context, client, key, run.number);
         throw runFailure(key, run);
       }
-      await show(context, flags, { ...key, ...run }, () => `${about} ok after ${tookOf(run)}\n`);
+      await show(context, flags, { ...key, ...run }, () => `${about} ok after ${elapsedOf(run)}\n`);
     });
   runs
     .command("end")
@@ -85,11 +85,11 @@ export function registerRuns(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
-      const answer = await client.endRun(key);
-      const number = defined(answer.run, "the number of the run");
+      const response = await client.endRun(key);
+      const number = defined(response.run, "the number of the run");
       if (options.wait === true) await waitForRun(client, key, number, options.timeout);
-      const words = `${deploymentName(key)}: run ${number} ${options.wait === true ? "has ended" : "ends"}\n`;
-      await show(context, flags, { ...key, ...answer }, () => words);
+      const text = `${deploymentName(key)}: run ${number} ${options.wait === true ? "has ended" : "ends"}\n`;
+      await show(context, flags, { ...key, ...response }, () => text);
     });
 }
 
@@ -131,13 +131,13 @@ function cellsOf(run: RunView, zone: string): readonly string[] {
     `${number}`,
     formatDueTime(dueMs, zone),
     begunMs === undefined ? "" : `+${formatRunTime(begunMs - dueMs)}`,
-    begunMs === undefined ? "" : tookOf(run),
+    begunMs === undefined ? "" : elapsedOf(run),
     tries === 0 ? "" : `${tries}`,
     [...new Set(nodeNames)].join(","),
     `${formatRunResult(run)}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}`,
   ];
 }
 
-function tookOf({ dueMs, begunMs = dueMs, endedMs = Date.now() }: RunView): string {
+function elapsedOf({ dueMs, begunMs = dueMs, endedMs = Date.now() }: RunView): string {
   return formatRunTime(endedMs - begunMs);
 }

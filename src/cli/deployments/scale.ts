@@ -19,8 +19,8 @@ export function registerScale(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
-      const answer = await client.scale(key, replicas);
-      await noteGitops([{ key, answer }]);
-      await showWrites(context, client, [{ kind: "deployment", key, answer }], flags);
+      const response = await client.scale(key, replicas);
+      await noteGitops([{ key, response }]);
+      await showWrites(context, client, [{ kind: "deployment", key, response }], flags);
     });
 }

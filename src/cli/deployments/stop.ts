@@ -28,7 +28,7 @@ export function registerStop(program: Program, context: CliContext): void {
         const noteGitops = await prepareGitopsNotes(context, flags, client, all);
         const { writes, ...rest } = await writeEach(all, async (key) => {
           const replicasBefore = replicasOf(isKnown(key) ? key : await client.inspect(key));
-          return { kind: "deployment", key, answer: await client.scale(key, 0), end: { replicasBefore } };
+          return { kind: "deployment", key, response: await client.scale(key, 0), end: { replicasBefore } };
         });
         await noteGitops(writes);
         await showWrites(context, client, writes, flags, rest);
@@ -37,12 +37,14 @@ export function registerStop(program: Program, context: CliContext): void {
       const key = deploymentTarget(name, flags.namespace);
       const desired = replicasOf(await client.inspect(key));
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
-      const answer = await client.scale(key, 0);
-      await noteGitops([{ key, answer }]);
+      const response = await client.scale(key, 0);
+      await noteGitops([{ key, response }]);
       if (options.wait === true)
-        await waitWithProgress(context, options.timeout, (wait) => waitUntilReady(client, key, answer, wait));
-      const stopped = { ...key, ...answer, replicasBefore: desired };
-      await show(context, flags, stopped, () => stopLine({ key, answer }, desired, options.wait === true));
+        await waitWithProgress(context, options.timeout, (wait) =>
+          waitUntilReady(client, key, response, wait),
+        );
+      const stopped = { ...key, ...response, replicasBefore: desired };
+      await show(context, flags, stopped, () => stopLine({ key, response }, desired, options.wait === true));
     });
 }
 

@@ -65,14 +65,14 @@ function isUpdated({ write, reached }: Arrived): boolean {
   return write.update !== undefined && (reached !== "accepted" || write.awaits === undefined);
 }
 
-function notesOf({ key, answer, notes = [] }: Write): readonly string[] {
-  return [...answer.notes, ...notes.map((note) => formatNote(key, note))];
+function notesOf({ key, response, notes = [] }: Write): readonly string[] {
+  return [...response.notes, ...notes.map((note) => formatNote(key, note))];
 }
 
 function jsonOf({ write }: Arrived): object {
-  const { key, answer, end } = write;
+  const { key, response, end } = write;
   return {
-    ...{ namespace: key.namespace, name: key.name, ...answer, notes: notesOf(write) },
+    ...{ namespace: key.namespace, name: key.name, ...response, notes: notesOf(write) },
     ...(end === undefined ? {} : end === "deleted" ? { deleted: true } : end),
   };
 }
@@ -98,12 +98,12 @@ export function deletionLine(key: Key, hasWaited: boolean): string {
 }
 
 export function stopLine(
-  { key, answer }: Pick<Write, "key" | "answer">,
+  { key, response }: Pick<Write, "key" | "response">,
   replicasBefore: number,
   hasWaited: boolean,
 ): string {
   const name = deploymentName(key);
-  return answer.changed
+  return response.changed
     ? `${name}: ${hasWaited ? "stopped" : "stopping"}; muster scale ${name} ${replicasBefore} starts it again\n`
     : `${name}: already stopped; muster scale ${name} N starts it\n`;
 }

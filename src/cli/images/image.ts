@@ -85,7 +85,7 @@ function formatImages(images: readonly StoredImage[]): string {
 
 function formatDetails(image: ImageDetails): string {
   const { config } = image;
-  const words = [...config.entrypoint, ...config.command].map((word) => JSON.stringify(word)).join(" ");
+  const args = [...config.entrypoint, ...config.command].map((word) => JSON.stringify(word)).join(" ");
   const labels = Object.entries(image.labels).map(([name, value]) => `${name}=${value}`);
   const facts: [string, string][] = [
     ["image", image.reference],
@@ -93,7 +93,7 @@ function formatDetails(image: ImageDetails): string {
     ["platform", image.platform],
     ["created", image.created ?? ""],
     ["size", formatSize(image.sizeBytes)],
-    ["runs", words],
+    ["runs", args],
     ["user", config.user === "" ? "root" : config.user],
     ["directory", config.workingDirectory === "" ? "/" : config.workingDirectory],
     ["stop signal", config.stopSignal ?? "SIGTERM"],

@@ -13,8 +13,8 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
     await Bun.write(path, `name: db\nimage: web\nmounts: [data:/data]\nplace: { on: [${place}] }\n`);
     expect((await muster(`apply -f ${path}`)).code).toBe(0);
   };
-  const shows = async (words: string): Promise<void> => {
-    await waitFor(`ps says ${words}`, async () => (await muster("ps")).out.includes(words));
+  const shows = async (text: string): Promise<void> => {
+    await waitFor(`ps says ${text}`, async () => (await muster("ps")).out.includes(text));
   };
   try {
     await apply("node=n1");

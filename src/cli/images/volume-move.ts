@@ -38,8 +38,8 @@ export const withinHelp =
 const readyTimeoutMs = 5 * 60_000;
 
 export function parseWithin(text: string): Outcome<number, string> {
-  const span = parseDuration(text);
-  return span.ok && span.value === 0 ? refused("must be greater than zero") : span;
+  const duration = parseDuration(text);
+  return duration.ok && duration.value === 0 ? refused("must be greater than zero") : duration;
 }
 
 function parseMachine(text: string): Outcome<string, string> {
@@ -236,10 +236,10 @@ export class Mover {
     const printed = new Set<string>();
     const onView = async (view: MoveView): Promise<void> => {
       const news = [...(printed.size === 0 ? [formatMoveStart(view)] : []), ...statusMessagesOf(view)];
-      for (const words of news.filter((one) => !printed.has(one))) {
-        printed.add(words);
+      for (const text of news.filter((one) => !printed.has(one))) {
+        printed.add(text);
         await line.clear();
-        await console.writeError(`${words}\n`);
+        await console.writeError(`${text}\n`);
       }
       await line.show(formatMoveProgress(view));
     };

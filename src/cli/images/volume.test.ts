@@ -55,8 +55,8 @@ test("volume forget warns about the empty volume, and prompts only on a terminal
   const node = await createMemoryNode({ nodes: 3 });
   const { muster, world } = node;
   const terminal = { size: () => ({ columns: 80, rows: 24 }), raw: () => () => {}, onResize: () => () => {} };
-  const typed = (words: string, keys: string) =>
-    runAgainst(node.socketPath, words.split(" "), keys, { terminal });
+  const typed = (text: string, keys: string) =>
+    runAgainst(node.socketPath, text.split(" "), keys, { terminal });
   try {
     for (const name of ["a", "b", "c"])
       await muster(
@@ -87,13 +87,13 @@ test("the commands suggested by a refused volume forget remove both the private 
     const mounts = "[data:/data, { volume: files, target: /files, shared: true }]";
     await muster("apply -f - -n shop --wait", `{ name: db, image: web, mounts: ${mounts} }`);
     const [, next = ""] = (await muster("volume forget shop/db n1")).errors.split("next: ");
-    const advised = [...next.matchAll(/muster ([^,&\n]+)/g)].map(([, words = ""]) => words.trim());
+    const advised = [...next.matchAll(/muster ([^,&\n]+)/g)].map(([, text = ""]) => text.trim());
     expect(advised).toEqual([
       "stop db --namespace shop --wait",
       "volume rm db/data -n shop",
       "volume rm files -n shop",
     ]);
-    for (const words of advised) expect(await muster(words)).toMatchObject({ code: 0 });
+    for (const text of advised) expect(await muster(text)).toMatchObject({ code: 0 });
     expect((await muster("volume ls --json")).out.trim()).toBe("[]");
   } finally {
     await node.close();

@@ -11,8 +11,8 @@ import { MusterClient } from "../../client/muster-client.ts";
 const directory = mkdtempSync(join(tmpdir(), "muster-pem-"));
 const file = (name: string): string => readFileSync(join(directory, name), "utf8");
 
-function openssl(words: string): string {
-  const { stdout, stderr, success } = Bun.spawnSync(["openssl", ...words.split(" ")], { cwd: directory });
+function openssl(text: string): string {
+  const { stdout, stderr, success } = Bun.spawnSync(["openssl", ...text.split(" ")], { cwd: directory });
   if (!success) throw new Error(stderr.toString());
   return stdout.toString();
 }

@@ -51,7 +51,7 @@ test.concurrent("a deployment keeps a host name and its replicas until the new o
   expect(log).toEqual(["blue [a.test]", "green [a.test]", "blue []", "blue closed stopped"]);
   expect(refusals).toEqual([]);
   expect(writes).toMatchObject([
-    { key: { name: "blue" }, answer: { changed: true, desired: 0 }, notes: [] },
+    { key: { name: "blue" }, response: { changed: true, desired: 0 }, notes: [] },
     { key: { name: "green" }, notes: [] },
   ]);
 });
@@ -97,31 +97,33 @@ test.concurrent("dropping a host name that no other deployment takes needs no ex
 });
 
 test("plan, apply and run report that a claimed host name is not routed, until an operator releases it", async () => {
-  const said = async (words: string, input?: string): Promise<string> => {
-    const { out, errors } = await node.muster(words, input);
+  const output = async (text: string, input?: string): Promise<string> => {
+    const { out, errors } = await node.muster(text, input);
     return out + errors;
   };
   await running(web("h/web", ["h.test"]));
   await store.update((owners) => new Map(owners).set("h.test", { namespace: "h", places: { "/": "h/web" } }));
-  expect(await said("plan -f -", web("i/web", ["h.test"]))).toContain(
+  expect(await output("plan -f -", web("i/web", ["h.test"]))).toContain(
     "h.test is not routed: the namespace h has claimed it first",
   );
-  expect(await said("run web -n h --name second -p 80 --site h.test")).toContain(
+  expect(await output("run web -n h --name second -p 80 --site h.test")).toContain(
     "h/web has claimed it first",
   );
-  expect(await said("entrance release h.test")).toMatch(/h\/\w+ still declares h.test; nothing was released/);
+  expect(await output("entrance release h.test")).toMatch(
+    /h\/\w+ still declares h.test; nothing was released/,
+  );
 
   await node.muster("delete --all -n h --yes --wait");
   const unnamedSinceMs = Date.now();
   await store.update((owners) =>
     new Map(owners).set("h.test", { namespace: "h", places: {}, unnamedSinceMs }),
   );
-  expect(await said("apply -f -", web("i/web", ["h.test"]))).toContain(
+  expect(await output("apply -f -", web("i/web", ["h.test"]))).toContain(
     "an operator can free it now: muster ingress release h.test",
   );
-  expect(await said("entrance release h.test other.test")).toContain(
+  expect(await output("entrance release h.test other.test")).toContain(
     "no namespace owns the host name other.test",
   );
-  expect(await said("entrance release H.test")).toBe("h.test: released from h\n");
-  expect(await said("apply -f -", web("i/web", ["h.test"]))).not.toContain("not routed");
+  expect(await output("entrance release H.test")).toBe("h.test: released from h\n");
+  expect(await output("apply -f -", web("i/web", ["h.test"]))).not.toContain("not routed");
 });

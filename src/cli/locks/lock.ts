@@ -23,7 +23,7 @@ export function registerLock(program: Program, context: CliContext): void {
     .argument("<command...>", "the command to run; options after it are passed to the command")
     .option("--timeout <duration>", "how long to wait for the lock (default: forever)", flag(parseDuration))
     .option("--no-wait", "fail immediately if the lock is already held")
-    .action(async (name, words, { timeout, wait }, command) => {
+    .action(async (name, args, { timeout, wait }, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const target = await lockTarget(name, flags.namespace, client);
@@ -60,7 +60,7 @@ export function registerLock(program: Program, context: CliContext): void {
       try {
         context.exitCode = await withLock(client.stores, target, options, (held) => {
           clearTimeout(timer);
-          return guarded.run(words, held, context);
+          return guarded.run(args, held, context);
         });
         guarded.exitIfInterrupted(context.exitCode);
       } catch (error) {

@@ -9,27 +9,27 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-const said = async (words: string): Promise<string> => (await node.muster(`access ${words}`)).out;
+const output = async (text: string): Promise<string> => (await node.muster(`access ${text}`)).out;
 
 test("each response shows the new access and the previous access", async () => {
-  expect(await said("ls")).toBe("only root has access\n");
-  expect(await said("add ann --role viewer")).toBe("ann is viewer of all namespaces\n");
-  expect(await said("add ann --role editor -n shop --namespace=blog -nshop")).toBe(
+  expect(await output("ls")).toBe("only root has access\n");
+  expect(await output("add ann --role viewer")).toBe("ann is viewer of all namespaces\n");
+  expect(await output("add ann --role editor -n shop --namespace=blog -nshop")).toBe(
     "ann is editor of blog, shop (was viewer of all namespaces)\n",
   );
-  expect(await said("add ann -n blog -n shop --role editor")).toBe("ann is editor of blog, shop already\n");
-  expect(await said("add bob --role viewer -n default")).toBe("bob is viewer of default\n");
-  expect(await said("ls")).toMatch(/\nann +editor +blog,shop +root +\w+\nbob +viewer +default /);
-  expect(await said("ls -n shop")).not.toContain("bob");
-  expect(await said("rm ann")).toBe("ann no longer has access (was editor of blog, shop)\n");
-  expect(await said("rm ann")).toBe("ann has no access\n");
-  expect(JSON.parse(await said("ls --json"))).toMatchObject([{ name: "bob", namespaces: ["default"] }]);
+  expect(await output("add ann -n blog -n shop --role editor")).toBe("ann is editor of blog, shop already\n");
+  expect(await output("add bob --role viewer -n default")).toBe("bob is viewer of default\n");
+  expect(await output("ls")).toMatch(/\nann +editor +blog,shop +root +\w+\nbob +viewer +default /);
+  expect(await output("ls -n shop")).not.toContain("bob");
+  expect(await output("rm ann")).toBe("ann no longer has access (was editor of blog, shop)\n");
+  expect(await output("rm ann")).toBe("ann has no access\n");
+  expect(JSON.parse(await output("ls --json"))).toMatchObject([{ name: "bob", namespaces: ["default"] }]);
 });
 
 test("MUSTER_NAMESPACE is neither used for a grant nor silently ignored", async () => {
   const env = { MUSTER_NAMESPACE: "blog" };
-  const add = (words: string) =>
-    runAgainst(node.socketPath, `access add ann --role ${words}`.split(" "), "", { env });
+  const add = (text: string) =>
+    runAgainst(node.socketPath, `access add ann --role ${text}`.split(" "), "", { env });
   expect(await add("editor")).toMatchObject({
     code: 2,
     errors: expect.stringContaining("add -n blog, or -A"),
@@ -42,7 +42,7 @@ test("MUSTER_NAMESPACE is neither used for a grant nor silently ignored", async 
 const tooMany = Array.from({ length: grantNamespacesMax + 1 }, (_, at) => `-n team-${at}`).join(" ");
 
 test("a rejected request gives the reason and changes nothing", async () => {
-  await said("add ann --role viewer -n shop");
+  await output("add ann --role viewer -n shop");
   const before = node.agent.access.current();
   const refusals = {
     "add root --role viewer": "root may always do everything",
@@ -58,8 +58,8 @@ test("a rejected request gives the reason and changes nothing", async () => {
     "rm ann -n shop": "does not accept -n",
     "rm anne": "users with access: ann",
   };
-  for (const [words, reason] of Object.entries(refusals))
-    expect(await node.muster(`access ${words}`), words).toMatchObject({
+  for (const [text, reason] of Object.entries(refusals))
+    expect(await node.muster(`access ${text}`), text).toMatchObject({
       out: "",
       errors: expect.stringContaining(reason),
     });
@@ -77,7 +77,7 @@ test("a full access list accepts no new user, but grants can still be changed an
   const refusal = async (name: string) => (await node.muster(`access add ${name} --role editor`)).errors;
   expect(await refusal("p3000")).toContain("500 users have access");
   expect(await refusal("p1")).toBe("");
-  await said("rm p0");
+  await output("rm p0");
   expect(await refusal("ann")).toContain("4000 different names have had access");
   expect(await refusal("p3000")).toBe("");
 });

@@ -103,8 +103,8 @@ function refuseInherited({ env }: CliContext): void {
 }
 
 function parseTtl(text: string): Outcome<number, string> {
-  const span = parseDuration(text);
-  if (!span.ok || (span.value >= tokenTtlMsMin && span.value <= tokenTtlMsMax)) return span;
+  const duration = parseDuration(text);
+  if (!duration.ok || (duration.value >= tokenTtlMsMin && duration.value <= tokenTtlMsMax)) return duration;
   return refused(`is not between ${formatDuration(tokenTtlMsMin)} and ${formatDuration(tokenTtlMsMax)}`);
 }
 

@@ -107,15 +107,15 @@ async function queryAgent(socketPath: string): Promise<Pick<MachineFacts, "agent
   return { agentPid: agent?.pid, network: network?.nodes[0] };
 }
 
-const marks = { ok: "ok", warning: "WARNING", failed: "FAILED" } as const;
+const statusLabels = { ok: "ok", warning: "WARNING", failed: "FAILED" } as const;
 
 function formatExamination({ findings }: Examination): string {
   const table = formatTable(
     ["", "CHECK", "FOUND"],
-    findings.map(({ check, status, detail }) => [marks[status], check, detail]),
+    findings.map(({ check, status, detail }) => [statusLabels[status], check, detail]),
   );
   const advised = findings.filter(({ advice }) => advice !== undefined);
-  const advice = advised.map(({ check, advice: words }) => `  ${check}: ${words}\n`).join("");
+  const advice = advised.map(({ check, advice: text }) => `  ${check}: ${text}\n`).join("");
   const count = findings.filter(({ status }) => status === "failed").length;
   const verdict =
     count === 0

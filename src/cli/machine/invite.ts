@@ -15,10 +15,10 @@ export function registerInvite(program: Program, context: CliContext): void {
     .description("list the valid invites of all nodes")
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
-      const answer = await connect(flags, context).invites();
-      await show(context, flags, answer.invites, formatInvites);
-      if (answer.unreachable.length > 0)
-        await context.console.writeError(`note: no response from ${answer.unreachable.join(", ")}\n`);
+      const response = await connect(flags, context).invites();
+      await show(context, flags, response.invites, formatInvites);
+      if (response.unreachable.length > 0)
+        await context.console.writeError(`note: no response from ${response.unreachable.join(", ")}\n`);
     });
   invite
     .command("rm")
@@ -26,11 +26,11 @@ export function registerInvite(program: Program, context: CliContext): void {
     .argument("<invite>", "invite id, id prefix, or the token itself", flag(parseInviteId))
     .action(async (wanted, _options, command) => {
       const flags = command.optsWithGlobals();
-      const answer = await connect(flags, context).revokeInvite(wanted);
-      await show(context, flags, answer, ({ id }) => `${id.slice(0, shownDigits)}: revoked\n`);
-      if (answer.unreachable.length > 0)
+      const response = await connect(flags, context).revokeInvite(wanted);
+      await show(context, flags, response, ({ id }) => `${id.slice(0, shownDigits)}: revoked\n`);
+      if (response.unreachable.length > 0)
         await context.console.writeError(
-          `note: could not notify ${answer.unreachable.join(", ")}; a node checks with the others before it accepts an invite\n`,
+          `note: could not notify ${response.unreachable.join(", ")}; a node checks with the others before it accepts an invite\n`,
         );
     });
   invite
@@ -39,8 +39,8 @@ export function registerInvite(program: Program, context: CliContext): void {
     .option("--token", "print only the token, for example to write it to a file")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const answer = await connect(flags, context).invite(options.ttl, options.once === true);
-      await show(context, flags, answer, ({ token, expiresAtMs, join }) =>
+      const response = await connect(flags, context).invite(options.ttl, options.once === true);
+      await show(context, flags, response, ({ token, expiresAtMs, join }) =>
         options.token === true
           ? `${token}\n`
           : [
@@ -78,8 +78,8 @@ function formatInvites(invites: InvitesView["invites"]): string {
 }
 
 function parseTtl(text: string): Outcome<number, string> {
-  const span = parseDuration(text);
-  if (!span.ok || (span.value >= inviteTtlMsMin && span.value <= inviteTtlMsMax)) return span;
+  const duration = parseDuration(text);
+  if (!duration.ok || (duration.value >= inviteTtlMsMin && duration.value <= inviteTtlMsMax)) return duration;
   return {
     ok: false,
     error: `is not between ${formatDuration(inviteTtlMsMin)} and ${formatDuration(inviteTtlMsMax)}`,

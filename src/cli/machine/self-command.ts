@@ -14,6 +14,6 @@ export function selfCommand(): readonly string[] {
  * since been replaced, so both ends of a pipe run the same build.
  */
 export function childCommand(): readonly string[] {
-  const [, ...words] = selfCommand();
-  return [`/proc/${process.pid}/exe`, ...words];
+  const [, ...args] = selfCommand();
+  return [`/proc/${process.pid}/exe`, ...args];
 }

@@ -7,10 +7,10 @@ import { runCli } from "../run-cli.ts";
 /** Sends `word` and returns everything received until the peer closes the connection. */
 function ask(port: number, word: string): Promise<string> {
   return new Promise((resolve, reject) => {
-    let heard = "";
+    let received = "";
     const socket = connect({ host: "127.0.0.1", port, allowHalfOpen: true });
-    socket.on("data", (data) => (heard += String(data)));
-    socket.once("end", () => resolve(heard));
+    socket.on("data", (data) => (received += String(data)));
+    socket.once("end", () => resolve(received));
     socket.once("error", reject);
     socket.end(word);
   });

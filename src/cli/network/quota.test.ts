@@ -10,8 +10,8 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-const out = async (words: string, input?: string): Promise<string> => {
-  const ran = await node.muster(words, input);
+const out = async (text: string, input?: string): Promise<string> => {
+  const ran = await node.muster(text, input);
   expect(ran).toMatchObject({ code: 0 });
   return ran.out;
 };
@@ -48,8 +48,8 @@ test("a quota can be set before the first deployment, changed one limit at a tim
   expect(await out("namespace open shop")).toStartWith("shop: open");
   expect(await out("namespace quota shop --none")).toBe("shop: no quota\n");
   expect(await out("namespace ls")).not.toContain("CPU");
-  for (const words of ["--none --cpu 1", "--cpu much", "--replicas 1.5", "--memory 8g"])
-    expect(await node.muster(`namespace quota shop ${words}`)).toMatchObject({ code: 2 });
+  for (const text of ["--none --cpu 1", "--cpu much", "--replicas 1.5", "--memory 8g"])
+    expect(await node.muster(`namespace quota shop ${text}`)).toMatchObject({ code: 2 });
 });
 
 test("run, scale and undo respect the quota, and changes that add nothing pass even above it", async () => {
@@ -69,10 +69,10 @@ test("run, scale and undo respect the quota, and changes that add nothing pass e
     "run web -n shop --name web --cpu 1": "already exists",
     "scale shop/nobody 2": "there is no deployment",
   };
-  for (const [words, said] of Object.entries(refusals))
-    expect(await node.muster(words)).toMatchObject({ code: 1, errors: expect.stringContaining(said) });
+  for (const [text, output] of Object.entries(refusals))
+    expect(await node.muster(text)).toMatchObject({ code: 1, errors: expect.stringContaining(output) });
   await out("apply -n shop -f -", file({ web: 4 }, "50m"));
-  for (const words of ["restart shop/free", "scale shop/web 3", "run web --name elsewhere"]) await out(words);
+  for (const text of ["restart shop/free", "scale shop/web 3", "run web --name elsewhere"]) await out(text);
   expect(await declared()).toBe("free 1, web 3");
 });
 

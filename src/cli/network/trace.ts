@@ -31,12 +31,12 @@ export function parsePacketPort(text: string): PacketPort {
 function formatTrace({ from, paths, others }: TraceView): string {
   const [first] = paths;
   const isShort = (path: Path): boolean => path.passes && path !== first;
-  const whole = paths.filter((path) => !isShort(path)).map((path) => formatPath(from, path));
+  const detailed = paths.filter((path) => !isShort(path)).map((path) => formatPath(from, path));
   const short = paths
     .filter(isShort)
     .map(({ to, nodeName }) => `${from} to ${to} on ${nodeName}: gets through\n`);
   const rest = others === 0 ? "" : `${others} more replicas were not traced\n`;
-  return [whole.join("\n"), ...short, rest].join("");
+  return [detailed.join("\n"), ...short, rest].join("");
 }
 
 function formatPath(from: string, { to, nodeName, passes, steps }: Path): string {
@@ -45,6 +45,6 @@ function formatPath(from: string, { to, nodeName, passes, steps }: Path): string
   return [
     `${from} to ${to === nodeName ? to : `${to} on ${nodeName}`}: ${passes ? "gets through" : "does not get through"}\n`,
     formatTable(["NODE", "AT", "FOUND"], rows),
-    ...advice.map((words) => `What to do: ${words}\n`),
+    ...advice.map((text) => `What to do: ${text}\n`),
   ].join("");
 }

@@ -31,7 +31,7 @@ const socketPath = join(
   readdirSync(at("api")).find((one) => one.startsWith("gate")) ?? "",
   "muster.sock",
 );
-const tokenFor = async (words: string) => (await node.muster(`access add ${words} --token`)).out.trim();
+const tokenFor = async (text: string) => (await node.muster(`access add ${text} --token`)).out.trim();
 const token = await tokenFor("ci --role editor -n shop");
 mkdirSync(at("run"));
 
@@ -83,7 +83,7 @@ async function listening(server: Server, address: string, wanted: number) {
 }
 
 /** Returns true if it has responded instead of the agent. */
-type Page = (asked: IncomingMessage, answer: ServerResponse) => boolean;
+type Page = (asked: IncomingMessage, response: ServerResponse) => boolean;
 
 function inward({ headers: { authorization = "", ...rest } }: IncomingMessage) {
   return { ...rest, [tokenHeader]: authorization.replace("Bearer ", "") };
@@ -91,9 +91,9 @@ function inward({ headers: { authorization = "", ...rest } }: IncomingMessage) {
 
 async function ingress({ tls = good, address = "127.0.0.1", port = 0, page = (() => false) as Page } = {}) {
   const seen: IncomingMessage[] = [];
-  const server = createServer(tls, (asked, answer) => {
+  const server = createServer(tls, (asked, response) => {
     seen.push(asked);
-    if (page(asked, answer)) return;
+    if (page(asked, response)) return;
     const passed = request({
       socketPath,
       path: asked.url,
@@ -101,8 +101,8 @@ async function ingress({ tls = good, address = "127.0.0.1", port = 0, page = (()
       headers: inward(asked),
       agent: false,
     });
-    passed.on("response", (came) => came.pipe(answer.writeHead(came.statusCode ?? 502, came.headers)));
-    answer.on("close", () => passed.destroy());
+    passed.on("response", (came) => came.pipe(response.writeHead(came.statusCode ?? 502, came.headers)));
+    response.on("close", () => passed.destroy());
     asked.pipe(passed.on("error", quiet));
   });
   server.on("upgrade", (asked, outer) => {
@@ -121,16 +121,16 @@ async function ingress({ tls = good, address = "127.0.0.1", port = 0, page = (()
 }
 
 type Options = NonNullable<Parameters<typeof runAgainst>[3]> & { readonly input?: string };
-const muster = (url: string, words: string, { input, ...options }: Options = {}) =>
-  runAgainst("", ["--host", url, "-n", "shop", ...words.split(" ")], input, {
+const muster = (url: string, text: string, { input, ...options }: Options = {}) =>
+  runAgainst("", ["--host", url, "-n", "shop", ...text.split(" ")], input, {
     ...options,
     env: { ...env, ...options.env },
   });
 
 test("commands run as the token's user, and every request carries the host and the token", async () => {
   const { url, seen, port } = await ingress();
-  const must = async (words: string, input = ""): Promise<string> => {
-    const { code, out, errors } = await muster(url, words, { input });
+  const must = async (text: string, input = ""): Promise<string> => {
+    const { code, out, errors } = await muster(url, text, { input });
     expect(code, errors).toBe(0);
     return out;
   };
@@ -167,9 +167,9 @@ test("port-forward carries data in both directions", async () => {
   );
   ends.push(() => spy.mockRestore());
   const over = new AbortController();
-  const { promise: said, resolve } = Promise.withResolvers<string>();
+  const { promise: output, resolve } = Promise.withResolvers<string>();
   const running = muster(url, "port-forward web :80", { interrupted: over.signal, wrote: resolve });
-  const socket = connect(Number(/127\.0\.0\.1:(\d+)/.exec(await said)?.[1]), "127.0.0.1");
+  const socket = connect(Number(/127\.0\.0\.1:(\d+)/.exec(await output)?.[1]), "127.0.0.1");
   socket.write("ping\n");
   expect(String(await once(socket, "data"))).toBe("ping\n");
   socket.destroy();
@@ -177,7 +177,7 @@ test("port-forward carries data in both directions", async () => {
   await running;
 });
 
-test.each(["logs -f web", "attach web"])("%s exits when its token is revoked", async (words) => {
+test.each(["logs -f web", "attach web"])("%s exits when its token is revoked", async (text) => {
   const { url } = await ingress();
   const { promise: hasBegun, resolve } = Promise.withResolvers<unknown>();
   const attach = node.agent.containers.attach.bind(node.agent.containers);
@@ -189,7 +189,7 @@ test.each(["logs -f web", "attach web"])("%s exits when its token is revoked", a
     return begun;
   });
   ends.push(() => spy.mockRestore());
-  const running = muster(url, words, {
+  const running = muster(url, text, {
     env: { MUSTER_TOKEN: await tokenFor("brief --role editor") },
     wrote: resolve,
   });
@@ -201,8 +201,7 @@ test.each(["logs -f web", "attach web"])("%s exits when its token is revoked", a
 
 test("a context or $MUSTER_HOST can name the host, and the contexts file stores no token", async () => {
   const { url } = await ingress();
-  const run = (words: string, more = {}) =>
-    runAgainst("", words.split(" "), "", { env: { ...env, ...more } });
+  const run = (text: string, more = {}) => runAgainst("", text.split(" "), "", { env: { ...env, ...more } });
   expect((await run(`context add prod ${url} ssh://n1`)).errors).toContain("the only host in its context");
   await run(`context add prod ${url}/`);
   expect(readFileSync(at("home/.config/muster/contexts.yaml"), "utf8")).toBe(
@@ -226,12 +225,12 @@ test("client-side errors are reported before anything is sent", async () => {
     [url, "ps", { SSL_CERT_FILE: at("none") }, "cannot be read"],
     [url, "ps", { NODE_EXTRA_CA_CERTS: at("good.key") }, "has no certificate"],
     ...["down", "image prune", "doctor", "backup -"].map(
-      (words) => [url, words, {}, "needs a specific machine"] as const,
+      (text) => [url, text, {}, "needs a specific machine"] as const,
     ),
   ];
-  for (const [host, words, more, said] of cases) {
-    const { code, errors } = await muster(host, words, { env: more ?? {} });
-    expect([code, errors]).toEqual([2, expect.stringContaining(said)]);
+  for (const [host, text, more, output] of cases) {
+    const { code, errors } = await muster(host, text, { env: more ?? {} });
+    expect([code, errors]).toEqual([2, expect.stringContaining(output)]);
     expect(errors).not.toContain(token.slice(10, 30));
   }
   expect(sockets).toEqual([]);
@@ -243,8 +242,8 @@ test("a token with a line break works with a note, and an invalid token gets a h
     code: 0,
     errors: expect.stringContaining("ignoring whitespace"),
   });
-  for (const words of ["ps", "exec web -- cat", "logs -f web"])
-    expect((await muster(url, words, { env: { MUSTER_TOKEN: `muster_${"0".repeat(64)}` } })).errors).toMatch(
+  for (const text of ["ps", "exec web -- cat", "logs -f web"])
+    expect((await muster(url, text, { env: { MUSTER_TOKEN: `muster_${"0".repeat(64)}` } })).errors).toMatch(
       /does not accept \$MUSTER_TOKEN.*\nnext: .*muster access add NAME/,
     );
 });
@@ -256,14 +255,14 @@ test("no request is sent to a server without a trusted certificate for the hostn
     "127.0.0.1",
     0,
   );
-  for (const [url, file, said] of [
+  for (const [url, file, output] of [
     [right.url, "", "not signed by a trusted authority"],
     [wrong.url, at("other.crt"), "is not for 127.0.0.1"],
     [`https://127.0.0.1:${plain.port}`, "", "but does not serve TLS"],
   ] as const)
     expect(await muster(url, "ps", { env: { SSL_CERT_FILE: file } })).toMatchObject({
       code: 3,
-      errors: expect.stringContaining(said),
+      errors: expect.stringContaining(output),
     });
   const named = await ingress({ tls: other });
   const client = clientOf(named.port, ["127.0.0.1"], { SSL_CERT_FILE: at("other.crt") });
@@ -282,15 +281,15 @@ test.each([
   [307, "a redirect"],
 ])(
   "a proxy error page with status %d is reported, on the first request and on later ones",
-  async (status, said) => {
+  async (status, output) => {
     const elsewhere = await ingress();
     for (const spared of ["", "/v1/self"]) {
-      const page: Page = ({ url }, answer) =>
+      const page: Page = ({ url }, response) =>
         url !== spared &&
-        Boolean(answer.writeHead(status, { location: elsewhere.url }).end("<html>No</html>"));
+        Boolean(response.writeHead(status, { location: elsewhere.url }).end("<html>No</html>"));
       const { url } = await ingress({ page });
-      for (const words of ["ps", "logs -f web", "restart web/0"])
-        expect((await muster(url, words)).errors).toContain(said);
+      for (const text of ["ps", "logs -f web", "restart web/0"])
+        expect((await muster(url, text)).errors).toContain(output);
     }
     expect(elsewhere.sockets).toEqual([]);
   },
@@ -328,7 +327,7 @@ test("addresses that are down, unresponsive, have a wrong certificate or serve n
   await ingress({
     address: "127.0.0.5",
     port,
-    page: (_asked, answer) => Boolean(answer.writeHead(503).end()),
+    page: (_asked, response) => Boolean(response.writeHead(503).end()),
   });
   const hosts = (...last: number[]) => last.map((one) => `127.0.0.${one}`);
   expect(await clientOf(port, hosts(2, 3, 4, 5, 1)).self()).toMatchObject({ caller: "ci" });
@@ -336,8 +335,8 @@ test("addresses that are down, unresponsive, have a wrong certificate or serve n
   expect(openToSilent).toBe(1);
   await expect(clientOf(port, hosts(2, 4, 5)).self()).rejects.toMatchObject({
     problem: {
-      places: ["was refused", "not signed by a trusted authority", "503"].map((words) => ({
-        message: expect.stringContaining(words),
+      places: ["was refused", "not signed by a trusted authority", "503"].map((text) => ({
+        message: expect.stringContaining(text),
       })),
     },
   });

@@ -30,7 +30,7 @@ export function httpsRemote(
     if (mayPrint) pendingNotes = pendingNotes.then(() => console.writeError(`${line}\n`)).catch(() => {});
   };
   let made: HttpsConnector | undefined;
-  const ways: Connector = {
+  const connector: Connector = {
     get count() {
       return made?.count ?? 1;
     },
@@ -44,12 +44,12 @@ export function httpsRemote(
       made ??= new loaded.HttpsConnector(host, { env, signal, note });
       return made.open();
     },
-    markFailed: (way) => made?.markFailed(way),
-    unreachable: (way, cause) =>
-      defined(made, "the connection pool of an open connection").unreachable(way, cause),
+    markFailed: (connection) => made?.markFailed(connection),
+    unreachable: (connection, cause) =>
+      defined(made, "the connection pool of an open connection").unreachable(connection, cause),
   };
   return {
-    client: new MusterClient(ways, console.interrupted),
+    client: new MusterClient(connector, console.interrupted),
     run: ({ words }) => Promise.reject(needsSshError(words[0] ?? "this", host)),
     isOpen: () => made?.isOpen === true,
     keepOffTerminal: () => void (mayPrint = false),

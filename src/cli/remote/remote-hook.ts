@@ -15,14 +15,14 @@ const quoting: ReadonlySet<string> = new Set(["inspect", "plan", "manifest", "--
 
 export function prepareRemote(program: Program, context: CliContext): void {
   program.hook("preAction", (_program, command) => {
-    const words = commandPathOf(command);
-    const { remote, typed } = remoteFor(words, program.opts(), context);
+    const commandPath = commandPathOf(command);
+    const { remote, typed } = remoteFor(commandPath, program.opts(), context);
     if (remote !== undefined) context.remote = remote;
     if (typed === undefined) return;
     const commands = new Set(program.commands.map((one) => one.name()));
-    const aim = { typed, reach: commandScopeOf(words).reach, commands };
+    const aim = { typed, reach: commandScopeOf(commandPath).reach, commands };
     const advice = (text: string): string => withHostFlag(text, aim);
-    const isQuoting = words.some((word) => quoting.has(word));
+    const isQuoting = commandPath.some((word) => quoting.has(word));
     context.aim = { advice, output: isQuoting ? (text) => mapHintLines(text, advice) : advice };
   });
   program.hook("preAction", (_program, command) =>

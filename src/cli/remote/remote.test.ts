@@ -40,9 +40,9 @@ function consoleOf(tell: (text: string) => void): Console {
 }
 
 async function muster(line: string): Promise<[number, string]> {
-  let said = "";
-  const console = consoleOf((text) => (said += text));
-  return [await runCli(line.split(" "), { console, env: { HOME: home }, exitCode: 0 }), said];
+  let output = "";
+  const console = consoleOf((text) => (output += text));
+  return [await runCli(line.split(" "), { console, env: { HOME: home }, exitCode: 0 }), output];
 }
 
 test("contexts can be added, selected and removed", async () => {

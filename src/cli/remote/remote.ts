@@ -25,11 +25,11 @@ import { commandScopeOf } from "../../client/connection/command-scope.ts";
  * CommandFailure if the command cannot run at its destination. Connections are opened on the first request.
  */
 export function remoteFor(
-  words: readonly string[],
+  args: readonly string[],
   flags: AgentFlags & { readonly json?: true },
   context: CliContext,
 ): { readonly remote?: Remote; readonly typed?: string | undefined } {
-  const { reach, command } = commandScopeOf(words);
+  const { reach, command } = commandScopeOf(args);
   if (reach === "nobody") {
     const isOfLab = command === "lab" || command === "chaos";
     if (isOfLab && (flags.host !== undefined || (flags.context ?? localContext) !== localContext))
@@ -44,7 +44,7 @@ export function remoteFor(
   const [first] = hosts;
   if (first === undefined) return { typed };
   if (reach === "here") throw localOnlyError(command, first, destination);
-  if (isHttps(first) && (reach === "named-machine" || words[0] === "backup" || words[0] === "doctor"))
+  if (isHttps(first) && (reach === "named-machine" || args[0] === "backup" || args[0] === "doctor"))
     throw needsSshError(command || "backup", first);
   if (reach === "named-machine" && hosts.length > 1)
     throw usageFailure(
@@ -58,7 +58,7 @@ export function remoteFor(
       `select it explicitly with --host ${first.url}, or this machine with --context ${localContext}`,
     );
   // Completion runs on a key press in the middle of a line, so it must not prompt.
-  const mayPrompt = words[0] !== "completion";
+  const mayPrompt = args[0] !== "completion";
   const isQuiet = flags.json === true || !mayPrompt;
   const remoteOptions = { mayPrompt, isQuiet, isOfOne: reach !== "fleet" };
   if (isHttps(first)) return { typed, remote: httpsRemote(first, remoteOptions, context) };
@@ -92,18 +92,18 @@ function sshRemote(
   const signal = AbortSignal.any([console.interrupted, ended.signal]);
   let pendingNotes = Promise.resolve();
   let hasTerminal = true;
-  const tell = (line: string): void => {
+  const printLine = (line: string): void => {
     if (!hasTerminal) return;
     pendingNotes = pendingNotes
       .then(() => console.writeError(withoutControlChars(`${line}\n`)))
       .catch(() => {});
   };
-  const note = isQuiet ? () => {} : tell;
+  const note = isQuiet ? () => {} : printLine;
   const hasOthers = hosts.length > 1;
   const failedHosts = hasOthers ? new FailedHosts(env) : undefined;
   const fleet = hasOthers && name !== undefined ? new ContextFleet(env, name) : undefined;
-  const options = { env, signal, mayPrompt, hasOthers, tell: note };
-  const ways = new SshConnector(failedHosts?.inOrder(hosts) ?? hosts, {
+  const options = { env, signal, mayPrompt, hasOthers, report: note };
+  const connector = new SshConnector(failedHosts?.inOrder(hosts) ?? hosts, {
     staysWithFirst: isOfOne,
     async openForwarding(host) {
       const forwarding = await openForwarding(host, options);
@@ -120,29 +120,29 @@ function sshRemote(
       failedHosts?.succeeded(url);
       for (const { message } of passed) note(`note: ${message}; continuing with ${url}`);
       if (isOfOne && hasOthers)
-        tell(`note: this applies to ${url}, one of the machines of ${name}; select another with --host`);
+        printLine(`note: this applies to ${url}, one of the machines of ${name}; select another with --host`);
     },
   });
   return {
-    client: new MusterClient(ways, console.interrupted),
+    client: new MusterClient(connector, console.interrupted),
     async run(command) {
       const [only] = hosts;
-      if (only === undefined || hasOthers || ways.isOpen) {
-        const forwarding = await ways.open();
+      if (only === undefined || hasOthers || connector.isOpen) {
+        const forwarding = await connector.open();
         return runRemoteMuster(forwarding, forwarding.far, command);
       }
       // With a single host there is nothing to choose, so its agent does not need to be running.
       const login = await logIn(only, options);
       return runRemoteMuster(login, only, command).finally(() => login.close());
     },
-    isOpen: () => ways.isOpen,
+    isOpen: () => connector.isOpen,
     keepOffTerminal() {
       hasTerminal = false;
       options.mayPrompt = false;
     },
     async close() {
       ended.abort();
-      await Promise.all([ways.close(), pendingNotes]);
+      await Promise.all([connector.close(), pendingNotes]);
     },
   };
 }

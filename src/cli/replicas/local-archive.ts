@@ -22,8 +22,8 @@ import { inDirectory, resolveParentLinks } from "./safe-path.ts";
 export function packLocal(path: string): ReadableStream<Uint8Array> {
   const isContents = path === "." || path.endsWith("/.");
   if (!existsSync(path)) throw failure(`there is no ${path}`);
-  const whole = resolve(resolveParentLinks(path));
-  const [directory, name] = isContents ? [whole, "."] : [dirname(whole), basename(whole)];
+  const absolute = resolve(resolveParentLinks(path));
+  const [directory, name] = isContents ? [absolute, "."] : [dirname(absolute), basename(absolute)];
   const child = Bun.spawn(
     ["tar", "--create", "--file=-", "--numeric-owner", `--directory=${directory}`, "--", name],
     { stdio: ["ignore", "pipe", "pipe"] },

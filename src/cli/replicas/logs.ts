@@ -104,18 +104,18 @@ async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFla
     throw usageFailure("--container needs a deployment", "specify a deployment instead of --all");
   const client = connect(flags, context);
   const output = new BufferedOutput(context.console);
-  const tell = ({ namespace, name }: DeploymentKey, line: ReplicaLogLine): Promise<void> =>
+  const report = ({ namespace, name }: DeploymentKey, line: ReplicaLogLine): Promise<void> =>
     output.add(
       flags.json === true
         ? `${JSON.stringify({ namespace, name, ...line })}\n`
         : textOf(line, flags, { namespace, name }),
     );
   if (flags.follow === true) {
-    await followLogsOfAll(client, flags.namespace, { query, tell });
+    await followLogsOfAll(client, flags.namespace, { query, report });
     await output.end();
     return;
   }
-  const failures = await readLogsOf(client, await allOf(client, flags.namespace), { query, tell });
+  const failures = await readLogsOf(client, await allOf(client, flags.namespace), { query, report });
   await output.end();
   if (failures.length > 0) throw new SeveralFailures(failures);
 }

@@ -6,8 +6,8 @@ const timePattern =
 
 /** Parses a duration before `nowMs`, or a date with an optional time, into wall-clock milliseconds. */
 export function parseSince(text: string, nowMs: number): Outcome<number, string> {
-  const span = parseDuration(text);
-  if (span.ok) return ok(Math.max(0, nowMs - span.value));
+  const duration = parseDuration(text);
+  if (duration.ok) return ok(Math.max(0, nowMs - duration.value));
   const atMs = timePattern.test(text) ? Date.parse(text) : Number.NaN;
   return Number.isNaN(atMs) || atMs < 0
     ? refused("is neither a duration such as 10m nor a time such as 2026-01-31T12:00:00Z")

@@ -49,8 +49,8 @@ test("a drain in a two-machine fleet waits for the vote to move, and every affec
     (await client.nodes()).some(({ status }) => status === "dead"),
   );
 
-  for (const words of ["store set web k w", "store recover web"])
-    expect((await node.muster(words)).errors).toContain("give up the writes that the voter accepted while");
+  for (const text of ["store set web k w", "store recover web"])
+    expect((await node.muster(text)).errors).toContain("give up the writes that the voter accepted while");
   expect((await node.muster("node forget n2")).errors).toContain("no quorum for the store default/web");
   await expect(savedStores(client.stores, false)).rejects.toThrow("no backup was written");
   expect(await savedStores(client.stores, true)).toMatchObject({
@@ -69,14 +69,14 @@ test("a drain in a two-machine fleet waits for the vote to move, and every affec
 
 test("a secret is printed to a terminal only with --reveal, and too many writes get a 429", async () => {
   await withStore(1);
-  const onTerminal = async (words: string): Promise<string> => {
+  const onTerminal = async (text: string): Promise<string> => {
     let out = "";
     const write = async (data: string | Uint8Array): Promise<void> => void (out += String(data));
     const console = {
       ...{ write, writeError: write, input: async function* () {}, isOutputTerminal: true },
       ...{ interrupted: new AbortController().signal, terminal: undefined },
     };
-    await runCli(words.split(" "), { env: { MUSTER_SOCKET: node.socketPath }, exitCode: 0, console });
+    await runCli(text.split(" "), { env: { MUSTER_SOCKET: node.socketPath }, exitCode: 0, console });
     return out;
   };
   for (const flag of ["", " --json"])
@@ -85,9 +85,9 @@ test("a secret is printed to a terminal only with --reveal, and too many writes 
 
   const admits = spyOn(WriteRate.prototype, "admits").mockReturnValueOnce(false);
   const put = { unix: node.socketPath, method: "PUT", body: "x" };
-  const answer = await fetch("http://muster/v1/stores/default/web/values/k", put);
+  const response = await fetch("http://muster/v1/stores/default/web/values/k", put);
   admits.mockRestore();
-  expect([answer.status, await answer.text()]).toEqual([
+  expect([response.status, await response.text()]).toEqual([
     429,
     expect.stringContaining("20 writes per second"),
   ]);

@@ -47,8 +47,8 @@ export function registerStore(program: Program, context: CliContext): void {
           `this would delete the store ${storeName(key)} and all its values`,
           "confirm with --yes",
         );
-      const answer = await connect(flags, context).stores.delete(key);
-      await show(context, flags, { ...key, ...answer }, () => `${storeName(key)}: deleted\n`);
+      const response = await connect(flags, context).stores.delete(key);
+      await show(context, flags, { ...key, ...response }, () => `${storeName(key)}: deleted\n`);
     });
   store
     .command("recover")
@@ -169,13 +169,16 @@ function registerWrites(store: StoreCommand, context: CliContext): void {
           "use --file PATH, or --file - for standard input",
         );
       const bytes = text ?? (await contentOf(file ?? "-", context));
-      const answer = await connect(flags, context).stores.put(target, key, bytes, { secret, ...conditions });
+      const response = await connect(flags, context).stores.put(target, key, bytes, {
+        secret,
+        ...conditions,
+      });
       await show(
         context,
         flags,
-        answer,
+        response,
         () =>
-          `${storeName(target)}/${key}: version ${answer.version}${answer.changed ? "" : ", unchanged"}\n`,
+          `${storeName(target)}/${key}: version ${response.version}${response.changed ? "" : ", unchanged"}\n`,
       );
     });
   store
@@ -187,12 +190,12 @@ function registerWrites(store: StoreCommand, context: CliContext): void {
     .action(async (name, key, options, command) => {
       const flags = command.optsWithGlobals();
       const target = storeTarget(name, flags.namespace);
-      const answer = await connect(flags, context).stores.remove(target, key, conditionsOf(options));
+      const response = await connect(flags, context).stores.remove(target, key, conditionsOf(options));
       await show(
         context,
         flags,
-        answer,
-        () => `${storeName(target)}/${key}: ${answer.changed ? "removed" : "did not exist"}\n`,
+        response,
+        () => `${storeName(target)}/${key}: ${response.changed ? "removed" : "did not exist"}\n`,
       );
     });
 }

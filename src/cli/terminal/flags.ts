@@ -170,9 +170,9 @@ export function parseEncryption(text: string): Outcome<EncryptionUse, string> {
  */
 export function parseRecoverAfter(text: string): Outcome<number | undefined, string> {
   if (text === "never") return { ok: true, value: undefined };
-  const span = parseDuration(text);
-  if (!span.ok) return { ok: false, error: `${span.error}, and is not "never"` };
-  return span.value >= 1_000 ? span : { ok: false, error: "is less than 1s" };
+  const duration = parseDuration(text);
+  if (!duration.ok) return { ok: false, error: `${duration.error}, and is not "never"` };
+  return duration.value >= 1_000 ? duration : { ok: false, error: "is less than 1s" };
 }
 
 export function parseFailureTimeoutFactor(text: string): Outcome<number, string> {

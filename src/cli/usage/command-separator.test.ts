@@ -15,29 +15,29 @@ const context: CliContext = {
   },
 };
 const output = { out: () => {}, error: () => {} };
-const wordsOf = async (line: string): Promise<string> => {
+const textOf = async (line: string): Promise<string> => {
   const argv = line.split(" ");
   return insertCommandSeparator(argv, await createProgram(context, output)).join(" ");
 };
 
 test("arguments after the container's command are passed to it, including options", async () => {
-  expect(await wordsOf("exec web sh -c ls")).toBe("exec web -- sh -c ls");
-  expect(await wordsOf("exec -it -c app -n shop web sh -c ls")).toBe(
+  expect(await textOf("exec web sh -c ls")).toBe("exec web -- sh -c ls");
+  expect(await textOf("exec -it -c app -n shop web sh -c ls")).toBe(
     "exec -it -c app -n shop web -- sh -c ls",
   );
-  expect(await wordsOf("--json exec --user=7 web -t id -u")).toBe("--json exec --user=7 web -t -- id -u");
-  expect(await wordsOf("run busybox -r 2 --name one sh -c date")).toBe(
+  expect(await textOf("--json exec --user=7 web -t id -u")).toBe("--json exec --user=7 web -t -- id -u");
+  expect(await textOf("run busybox -r 2 --name one sh -c date")).toBe(
     "run busybox -r 2 --name one -- sh -c date",
   );
-  expect(await wordsOf("--data-dir lab exec web sh -c ls")).toBe("--data-dir lab exec web -- sh -c ls");
-  expect(await wordsOf("lab exec --name two n1 muster ps --json")).toBe(
+  expect(await textOf("--data-dir lab exec web sh -c ls")).toBe("--data-dir lab exec web -- sh -c ls");
+  expect(await textOf("lab exec --name two n1 muster ps --json")).toBe(
     "lab exec --name two n1 -- muster ps --json",
   );
 });
 
 test("the command of muster lock keeps its own --", async () => {
-  expect(await wordsOf("lock files rm -f -- -old")).toBe("lock files -- rm -f -- -old");
-  expect(await wordsOf("lock files --no-wait -- rm -- -old")).toBe("lock files --no-wait -- rm -- -old");
+  expect(await textOf("lock files rm -f -- -old")).toBe("lock files -- rm -f -- -old");
+  expect(await textOf("lock files --no-wait -- rm -- -old")).toBe("lock files --no-wait -- rm -- -old");
 });
 
 test("an unambiguous command line is left unchanged", async () => {
@@ -48,5 +48,5 @@ test("an unambiguous command line is left unchanged", async () => {
     "logs web --tail 3",
     "ps",
   ])
-    expect(await wordsOf(line)).toBe(line);
+    expect(await textOf(line)).toBe(line);
 });

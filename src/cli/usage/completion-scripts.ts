@@ -33,7 +33,7 @@ function fishQuoted(text: string): string {
 
 /** Encodes a completion as `@path`, `@deployment`, `@free` or a list of choices. */
 function encodeCompletable(value: Completable): string {
-  return value.kind === "words" ? value.words.join(" ") : `@${value.kind}`;
+  return value.kind === "words" ? value.names.join(" ") : `@${value.kind}`;
 }
 
 /** Returns a bash/zsh function that prints the table's value for the key in its first argument. */
@@ -172,11 +172,11 @@ function fishScript(tree: readonly CompletionCommand[]): string {
     for (const { name, description } of commands)
       lines.push(`complete -c muster -f ${at} -a ${name} -d ${fishQuoted(description)}`);
     for (const option of options) {
-      const words = option.names.map((name) =>
+      const names = option.names.map((name) =>
         name.startsWith("--") ? `-l ${name.slice(2)}` : `-s ${name.slice(1)}`,
       );
       lines.push(
-        `complete -c muster ${at} ${words.join(" ")}${fishValue(option.value)} -d ${fishQuoted(option.description)}`,
+        `complete -c muster ${at} ${names.join(" ")}${fishValue(option.value)} -d ${fishQuoted(option.description)}`,
       );
     }
     if (commands.length === 0) lines.push(`complete -c muster ${at}${fishArgument(argument)}`);
@@ -212,12 +212,12 @@ ${lines.join("\n")}
 
 function fishValue(value: Completable | undefined): string {
   if (value === undefined) return "";
-  if (value.kind === "words") return ` -x -a ${fishQuoted(value.words.join(" "))}`;
+  if (value.kind === "words") return ` -x -a ${fishQuoted(value.names.join(" "))}`;
   return value.kind === "path" ? " -r -F" : " -x";
 }
 
 function fishArgument(argument: Completable): string {
-  if (argument.kind === "words") return ` -f -a ${fishQuoted(argument.words.join(" "))}`;
+  if (argument.kind === "words") return ` -f -a ${fishQuoted(argument.names.join(" "))}`;
   if (argument.kind === "deployment") return " -f -a '(muster completion names 2>/dev/null)'";
   return argument.kind === "path" ? " -F" : " -f";
 }

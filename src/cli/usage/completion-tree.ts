@@ -4,7 +4,7 @@ import { addOnNames } from "../addons/add-on-names.ts";
 
 export type Completable =
   /** A fixed list of choices. */
-  | { readonly kind: "words"; readonly words: readonly string[] }
+  | { readonly kind: "words"; readonly names: readonly string[] }
   /** A local file path. */
   | { readonly kind: "path" }
   /** A deployment name, queried from the agent. */
@@ -62,14 +62,14 @@ function optionsOf(command: CommandUnknownOpts): readonly CompletionOption[] {
 }
 
 function valueOf(flags: string, choices: readonly string[] | undefined): Completable {
-  if (choices !== undefined) return { kind: "words", words: choices };
+  if (choices !== undefined) return { kind: "words", names: choices };
   return /<(?:path|file|dir)>$/.test(flags) ? { kind: "path" } : { kind: "free" };
 }
 
 function argumentOf(command: CommandUnknownOpts): Completable {
   const [first] = command.registeredArguments;
   if (first === undefined) return { kind: "free" };
-  if (first.argChoices !== undefined) return { kind: "words", words: first.argChoices };
-  if (first.name() === "add-on") return { kind: "words", words: addOnNames };
+  if (first.argChoices !== undefined) return { kind: "words", names: first.argChoices };
+  if (first.name() === "add-on") return { kind: "words", names: addOnNames };
   return first.name() === "name" ? { kind: "deployment" } : { kind: "path" };
 }

@@ -94,9 +94,9 @@ test("the command of every hint names its object", () => {
   // These two need no object: a manifest contains the deployment's name, and a search covers all namespaces.
   const named = samples.filter(({ kind }) => kind !== "apply" && kind !== "find-deployment");
   const missing = named.flatMap(({ kind, ...object }) => {
-    const words = commandOf({ kind, ...object } as Advice).split(/[ /]/);
+    const args = commandOf({ kind, ...object } as Advice).split(/[ /]/);
     const parts = Object.values(object).flatMap((value) => String(value).split("/"));
-    return parts.filter((part) => !words.includes(part)).map((part) => `${kind}: ${part}`);
+    return parts.filter((part) => !args.includes(part)).map((part) => `${kind}: ${part}`);
   });
   expect(missing).toEqual([]);
 });
@@ -105,7 +105,7 @@ test("the command of every hint names its object", () => {
  * Finds each `muster COMMAND` in the string literals of the sources, and returns its arguments up to the end
  * of the clause. An interpolation becomes `X`.
  */
-function writtenCommands(): readonly { readonly place: string; readonly words: readonly string[] }[] {
+function writtenCommands(): readonly { readonly place: string; readonly names: readonly string[] }[] {
   const root = join(import.meta.dir, "../..");
   const paths = [
     ...new Bun.Glob(
@@ -122,7 +122,7 @@ function writtenCommands(): readonly { readonly place: string; readonly words: r
           .matchAll(/(?<![\w/.-])muster ((?:(?! muster )[^"'`,;:|<>&()\\])+)/g);
         return [...found].map(([, text = ""]) => ({
           place: `${path}:${index + 1}`,
-          words: text.trim().replace(/\.$/, "").split(/ +/),
+          names: text.trim().replace(/\.$/, "").split(/ +/),
         }));
       }),
   );
@@ -133,8 +133,8 @@ function writtenCommands(): readonly { readonly place: string; readonly words: r
  * word that is not followed by a flag. A sentence may mention a command without arguments, but once it has a
  * flag or an operand, all required operands must be present.
  */
-function faultOf(program: CommandUnknownOpts, words: readonly string[]): string | undefined {
-  const rest = [...words];
+function faultOf(program: CommandUnknownOpts, args: readonly string[]): string | undefined {
+  const rest = [...args];
   let command = program;
   for (;;) {
     const next = command.commands.find((one) => [one.name(), ...one.aliases()].includes(rest[0] ?? ""));
@@ -183,9 +183,9 @@ test("every command quoted in a message exists, has valid flags, and names its o
   const program = inertProgram();
   const written = writtenCommands();
   expect(written.length).toBeGreaterThan(100);
-  const faults = written.flatMap(({ place, words }) => {
-    const fault = faultOf(program, words);
-    return fault === undefined ? [] : `${place}: ${fault}: muster ${words.join(" ")}`;
+  const faults = written.flatMap(({ place, names: args }) => {
+    const fault = faultOf(program, args);
+    return fault === undefined ? [] : `${place}: ${fault}: muster ${args.join(" ")}`;
   });
   expect(faults).toEqual([]);
 });

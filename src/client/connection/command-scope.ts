@@ -40,13 +40,13 @@ const scopes: Readonly<Record<string, CommandScope>> = {
   "ingress password": "nobody",
 };
 
-/** `words` are the command's names and its flags, such as `image`, `prune`, `--all`. */
-export function commandScopeOf(words: readonly string[]): {
+/** `args` are the command's names and its flags, such as `image`, `prune`, `--all`. */
+export function commandScopeOf(args: readonly string[]): {
   readonly reach: CommandScope;
   readonly command: string;
 } {
   const fitting = Object.entries(scopes).filter(([entry]) =>
-    entry.split(" ").every((word, at) => (word.startsWith("--") ? words.includes(word) : words[at] === word)),
+    entry.split(" ").every((word, at) => (word.startsWith("--") ? args.includes(word) : args[at] === word)),
   );
   const [command = "", reach = "fleet"] = fitting.toSorted(([a], [b]) => b.length - a.length)[0] ?? [];
   return { reach, command };

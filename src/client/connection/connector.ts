@@ -34,17 +34,17 @@ export interface Connector {
    * Marks the connection's agent as unresponsive or gone, so that `open` uses the next one. Does nothing if
    * the connection is already out of use.
    */
-  markFailed(way: AgentConnection): void;
+  markFailed(connection: AgentConnection): void;
   /** Returns the error to report when no agent responds on the connection. */
-  unreachable(way: AgentConnection, cause: unknown): AgentUnreachable;
+  unreachable(connection: AgentConnection, cause: unknown): AgentUnreachable;
 }
 
 /** Returns a single local connection, which is reused after a failure. */
 export function oneSocket(socketPath: string, headers: AgentConnection["headers"] = {}): Connector {
-  const way = { socketPath, headers };
+  const connection = { socketPath, headers };
   return {
     count: 1,
-    open: () => Promise.resolve(way),
+    open: () => Promise.resolve(connection),
     markFailed() {},
     unreachable: (_way, cause) => new AgentUnreachable(socketPath, { cause }),
   };

@@ -23,18 +23,18 @@ const held = (body: string): string => cut(body).replace(" X", " Held");
  * agent without bytes is dead.
  */
 function machines(
-  answers: readonly (string | undefined)[],
+  responses: readonly (string | undefined)[],
   { staysWithFirst = false, callers = ["ann"] } = {},
 ) {
   const directory = mkdtempSync(join(tmpdir(), "muster-failover-"));
-  const heard: { readonly at: string; readonly request: string; readonly socket: Socket }[] = [];
-  const hosts = answers.map((answer, index) => {
+  const received: { readonly at: string; readonly request: string; readonly socket: Socket }[] = [];
+  const hosts = responses.map((response, index) => {
     const name = `n${index + 1}`;
     const server = createServer((socket) =>
       socket.once("data", (request) => {
-        heard.push({ at: name, request: request.toString(), socket });
-        if (answer?.includes(" Held") === true) socket.write(answer);
-        else socket.end(answer ?? "");
+        received.push({ at: name, request: request.toString(), socket });
+        if (response?.includes(" Held") === true) socket.write(response);
+        else socket.end(response ?? "");
       }),
     ).listen(join(directory, name));
     undo.push(() => server.close());
@@ -46,7 +46,7 @@ function machines(
     staysWithFirst,
     async openForwarding(host) {
       opened.push(host.name);
-      if (answers[hosts.findIndex(({ url }) => url === host.url)] === undefined)
+      if (responses[hosts.findIndex(({ url }) => url === host.url)] === undefined)
         throw new AgentUnreachable({ code: "unreachable", message: `${host.name} is dead` });
       return {
         host: host.url,
@@ -57,7 +57,7 @@ function machines(
       };
     },
   });
-  return { client: new MusterClient(ways), heard, opened };
+  return { client: new MusterClient(ways), heard: received, opened };
 }
 
 test("concurrent requests share one search for a reachable machine", async () => {
@@ -73,18 +73,18 @@ test("the error lists each machine's failure when all are dead", async () => {
 });
 
 test("a write goes to the next machine with the same request id", async () => {
-  const { client, heard } = machines(["", whole("{}")]);
+  const { client, heard: received } = machines(["", whole("{}")]);
   await client.scale(key, 3);
-  const [first, second] = heard.map(({ request }) => /idempotency-key: (\S+)/i.exec(request)?.[1]);
-  expect([heard.length, second]).toEqual([2, first ?? "none"]);
+  const [first, second] = received.map(({ request }) => /idempotency-key: (\S+)/i.exec(request)?.[1]);
+  expect([received.length, second]).toEqual([2, first ?? "none"]);
 });
 
 test("a write is not retried on a machine where the caller is another user, because request ids are per user", async () => {
-  const { client, heard } = machines(["", whole("{}")], { callers: ["ann", "root"] });
+  const { client, heard: received } = machines(["", whole("{}")], { callers: ["ann", "root"] });
   await expect(client.scale(key, 3)).rejects.toMatchObject({
     problem: { next: expect.stringContaining("may have been done") },
   });
-  expect(heard.map(({ at }) => at)).toEqual(["n1"]);
+  expect(received.map(({ at }) => at)).toEqual(["n1"]);
 });
 
 test("the error for an unanswered write says that it may have been applied", async () => {
@@ -94,10 +94,10 @@ test("the error for an unanswered write says that it may have been applied", asy
 });
 
 test("a followed log fails after every machine has dropped it", async () => {
-  const { client, heard } = machines([cut(""), cut("")]);
+  const { client, heard: received } = machines([cut(""), cut("")]);
   const lines = client.logs(key, { follow: true, signal: new AbortController().signal });
   await expect(Array.fromAsync(lines)).rejects.toThrow();
-  expect(heard.map(({ at }) => at)).toEqual(["n1", "n2", "n1"]);
+  expect(received.map(({ at }) => at)).toEqual(["n1", "n2", "n1"]);
 });
 
 test("the error for a retried write mentions the first attempt", async () => {
@@ -108,9 +108,9 @@ test("the error for a retried write mentions the first attempt", async () => {
 });
 
 test("a write without a request id is not retried on another machine", async () => {
-  const { client, heard } = machines(["", whole("{}")]);
+  const { client, heard: received } = machines(["", whole("{}")]);
   await expect(client.restartReplica(key, 0)).rejects.toThrow("ssh://n1 broke off before it responded");
-  expect(heard.map(({ at }) => at)).toEqual(["n1"]);
+  expect(received.map(({ at }) => at)).toEqual(["n1"]);
 });
 
 test("a machine-specific request stays with the first machine that responded", async () => {
@@ -130,10 +130,10 @@ test("a followed log resumes at each replica's position, even among lines with e
   const after = [line(1, 50, "d"), line(0, 30, "e"), line(2, 15, "f")];
   const text = (lines: readonly ReplicaLogLine[]): string =>
     lines.map((one) => `${JSON.stringify(one)}\n`).join("");
-  const { client, heard } = machines([held(text(before)), whole(text([...before, ...after]))]);
+  const { client, heard: received } = machines([held(text(before)), whole(text([...before, ...after]))]);
   const lines = client.logs(key, { follow: true, tail: 3, signal: new AbortController().signal });
-  const told: ReplicaLogLine[] = [];
-  for await (const one of lines) if (told.push(one) === before.length) heard[0]?.socket.destroy();
-  expect(told).toEqual([...before, ...after]);
-  expect(heard[1]?.request).toContain("logs?follow=true&since=10 ");
+  const reported: ReplicaLogLine[] = [];
+  for await (const one of lines) if (reported.push(one) === before.length) received[0]?.socket.destroy();
+  expect(reported).toEqual([...before, ...after]);
+  expect(received[1]?.request).toContain("logs?follow=true&since=10 ");
 });

@@ -26,27 +26,28 @@ export function idempotencyOf(route: Route, headers: Readonly<Record<string, str
 
 /** Calls `request` with one connection after another. Each is tried once, and the first at most twice. */
 export async function withFailover<T>(
-  ways: Connector,
+  connector: Connector,
   repetition: Idempotency,
-  request: (way: AgentConnection) => Promise<T>,
+  request: (connection: AgentConnection) => Promise<T>,
 ): Promise<T> {
   /** The connection on which the write may already have been applied, including its user. */
   let unsure: AgentConnection | undefined;
   try {
     for (let tries = 1; ; tries++) {
-      const way = await ways.open();
-      if (unsure !== undefined && way.caller !== unsure.caller) throw otherCaller(way, unsure);
+      const connection = await connector.open();
+      if (unsure !== undefined && connection.caller !== unsure.caller) throw otherCaller(connection, unsure);
       try {
-        return await request(way);
+        return await request(connection);
       } catch (error) {
         // Behind an ingress, the replica that forwards requests may have lost its agent while other replicas
         // still work.
-        const isLost = way.refusalOf !== undefined && repetition !== "once" && hasCode(error, "unreachable");
-        if (way.host === undefined || !(isGone(error) || isLost)) throw error;
-        if (repetition === "once") throw isRefusal(error) ? error : notSentAgain(way, error);
-        ways.markFailed(way);
-        if (tries > ways.count) throw error;
-        if (repetition === "keyed") unsure ??= way;
+        const isLost =
+          connection.refusalOf !== undefined && repetition !== "once" && hasCode(error, "unreachable");
+        if (connection.host === undefined || !(isGone(error) || isLost)) throw error;
+        if (repetition === "once") throw isRefusal(error) ? error : notSentAgain(connection, error);
+        connector.markFailed(connection);
+        if (tries > connector.count) throw error;
+        if (repetition === "keyed") unsure ??= connection;
       }
     }
   } catch (error) {
@@ -62,15 +63,15 @@ const steadyMs = 6_000;
  * Returns an `onBreak` handler that tries each machine once and then throws, without waiting for any to
  * return.
  */
-export function oneRoundOf(ways: Connector): NonNullable<Resuming["onBreak"]> {
+export function oneRoundOf(connector: Connector): NonNullable<Resuming["onBreak"]> {
   let breaks = 0;
   let lastMs = performance.now();
-  return (failure, way) => {
+  return (failure, connection) => {
     breaks = performance.now() - lastMs > steadyMs ? 1 : breaks + 1;
     lastMs = performance.now();
     // AgentUnreachable means that all machines have already been tried.
-    const isOver = failure instanceof AgentUnreachable || !isGone(failure) || breaks > ways.count;
-    if (way?.host === undefined || isOver) throw failure;
+    const isOver = failure instanceof AgentUnreachable || !isGone(failure) || breaks > connector.count;
+    if (connection?.host === undefined || isOver) throw failure;
   };
 }
 

@@ -17,20 +17,20 @@ const clauseMax = 100;
 export function withHostFlag(text: string, { typed, reach, commands }: HostFlag): string {
   // After sudo or systemctl, `muster` is part of a command for the remote machine's own shell.
   const named = /(?<![\w/.-]|sudo |systemctl \w+ )muster (?=([a-z][a-z-]*(?: [a-z-]+)?))/g;
-  return text.replace(named, (whole, following: string, at: number) => {
+  return text.replace(named, (matched, following: string, at: number) => {
     // An operator uses their own login, and a command that repairs the connection cannot use that connection.
     if (
       /\b(an(other)? operator|on a machine of the fleet,) [^;\n]*$/.test(
         text.slice(Math.max(0, at - clauseMax), at),
       )
     )
-      return whole;
-    const words = following.split(" ");
-    const advised = commandScopeOf(words).reach;
-    if (!commands.has(words[0] ?? "") || advised === "here" || advised === "nobody") return whole;
+      return matched;
+    const args = following.split(" ");
+    const advised = commandScopeOf(args).reach;
+    if (!commands.has(args[0] ?? "") || advised === "here" || advised === "nobody") return matched;
     // A fleet-wide command may suggest a command for any node. Do not aim it at the current host, which could
     // lose data by accident.
-    const isOfOne = advised === "named-machine" || words[0] === "doctor";
+    const isOfOne = advised === "named-machine" || args[0] === "doctor";
     const isOpen = isOfOne && (reach === "fleet" || !/^--host '?ssh:/.test(typed));
     return `muster ${isOpen ? "--host ssh://MACHINE" : typed} `;
   });

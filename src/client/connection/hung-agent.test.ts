@@ -25,18 +25,18 @@ test("a request fails when the agent responds to nothing", async () => {
 });
 
 test("a slow request keeps waiting while the agent responds to other requests", async () => {
-  const answer = Promise.withResolvers<string>();
+  const response = Promise.withResolvers<string>();
   let asked = 0;
   const server = Bun.serve({
     unix: socketPath,
     fetch: () => {
       asked += 1;
-      if (asked === 3) answer.resolve("at last");
+      if (asked === 3) response.resolve("at last");
       return new Response("{}");
     },
   });
   try {
-    expect(await unlessHung({ socketPath }, answer.promise, patienceMs)).toBe("at last");
+    expect(await unlessHung({ socketPath }, response.promise, patienceMs)).toBe("at last");
     expect(asked).toBe(3);
   } finally {
     await server.stop(true);

@@ -14,23 +14,23 @@ const probeAfterMsDefault = 5_000;
 
 /** Returns the response, or rejects with `unreachable` if the agent also ignores a liveness probe. */
 export async function unlessHung<T>(
-  way: AgentConnection,
-  answer: Promise<T>,
+  connection: AgentConnection,
+  response: Promise<T>,
   patienceMs = probeAfterMsDefault,
 ): Promise<T> {
   for (;;) {
     const { promise: patience, resolve } = Promise.withResolvers<undefined>();
     const timer = setTimeout(() => resolve(undefined), patienceMs);
     try {
-      const first = await Promise.race([answer.then((value) => ({ value })), patience]);
+      const first = await Promise.race([response.then((value) => ({ value })), patience]);
       if (first !== undefined) return first.value;
     } finally {
       clearTimeout(timer);
     }
-    if (!(await isResponsive(way, patienceMs)))
+    if (!(await isResponsive(connection, patienceMs)))
       throw new AgentUnresponsive({
         code: "unreachable",
-        message: `the agent on ${way.host ?? way.socketPath} accepts connections but does not answer`,
+        message: `the agent on ${connection.host ?? connection.socketPath} accepts connections but does not answer`,
         next: "its process id is in muster.pid in its data directory; if the process resumes, the request may still be applied",
       });
   }
@@ -38,14 +38,14 @@ export async function unlessHung<T>(
 
 /** Wraps a stream so that it may be idle for any time, but fails if its agent stops responding to probes. */
 export function whileResponsive(
-  way: AgentConnection,
+  connection: AgentConnection,
   body: ReadableStream<Uint8Array>,
   patienceMs = probeAfterMsDefault,
 ): ReadableStream<Uint8Array> {
   const reader = body.getReader();
   return new ReadableStream({
     async pull(controller) {
-      const piece = await unlessHung(way, reader.read(), patienceMs).catch((error: unknown) => {
+      const piece = await unlessHung(connection, reader.read(), patienceMs).catch((error: unknown) => {
         reader.cancel().catch(() => {});
         throw error;
       });
@@ -62,11 +62,11 @@ export function whileResponsive(
  */
 const probes = new Map<string, Promise<boolean>>();
 
-function isResponsive(way: AgentConnection, patienceMs: number): Promise<boolean> {
-  const { socketPath } = way;
+function isResponsive(connection: AgentConnection, patienceMs: number): Promise<boolean> {
+  const { socketPath } = connection;
   const known = probes.get(socketPath);
   if (known !== undefined) return known;
-  const probe = respondsToProbe(way, patienceMs);
+  const probe = respondsToProbe(connection, patienceMs);
   probes.set(socketPath, probe);
   void probe.then(() => setTimeout(() => probes.delete(socketPath), patienceMs / 5).unref());
   return probe;

@@ -16,8 +16,8 @@ export function bufferedRequest<const R extends Route>(
   sent: RequestOf<R>,
   options: CallOptions,
 ): Promise<{ readonly headers: Headers; readonly bytes: Uint8Array }> {
-  return withFailover(connector, idempotencyOf(route, options.headers), async (way) => {
-    const response = await send({ way, connector }, route, sent, options);
+  return withFailover(connector, idempotencyOf(route, options.headers), async (connection) => {
+    const response = await send({ connection, connector }, route, sent, options);
     const bytes = await response.bytes().catch((error: unknown) => {
       if (options.signal?.aborted !== true) throwTruncated(error);
       throw new Interrupted("interrupted before the agent had answered", { cause: error });

@@ -20,10 +20,10 @@ export function ownProblemIn(text: string): Problem | undefined {
 }
 
 /** Returns the error to throw for an unsuccessful response. */
-export async function refusalIn(way: AgentConnection, response: Response): Promise<Error> {
+export async function refusalIn(connection: AgentConnection, response: Response): Promise<Error> {
   const text = await response.text();
   const problem = ownProblemIn(text);
-  if (way.refusalOf !== undefined) return way.refusalOf(response, problem);
+  if (connection.refusalOf !== undefined) return connection.refusalOf(response, problem);
   const message = `the agent answered ${response.status} with an unexpected body: ${text.slice(0, 200)}`;
   return new ProblemError(problem ?? { code: "internal", message });
 }

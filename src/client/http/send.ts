@@ -18,13 +18,13 @@ export interface CallOptions {
 }
 
 interface Through {
-  readonly way: AgentConnection;
+  readonly connection: AgentConnection;
   readonly connector: Connector;
 }
 
 /** Resolves when the response headers arrive. Throws a refusal as ProblemError. */
 export async function send<const R extends Route>(
-  { way, connector }: Through,
+  { connection, connector }: Through,
   route: R,
   sent: RequestOf<R>,
   options: CallOptions,
@@ -33,14 +33,14 @@ export async function send<const R extends Route>(
   const { method, address } = targetOf(route, sent);
   let response: Response;
   try {
-    const answer = (isFollowed(sent) || /^GET .*:lock$/.test(route) ? unqueuedFetch : fetch)(
+    const pending = (isFollowed(sent) || /^GET .*:lock$/.test(route) ? unqueuedFetch : fetch)(
       `http://muster${address}`,
       {
-        unix: way.socketPath,
+        unix: connection.socketPath,
         method,
         // A stream may be idle indefinitely.
         timeout: false,
-        headers: { ...options.headers, ...way.headers },
+        headers: { ...options.headers, ...connection.headers },
         redirect: "manual",
         // Bun automatically resends a PUT or DELETE when a reused connection breaks.
         keepalive: idempotencyOf(route, options.headers) !== "once",
@@ -49,17 +49,17 @@ export async function send<const R extends Route>(
         ...omitUndefined({ body: content, signal: options.signal }),
       },
     );
-    response = await unlessHung(way, answer);
+    response = await unlessHung(connection, pending);
   } catch (error) {
     if (error instanceof ProblemError) throw error;
     throw options.signal?.aborted === true
       ? new Interrupted("interrupted before the agent had answered", { cause: error })
-      : connector.unreachable(way, error);
+      : connector.unreachable(connection, error);
   }
-  if (!response.ok) throw await refusalIn(way, response);
+  if (!response.ok) throw await refusalIn(connection, response);
   // A client of the local agent has no other agent to fail over to, so it keeps waiting.
-  if (way.host === undefined || !isFollowed(sent) || response.body === null) return response;
-  return new Response(whileResponsive(way, response.body), { headers: response.headers });
+  if (connection.host === undefined || !isFollowed(sent) || response.body === null) return response;
+  return new Response(whileResponsive(connection, response.body), { headers: response.headers });
 }
 
 /** Opens a WebSocket session, and sends `request` as its first message. */
@@ -69,17 +69,17 @@ export async function openExecSession<const R extends Route>(
   sent: RequestOf<R>,
   { request, ...options }: CallOptions & { readonly request: object },
 ): Promise<ExecSession> {
-  const { way, connector } = through;
+  const { connection, connector } = through;
   try {
-    return await openSession(way, targetOf(route, sent).address, request, () =>
-      connector.unreachable(way, undefined),
+    return await openSession(connection, targetOf(route, sent).address, request, () =>
+      connector.unreachable(connection, undefined),
     );
   } catch (error) {
     if (!(error instanceof AgentUnreachable)) throw error;
     // A failed WebSocket handshake gives no reason. The same request without the upgrade returns the reason,
     // and opens no session.
     const refusal = await send(through, route, sent, options).catch((cause: unknown) => cause);
-    if (way.refusalOf !== undefined && refusal instanceof AgentUnreachable) throw refusal;
+    if (connection.refusalOf !== undefined && refusal instanceof AgentUnreachable) throw refusal;
     throw refusal instanceof ProblemError &&
       ["unauthorized", "forbidden", "too-many-requests"].includes(refusal.problem.code)
       ? refusal

@@ -27,8 +27,8 @@ export async function unqueuedFetch(url: string, { unix, ...rest }: UnqueuedRequ
       method,
       headers: { host: "muster", ...headers },
     };
-    request({ ...options, agent: false, ...omitUndefined({ signal }) }, (answer) =>
-      resolve(new Response(Readable.toWeb(answer), { status: answer.statusCode ?? 502 })),
+    request({ ...options, agent: false, ...omitUndefined({ signal }) }, (response) =>
+      resolve(new Response(Readable.toWeb(response), { status: response.statusCode ?? 502 })),
     )
       .on("error", reject)
       .end();

@@ -22,7 +22,7 @@ import { Tunnel } from "./tunnel.ts";
 
 /** Delay before the next address is tried in parallel (Happy Eyeballs, RFC 8305, section 5). */
 const headStartMs = 250;
-const answerMs = 9_000;
+const responseTimeoutMs = 9_000;
 const selfSchema = v.pipe(v.string(), v.parseJson(), v.object({ caller: v.string(), role: v.string() }));
 
 export interface HttpsOptions {
@@ -136,7 +136,7 @@ export class HttpsConnector implements Connector {
     });
     const first = await Promise.any(attempts).catch((error: unknown) => {
       refuseInterrupted(signal);
-      throw this.#noneAnswers(error instanceof AggregateError ? error.errors : [error]);
+      throw this.#noResponseError(error instanceof AggregateError ? error.errors : [error]);
     });
     decided.abort();
     if (first instanceof ProblemError) throw first;
@@ -171,7 +171,7 @@ export class HttpsConnector implements Connector {
     const where = this.#count > 1 ? `${host.url} (${address})` : host.url;
     const { socketPath } = tunnel;
     const headers = { host: new URL(host.url).host, authorization: `Bearer ${token}` };
-    const patience = AbortSignal.timeout(answerMs);
+    const patience = AbortSignal.timeout(responseTimeoutMs);
     await tunnel.listening;
     let response: Response;
     let text: string;
@@ -192,8 +192,8 @@ export class HttpsConnector implements Connector {
     }
     const self = v.safeParse(selfSchema, text);
     if (response.ok && self.success) {
-      const refusalOf = (answer: Response, problem: Problem | undefined) =>
-        this.#refusalOf(where, answer, problem);
+      const refusalOf = (response: Response, problem: Problem | undefined) =>
+        this.#refusalOf(where, response, problem);
       return { socketPath, host: host.url, caller: self.output.caller, headers, address, refusalOf };
     }
     const problem = ownProblemIn(text);
@@ -213,7 +213,7 @@ export class HttpsConnector implements Connector {
     return isGatewayError(response.status) ? new AgentUnreachable(foreign) : new ProblemError(foreign);
   }
 
-  #noneAnswers(errors: readonly unknown[]): unknown {
+  #noResponseError(errors: readonly unknown[]): unknown {
     const problems = errors.flatMap((error) => (error instanceof AgentUnreachable ? [error.problem] : []));
     if (problems.length <= 1) return errors[0];
     return new AgentUnreachable({

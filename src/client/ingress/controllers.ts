@@ -12,7 +12,7 @@ import type { IngressControllerReading } from "./overview.ts";
 const count = v.pipe(v.number(), v.finite(), v.minValue(0));
 /** The maximum is the latest time that a `Date` can represent. */
 const time = v.pipe(count, v.maxValue(8.64e15));
-const words = { message: v.string(), next: v.exactOptional(v.string()) };
+const messageFields = { message: v.string(), next: v.exactOptional(v.string()) };
 
 const backendSchema = v.object({
   replica: count,
@@ -46,17 +46,17 @@ const statusSchema: v.GenericSchema<unknown, IngressControllerStatus> = v.object
     v.object({
       host: v.string(),
       served: v.exactOptional(v.object({ notBeforeMs: time, notAfterMs: time, isOwn: v.boolean() })),
-      obstacle: v.exactOptional(v.object({ ...words, retryAtMs: v.exactOptional(time) })),
+      obstacle: v.exactOptional(v.object({ ...messageFields, retryAtMs: v.exactOptional(time) })),
     }),
   ),
   isOrdering: v.boolean(),
-  storeFault: v.exactOptional(v.object({ code: v.string(), ...words })),
+  storeFault: v.exactOptional(v.object({ code: v.string(), ...messageFields })),
   proxyFault: v.exactOptional(v.object({ kind: v.picklist(["silent", "reload"]), message: v.string() })),
   countedMs: v.exactOptional(count),
 });
 
-const answerMsDefault = 4_000;
-const answerBytesMax = 16 * 1024 * 1024;
+const defaultResponseTimeoutMs = 4_000;
+const responseBytesMax = 16 * 1024 * 1024;
 const concurrency = 32;
 /**
  * Limit on cached connections. Dashboards reuse connections because the agent logs each `forward` by a user,
@@ -78,14 +78,14 @@ export function deadMachine(node: string): IngressControllerReading {
 
 export class IngressControllers {
   readonly #client: Pick<MusterClient, "forward">;
-  readonly #answerMs: number;
+  readonly #responseTimeoutMs: number;
   /** Cached connections, keyed by promise id. */
   readonly #cached = new Map<string, Connection>();
   #isClosed = false;
 
-  constructor(client: Pick<MusterClient, "forward">, answerMs = answerMsDefault) {
+  constructor(client: Pick<MusterClient, "forward">, responseTimeoutMs = defaultResponseTimeoutMs) {
     this.#client = client;
-    this.#answerMs = answerMs;
+    this.#responseTimeoutMs = responseTimeoutMs;
   }
 
   /** Returns one reading for each node with an ingress replica. The nodes named in `dead` are not queried. */
@@ -96,10 +96,11 @@ export class IngressControllers {
     const ingressControllers = [...Map.groupBy(replicas, ({ nodeName }) => nodeName).values()].flatMap(
       (all) => all.find(({ phase }) => phase === "running") ?? all.slice(0, 1),
     );
-    const asked = new Set(
+    const requested = new Set(
       ingressControllers.flatMap(({ promise, nodeName }) => (dead.has(nodeName) ? [] : promise)),
     );
-    for (const promise of this.#cached.keys()) if (!asked.has(promise)) this.#take(promise)?.session.kill();
+    for (const promise of this.#cached.keys())
+      if (!requested.has(promise)) this.#take(promise)?.session.kill();
     const readings: IngressControllerReading[] = [];
     const waiting = ingressControllers.entries();
     const work = async (): Promise<void> => {
@@ -129,9 +130,10 @@ export class IngressControllers {
     if (dead.has(node) || phase === "broken") return deadMachine(node);
     if (phase !== "running")
       return { node, silence: `its replica is not running (${phase})`, isExpected: true };
-    const signal = AbortSignal.timeout(this.#answerMs);
+    const signal = AbortSignal.timeout(this.#responseTimeoutMs);
     const late = Promise.withResolvers<never>();
-    const giveUp = (): void => late.reject(new Error(`no response within ${this.#answerMs / 1000} s`));
+    const giveUp = (): void =>
+      late.reject(new Error(`no response within ${this.#responseTimeoutMs / 1000} s`));
     signal.addEventListener("abort", giveUp);
     try {
       const cached = this.#take(promise);
@@ -144,9 +146,9 @@ export class IngressControllers {
         return this.#query(promise, { session, output: session.output[Symbol.asyncIterator]() }, signal);
       };
       // A restart of the ingress controller or of an agent may have closed the cached connection.
-      const asking =
+      const pending =
         cached === undefined ? reconnect() : this.#query(promise, cached, signal).catch(reconnect);
-      return { node, status: await Promise.race([asking, late.promise]) };
+      return { node, status: await Promise.race([pending, late.promise]) };
     } catch (error) {
       return { node, silence: errorMessage(error) };
     } finally {
@@ -183,12 +185,12 @@ export class IngressControllers {
 /** Reads one response line. The ingress controller sends nothing after that line. */
 async function lineOf(output: Connection["output"]): Promise<string> {
   const parts: Uint8Array[] = [];
-  for (let bytes = 0; bytes <= answerBytesMax;) {
+  for (let bytes = 0; bytes <= responseBytesMax;) {
     const next = await output.next();
     if (next.done === true) throw new Error("the connection closed before the response");
     parts.push(next.value.data);
     bytes += next.value.data.length;
     if (next.value.data.includes(0x0a)) return Buffer.concat(parts).toString();
   }
-  throw new Error(`its response is longer than ${answerBytesMax / 2 ** 20} MiB`);
+  throw new Error(`its response is longer than ${responseBytesMax / 2 ** 20} MiB`);
 }

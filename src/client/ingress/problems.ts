@@ -36,9 +36,9 @@ export interface IngressProblem {
 
 type Hint = Pick<IngressProblem, "next" | "command">;
 
-/** Builds a hint by replacing `%` in `words` with the command. */
-function hint(command: string, words: string): Hint {
-  return { command, next: words.replace("%", () => command) };
+/** Builds a hint by replacing `%` in `text` with the command. */
+function hint(command: string, text: string): Hint {
+  return { command, next: text.replace("%", () => command) };
 }
 
 export const addingHelp = hint("muster add ingress mail=YOU@EXAMPLE.ORG", "an operator can add one: %");
@@ -107,23 +107,23 @@ function ofStore(reading: IngressReading | undefined): readonly IngressProblem[]
           "bring a voter back; or make sure that the lost voters are off, and discard the writes that only they have: %",
         )
       : loggedHelp("each attempt");
-  const told = fault.next && { next: fault.next, ...(fault.next.includes(command) ? { command } : {}) };
+  const given = fault.next && { next: fault.next, ...(fault.next.includes(command) ? { command } : {}) };
   const what = `${fault.message}; existing certificates are still served`;
-  return [{ kind: "store", deployment: ingressName, what, ...(told || usual) }];
+  return [{ kind: "store", deployment: ingressName, what, ...(given || usual) }];
 }
 
 function invalidItems(
   declarers: readonly Declarer[],
   reading: IngressReading | undefined,
 ): readonly IngressProblem[] {
-  const told = Map.groupBy(
+  const given = Map.groupBy(
     responsesOf(reading).flatMap(({ status }) => status.invalid),
     ({ deployment }) => deployment,
   );
   return declarers.flatMap(({ deployment, faults }) => {
     // An ingress controller can find more errors than the spec shows, because it also knows the ingress
     // ports.
-    const more = (told.get(deployment) ?? [])
+    const more = (given.get(deployment) ?? [])
       .map(({ fault }) => fault)
       .filter((fault) => !faults.some(({ message }) => fault.includes(message)));
     return [...new Set([...faults.map(formatSiteError), ...more])].map((fault) => ({

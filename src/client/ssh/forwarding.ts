@@ -18,7 +18,7 @@ export interface Forwarding extends AgentConnection, Pick<Login, "run" | "isOpen
   readonly fleet: string | undefined;
 }
 
-const answerMs = 5_000;
+const responseTimeoutMs = 5_000;
 const inspectBytesMax = 1024 * 1024;
 const statusSchema = v.pipe(v.string(), v.parseJson(), v.object({ fleet: v.string() }));
 
@@ -30,9 +30,9 @@ export async function openForwarding(host: Host, options: LoginOptions): Promise
   const login = await logIn(host, options, (user) => remoteSockets(host, user));
   try {
     for (const { near, far } of login.ends) {
-      const answer = await probeSocket(near, host, options.signal);
-      if (answer === undefined) continue;
-      const status = v.safeParse(statusSchema, answer);
+      const response = await probeSocket(near, host, options.signal);
+      if (response === undefined) continue;
+      const status = v.safeParse(statusSchema, response);
       return {
         ...login,
         host: host.url,
@@ -75,7 +75,7 @@ async function probeSocket(
   host: Host,
   interrupted: AbortSignal,
 ): Promise<string | undefined> {
-  const patience = AbortSignal.timeout(answerMs);
+  const patience = AbortSignal.timeout(responseTimeoutMs);
   try {
     const signal = AbortSignal.any([interrupted, patience]);
     return await (await fetch("http://muster/v1/status", { unix: socketPath, signal })).text();
@@ -102,7 +102,7 @@ async function inspectSockets(
     else state=left; fi
     echo "socket $path $state"
   done`;
-  const { out } = await login.run(script, { timeoutMs: answerMs, bytesMax: inspectBytesMax });
+  const { out } = await login.run(script, { timeoutMs: responseTimeoutMs, bytesMax: inspectBytesMax });
   const states = ["listening", "closed", "left", "missing"] as const;
   const found = states
     .flatMap((state) => paths.map((path) => ({ path, state })))

@@ -20,7 +20,7 @@ export interface LoginOptions {
   /** Whether another machine can take over. If so, an unresponsive machine is abandoned sooner. */
   readonly hasOthers: boolean;
   /** Receives ssh's messages to the user during login, such as a banner or "touch your key". */
-  readonly tell: (line: string) => void;
+  readonly report: (line: string) => void;
 }
 
 export interface Login {
@@ -170,7 +170,7 @@ function overrides(settings: ReadonlyMap<string, string>, options: LoginOptions)
 async function loggedIn(
   ssh: Bun.Subprocess<"ignore", "ignore", "pipe">,
   { host, control }: { readonly host: Host; readonly control: string },
-  { signal, tell }: LoginOptions,
+  { signal, report }: LoginOptions,
 ): Promise<void> {
   const stderrLines: string[] = [];
   let isLoggingIn = true;
@@ -179,17 +179,17 @@ async function loggedIn(
       const line = text.trimEnd();
       if (!isLoggingIn || line === "") continue;
       if (stderrLines.push(line) > stderrLinesMax) stderrLines.shift();
-      if (!isFailure(line)) tell(line);
+      if (!isFailure(line)) report(line);
     }
   };
-  const heard = listen().catch(() => {});
+  const listening = listen().catch(() => {});
   let proxies: readonly number[] = [];
   while (!existsSync(control)) {
     refuseInterrupted(signal);
     if (ssh.exitCode !== null || ssh.signalCode !== null) {
       // A failed ssh leaves its proxy process behind, still trying to connect.
       for (const pid of proxies) end(pid);
-      await Promise.race([heard, Bun.sleep(200)]);
+      await Promise.race([listening, Bun.sleep(200)]);
       refuseInterrupted(signal);
       throw new AgentUnreachable(notLoggedIn(host, stderrLines));
     }

@@ -51,17 +51,17 @@ export async function runRemoteMuster<T>(
   host: Host,
   command: RemoteCommand<T>,
 ): Promise<T> {
-  const words = ["--json", ...agentFlags(host), ...command.words].map(quoted).join(" ");
+  const args = ["--json", ...agentFlags(host), ...command.words].map(quoted).join(" ");
   // Setting MUSTER_DATA_DIR overrides the remote account's current context.
   const script = `unset MUSTER_HOST MUSTER_CONTEXT
     export MUSTER_DATA_DIR="\${MUSTER_DATA_DIR:-/var/lib/muster}"
     echo '${mark}'
-    exec muster ${words} </dev/null\n`;
+    exec muster ${args} </dev/null\n`;
   const ran = await login.run(script, limits);
   const at = ran.out.indexOf(`${mark}\n`);
   const out = ran.out.subarray(at < 0 ? ran.out.length : at + mark.length + 1);
-  const answer = out.length === 0 || ran.code === sshFailed ? undefined : command.read(out);
-  if (answer !== undefined) return answer;
+  const response = out.length === 0 || ran.code === sshFailed ? undefined : command.read(out);
+  if (response !== undefined) return response;
   throw failureOf({ ...ran, hasBegun: at >= 0 }, host, command);
 }
 
@@ -112,13 +112,13 @@ function failureOf(
       `${name} must run on the machine, but ${host.url} has no muster in its PATH`,
       `install it there; ${ssh} 'echo $PATH' shows the search path`,
     );
-  const said = v.safeParse(failureSchema, last);
-  if (!said.success)
+  const parsed = v.safeParse(failureSchema, last);
+  if (!parsed.success)
     return failed(
       `${what} exited with code ${code} and unreadable output${last === "" ? "" : `: ${last}`}`,
       `run it on that machine: ${ssh}`,
     );
-  const { problem } = said.output;
+  const { problem } = parsed.output;
   const message = `${host.url}: ${problem.message}`;
   if (problem.code === "forbidden")
     return new CommandFailure({
@@ -131,7 +131,7 @@ function failureOf(
     /(data )?directory with --data-dir$/,
     "socket in the host: ssh://USER@MACHINE/DATA-DIR/muster.sock",
   );
-  const told = { ...problem, message, ...omitUndefined({ next }) };
-  if (problem.code === "unreachable") return new AgentUnreachable({ ...told, code: "unreachable" });
-  return new CommandFailure({ ...told, code: problem.code === "usage" ? "usage" : "failed" });
+  const reworded = { ...problem, message, ...omitUndefined({ next }) };
+  if (problem.code === "unreachable") return new AgentUnreachable({ ...reworded, code: "unreachable" });
+  return new CommandFailure({ ...reworded, code: problem.code === "usage" ? "usage" : "failed" });
 }

@@ -47,9 +47,9 @@ export class SshConnector<F extends Opened> implements Connector {
     return this.#opening;
   }
 
-  markFailed(way: AgentConnection): void {
+  markFailed(connection: AgentConnection): void {
     const forwarding = this.#forwarding;
-    if (forwarding === undefined || way !== forwarding) return;
+    if (forwarding === undefined || connection !== forwarding) return;
     this.#lost = brokenOff(forwarding.host);
     this.#failed(forwarding.host);
     this.#drop();

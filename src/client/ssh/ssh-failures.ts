@@ -16,36 +16,36 @@ export const noSsh = problem(
 
 const hostKey = /^Host key verification failed/;
 const login = /Permission denied \(|Too many authentication failures/;
-const noAnswer =
+const noResponse =
   /^ssh: (connect to host|Could not resolve)|^(kex|ssh)_exchange_identification|^Connection (timed out|closed|reset|to .* (timed out|closed))|^Timeout, server|^stdio forwarding failed|^channel \d+: open failed/;
 
 /** Returns whether `notLoggedIn` recognizes this line of ssh output as a failure. */
 export function isFailure(line: string): boolean {
-  return [hostKey, login, noAnswer].some((pattern) => pattern.test(line));
+  return [hostKey, login, noResponse].some((pattern) => pattern.test(line));
 }
 
-/** `said` contains the lines that ssh printed before it exited. */
-export function notLoggedIn(host: Host, said: readonly string[]): Problem {
+/** `stderrLines` contains the lines that ssh printed before it exited. */
+export function notLoggedIn(host: Host, stderrLines: readonly string[]): Problem {
   const ssh = formatSshCommand(host);
-  if (said.some((line) => hostKey.test(line)))
+  if (stderrLines.some((line) => hostKey.test(line)))
     return problem(
       `the host key of ${host.url} is not known, or has changed`,
       `${ssh} shows the key, and says how to accept it`,
     );
-  const refusal = said.find((line) => login.test(line));
+  const refusal = stderrLines.find((line) => login.test(line));
   if (refusal !== undefined)
     return problem(
       `${host.url} refused the login: ${refusal.slice(refusal.search(login))}`,
       `check the user's name, and that the account has your key; ${ssh} has to work first`,
     );
-  const silence = said.find((line) => noAnswer.test(line));
+  const silence = stderrLines.find((line) => noResponse.test(line));
   if (silence !== undefined)
     return problem(
       `${host.url} was not reached: ${silence.replace(/^ssh: /, "")}`,
       `check the name and the port, and that the machine is up and runs sshd; ${ssh} has to work first`,
     );
   return problem(
-    `ssh to ${host.url} failed: ${said.at(-1) ?? "it exited without a message"}`,
+    `ssh to ${host.url} failed: ${stderrLines.at(-1) ?? "it exited without a message"}`,
     `${ssh} has to work first`,
   );
 }

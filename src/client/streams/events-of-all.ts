@@ -48,16 +48,16 @@ export class EventsOfAll {
     const request = { kinds: ["event", "node"], ...omitUndefined({ namespace }) } as const;
     let past: FleetEvent[] | undefined = [];
     for await (const line of watchFleet(this.#client, request, resuming)) {
-      const told: FleetEvent[] = [];
+      const fleetEvents: FleetEvent[] = [];
       if ("beat" in line) this.#aheadMs = line.beat - Date.now();
-      if ("missed" in line) told.push({ kind: "missed", deployment: line.event });
-      if ("event" in line && "is" in line) told.push({ kind: "event", event: line.is });
+      if ("missed" in line) fleetEvents.push({ kind: "missed", deployment: line.event });
+      if ("event" in line && "is" in line) fleetEvents.push({ kind: "event", event: line.is });
       if ("node" in line) {
         const when = { nowMs: Date.now() + this.#aheadMs, isFirst: past !== undefined };
-        for (const event of this.#nodes.observe(line, when)) told.push({ kind: "node", event });
+        for (const event of this.#nodes.observe(line, when)) fleetEvents.push({ kind: "node", event });
       }
-      if (past === undefined) yield* told;
-      else if (!("synced" in line)) past.push(...told);
+      if (past === undefined) yield* fleetEvents;
+      else if (!("synced" in line)) past.push(...fleetEvents);
       else if (follow) {
         yield* inOrder(past, []);
         if (line.unsure.length > 0) yield { kind: "unsure", deployments: line.unsure };
@@ -77,16 +77,17 @@ export class EventsOfAll {
   }
 }
 
-/** Sorts the past events. Each history in `whole` replaces the streamed events of its deployment. */
+/** Sorts the past events. Each history in `fullHistories` replaces the streamed events of its deployment. */
 function inOrder(
   past: readonly FleetEvent[],
-  whole: readonly (readonly HistoryEvent[])[],
+  fullHistories: readonly (readonly HistoryEvent[])[],
 ): readonly FleetEvent[] {
   const events = past.flatMap((one) => (one.kind === "event" ? one.event : []));
   const histories = new Map<DeploymentName, readonly HistoryEvent[]>(
     Map.groupBy(events, (one) => one.deployment),
   );
-  for (const history of whole) if (history[0] !== undefined) histories.set(history[0].deployment, history);
+  for (const history of fullHistories)
+    if (history[0] !== undefined) histories.set(history[0].deployment, history);
   return [
     ...byTime([...histories.values()]).map((event) => ({ kind: "event", event }) as const),
     ...past.filter(({ kind }) => kind !== "event"),

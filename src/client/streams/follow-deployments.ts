@@ -13,18 +13,18 @@ export interface Followed<T> {
   /** `isNew` means that the deployment was created after following started. */
   readonly open: (view: ListedDeployment, isNew: boolean, signal: AbortSignal) => AsyncIterable<T>;
   /** Receives each item. A rejection stops all streams. */
-  readonly tell: (view: ListedDeployment, item: T) => Promise<void>;
+  readonly report: (view: ListedDeployment, item: T) => Promise<void>;
 }
 
 /** Runs until the signal aborts. Rejects if the agent is gone. */
 export async function followDeployments<T>(client: MusterClient, what: Followed<T>): Promise<void> {
-  const { namespace, open, tell } = what;
+  const { namespace, open, report } = what;
   const failed = new AbortController();
   const signal = AbortSignal.any([what.signal, failed.signal]);
   const followed = new Set<string>();
   const followOne = async (view: ListedDeployment, isNew: boolean): Promise<void> => {
     for await (const item of open(view, isNew, signal))
-      await tell(view, item).catch((error: unknown) => failed.abort(error));
+      await report(view, item).catch((error: unknown) => failed.abort(error));
   };
   for (let isNew = false; !signal.aborted; isNew = true) {
     for (const view of await client.deployments(namespace)) {

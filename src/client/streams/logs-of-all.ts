@@ -12,13 +12,13 @@ export type SharedLogQuery = Omit<LogQuery, "replica" | "container" | "follow">;
 type LineHandler = (key: DeploymentKey, line: ReplicaLogLine) => Promise<void>;
 
 /**
- * Passes the existing log lines to `tell`. Returns the errors of failed deployments after all others have
+ * Passes the existing log lines to `report`. Returns the errors of failed deployments after all others have
  * finished.
  */
 export async function readLogsOf(
   client: MusterClient,
   views: readonly ListedDeployment[],
-  { query, tell }: { readonly query: SharedLogQuery; readonly tell: LineHandler },
+  { query, report }: { readonly query: SharedLogQuery; readonly report: LineHandler },
 ): Promise<readonly unknown[]> {
   const all = views.map(async (view) => {
     // A deployment without replicas or runs has no logs.
@@ -29,7 +29,7 @@ export async function readLogsOf(
         : (view.job.working ?? view.job.last) === undefined)
     )
       return;
-    for await (const line of client.logs(view, { ...query, follow: false })) await tell(view, line);
+    for await (const line of client.logs(view, { ...query, follow: false })) await report(view, line);
   });
   const ends = await Promise.allSettled(all);
   return ends.flatMap((end) => (end.status === "rejected" ? [end.reason] : []));
@@ -39,23 +39,23 @@ export async function readLogsOf(
 export async function followLogsOfAll(
   client: MusterClient,
   namespace: string,
-  { query, tell }: { readonly query: SharedLogQuery; readonly tell: LineHandler },
+  { query, report }: { readonly query: SharedLogQuery; readonly report: LineHandler },
 ): Promise<void> {
   /** Timestamp of the last delivered line of each deployment. */
-  const told = new Map<string, number>();
+  const lastReported = new Map<string, number>();
   const { tail: _tail, ...all } = query;
   await followDeployments<ReplicaLogLine>(client, {
     namespace,
     signal: query.signal,
     open(view, isNew, signal) {
-      const last = told.get(lineageOf(view));
+      const last = lastReported.get(lineageOf(view));
       // Ignore `tail` for a deployment that was created later, because all of its lines are new.
       const begin = last === undefined ? (isNew ? all : query) : { ...all, sinceMs: last + 1 };
       return client.logs(view, { ...begin, follow: true, signal });
     },
-    tell(view, line) {
-      told.set(lineageOf(view), line.atMs);
-      return tell(view, line);
+    report(view, line) {
+      lastReported.set(lineageOf(view), line.atMs);
+      return report(view, line);
     },
   });
 }

@@ -9,7 +9,7 @@ const n2: NodeView = {
 };
 
 /** Returns the events for a reader that starts at 100 s with `first` and receives a line every 10 s. */
-function told(
+function reported(
   first: Partial<NodeView> | undefined,
   ...later: readonly (Partial<NodeView> | "gone")[]
 ): string[] {
@@ -26,16 +26,16 @@ function told(
 }
 
 test("the initial state produces events only for dead nodes", () => {
-  expect(told({ condition: "cordoned", returnedMs: 5 })).toEqual([]);
-  expect(told({ status: "left" })).toEqual([]);
-  expect(told({ status: "dead" })).toEqual(["dead: n2 is dead"]);
+  expect(reported({ condition: "cordoned", returnedMs: 5 })).toEqual([]);
+  expect(reported({ status: "left" })).toEqual([]);
+  expect(reported({ status: "dead" })).toEqual(["dead: n2 is dead"]);
 });
 
 test("each state change of a node produces an event", () => {
   const back = { life: 2, returnedMs: 139_900 };
   const steps = [{}, { status: "suspect" }, { status: "dead", heardMs: 128_900 }, back] as const;
   expect(
-    told(undefined, ...steps, { ...back, condition: "cordoned" }, back, { status: "left" }, "gone"),
+    reported(undefined, ...steps, { ...back, condition: "cordoned" }, back, { status: "left" }, "gone"),
   ).toEqual([
     "joined: n2 joined",
     "dead: n2 is dead, last heard 1.1 s ago",
@@ -44,22 +44,25 @@ test("each state change of a node produces an event", () => {
     "open: n2 accepts replicas again",
     "left: n2 has left the fleet",
   ]);
-  expect(told({ status: "dead" }, "gone").at(-1)).toBe("forgotten: n2 is no longer listed");
+  expect(reported({ status: "dead" }, "gone").at(-1)).toBe("forgotten: n2 is no longer listed");
 });
 
 test("a death or restart between two watch lines is still reported", () => {
-  expect(told({}, { returnedMs: 105_000 })).toEqual(["dead: n2 was dead for a while", "back: n2 is back"]);
-  expect(told({}, { life: 2 })).toEqual(["restarted: n2 restarted its agent, version 0.2.0"]);
+  expect(reported({}, { returnedMs: 105_000 })).toEqual([
+    "dead: n2 was dead for a while",
+    "back: n2 is back",
+  ]);
+  expect(reported({}, { life: 2 })).toEqual(["restarted: n2 restarted its agent, version 0.2.0"]);
 });
 
 test("another agent's view of the same fleet produces no events", () => {
-  expect(told({ returnedMs: 50_000 }, {}, { returnedMs: 50_400 }, { returnedMs: 90_000 })).toEqual([]);
-  expect(told({}, { returnedMs: 105_000 }, { returnedMs: 105_300 })).toHaveLength(2);
+  expect(reported({ returnedMs: 50_000 }, {}, { returnedMs: 50_400 }, { returnedMs: 90_000 })).toEqual([]);
+  expect(reported({}, { returnedMs: 105_000 }, { returnedMs: 105_300 })).toHaveLength(2);
   // An agent that has just started suspects all that it remembers.
-  expect(told({ status: "dead" }, { status: "suspect" }, { status: "dead" })).toHaveLength(1);
-  expect(told({ condition: "cordoned" }, { status: "suspect", life: 0 }, { condition: "cordoned" })).toEqual(
-    [],
-  );
+  expect(reported({ status: "dead" }, { status: "suspect" }, { status: "dead" })).toHaveLength(1);
+  expect(
+    reported({ condition: "cordoned" }, { status: "suspect", life: 0 }, { condition: "cordoned" }),
+  ).toEqual([]);
 });
 
 test("a responsive node whose disk rejects writes is not reported as dead", () => {
@@ -68,5 +71,5 @@ test("a responsive node whose disk rejects writes is not reported as dead", () =
     { status: "dead", condition: "lost" },
     {},
   ] as const;
-  expect(told({}, ...steps).map((line) => line.split(":")[0])).toEqual(["stalled", "lost", "open"]);
+  expect(reported({}, ...steps).map((line) => line.split(":")[0])).toEqual(["stalled", "lost", "open"]);
 });

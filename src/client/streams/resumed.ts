@@ -14,9 +14,12 @@ export interface Resuming {
    * Called after each failed attempt. Throwing ends the stream. `connection` is undefined if no connection could be
    * opened.
    */
-  readonly onBreak?: (failure: AgentUnreachable | ProblemError, way: AgentConnection | undefined) => void;
+  readonly onBreak?: (
+    failure: AgentUnreachable | ProblemError,
+    connection: AgentConnection | undefined,
+  ) => void;
   /** Called for the first item, and for the first item after each reconnect. */
-  readonly onHeard?: () => void;
+  readonly onReceived?: () => void;
 }
 
 export interface Source<T> {
@@ -47,20 +50,20 @@ const transientCodes: ReadonlySet<string> = new Set([
 export async function* resumed<T>(
   client: Pick<MusterClient, "connection" | "passOver">,
   source: Source<T>,
-  { signal, onBreak, onHeard }: Resuming,
+  { signal, onBreak, onReceived }: Resuming,
 ): AsyncGenerator<T> {
-  let isHeard = false;
+  let hasReceived = false;
   while (!signal.aborted) {
-    let way: AgentConnection | undefined;
+    let connection: AgentConnection | undefined;
     try {
-      way = await client.connection();
+      connection = await client.connection();
       let isFirst = true;
-      for await (const item of attempt(source, isHeard, signal)) {
+      for await (const item of attempt(source, hasReceived, signal)) {
         if (isFirst) {
           // The request itself may have failed over to another machine.
-          way = await client.connection();
-          onHeard?.();
-          [isFirst, isHeard] = [false, true];
+          connection = await client.connection();
+          onReceived?.();
+          [isFirst, hasReceived] = [false, true];
         }
         yield item;
       }
@@ -69,8 +72,8 @@ export async function* resumed<T>(
       if (signal.aborted || error instanceof Interrupted) return;
       const isPassing = error instanceof ProblemError && transientCodes.has(error.problem.code);
       if (!isPassing && !(error instanceof AgentUnreachable)) throw error;
-      onBreak?.(error, way);
-      if (way !== undefined) client.passOver(way);
+      onBreak?.(error, connection);
+      if (connection !== undefined) client.passOver(connection);
     }
     const drawnMs = pauseMs.least + Math.random() * (pauseMs.most - pauseMs.least);
     await sleep(drawnMs, signal);

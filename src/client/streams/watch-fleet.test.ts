@@ -15,15 +15,15 @@ afterEach(async () => {
 });
 
 /** Starts one fake agent per response. They are used in order, and `asked` collects the request bodies. */
-function fleetThatAnswers(...answers: readonly (() => Response)[]) {
+function fleetThatAnswers(...responses: readonly (() => Response)[]) {
   const directory = mkdtempSync(join(tmpdir(), "muster-watch-"));
   undo.push(() => rmSync(directory, { recursive: true }));
   const asked: unknown[] = [];
-  const ways = answers.map((answer, at) => {
+  const ways = responses.map((response, at) => {
     const socketPath = join(directory, `${at}.sock`);
     const fetch = async (request: Request): Promise<Response> => {
       if (request.method === "POST") asked.push(await request.json());
-      return answer();
+      return response();
     };
     const server = Bun.serve({ unix: socketPath, fetch });
     undo.push(() => server.stop(true));
@@ -96,12 +96,12 @@ test("a deployment's events resume on the next machine, even in the middle of a 
     [1, 2],
     [2, 1],
   ].map(([epoch, index], cause) => ({ epoch, index, cause: `${cause}` }));
-  const told = (events: readonly object[]): string =>
+  const reported = (events: readonly object[]): string =>
     events.map((one) => `data: ${JSON.stringify(one)}\n\n`).join("");
-  const cut = `${told(all.slice(0, 3))}event: problem\ndata: {"code":"stopping","message":"ends"}\n\n`;
+  const cut = `${reported(all.slice(0, 3))}event: problem\ndata: {"code":"stopping","message":"ends"}\n\n`;
   const { client } = fleetThatAnswers(
     () => new Response(cut),
-    () => new Response(told(all)),
+    () => new Response(reported(all)),
   );
   const events = followEventsOfOne(client, { namespace: "shop", name: "web" }, { sinceIndex: 2, signal });
   expect((await Array.fromAsync(events)).map(({ cause }) => cause)).toEqual(["1", "2", "3", "4"]);

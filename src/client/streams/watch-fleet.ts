@@ -68,12 +68,12 @@ class ReceivedVersions {
   }
 
   /**
-   * Returns the `have` field. With `isWhole` it includes empty kinds, because a node sends more to a
+   * Returns the `have` field. With `isComplete` it includes empty kinds, because a node sends more to a
    * returning reader than to a new one.
    */
-  shown(isWhole: boolean): Have {
+  shown(isComplete: boolean): Have {
     const kinds = Object.entries(this.#versions).filter(
-      ([kind, versions]) => (isWhole && kind !== "route" && kind !== "value") || versions.size > 0,
+      ([kind, versions]) => (isComplete && kind !== "route" && kind !== "value") || versions.size > 0,
     );
     return Object.fromEntries(kinds.map(([kind, versions]) => [kind, Object.fromEntries(versions)]));
   }

@@ -7,7 +7,7 @@ const gossipDelayMs = 10_000;
 
 export class DrainWatch {
   readonly #sinceMs: number;
-  #isHeard = false;
+  #hasReceived = false;
   #going = 0;
 
   constructor(nowMs: number) {
@@ -29,10 +29,10 @@ export class DrainWatch {
         message: `${name} is dead, and ${before === 1 ? "1 replica" : `${before} replicas`} had not moved yet`,
         next: "muster ps -A shows what runs again, and what waits for the machine",
       };
-    if (condition === "draining") this.#isHeard = true;
+    if (condition === "draining") this.#hasReceived = true;
     const isOver = condition === undefined || condition === "cordoned";
     if (status !== "alive" || !isOver || going === 0) return undefined;
-    if (!this.#isHeard && nowMs - this.#sinceMs < gossipDelayMs) return undefined;
+    if (!this.#hasReceived && nowMs - this.#sinceMs < gossipDelayMs) return undefined;
     return {
       code: "changed",
       message: `${name} is no longer draining: muster node ${condition === "cordoned" ? "cordon" : "uncordon"} lets its replicas stay`,

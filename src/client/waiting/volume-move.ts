@@ -60,18 +60,18 @@ async function followed(
   { signal, timeoutMs, onView, onState }: MoveWatch,
 ): Promise<{ readonly view: MoveView; readonly stoppedAt: number }> {
   const { id, from, fromName } = begun;
-  let [view, stoppedAt, heardAt] = [begun, performance.now(), performance.now()];
+  let [view, stoppedAt, receivedAt] = [begun, performance.now(), performance.now()];
   while (!isOver(view)) {
     await Bun.sleep(pollIntervalMs);
     if (signal.aborted) throw new Interrupted("interrupted during a move");
     const { moves, unreachable } = await client.moves(from).catch(ignoringAgents);
     const found = moves.find((one) => one.id === id);
     if (found !== undefined) {
-      [view, heardAt] = [found, performance.now()];
-      if (beforeStop.includes(view.stage)) stoppedAt = heardAt;
+      [view, receivedAt] = [found, performance.now()];
+      if (beforeStop.includes(view.stage)) stoppedAt = receivedAt;
       await onView(view);
     } else if (unreachable.length === 0) view = await endOf(client, view);
-    else if (performance.now() < heardAt + timeoutMs)
+    else if (performance.now() < receivedAt + timeoutMs)
       onState(`${fromName} has the data, and does not answer`);
     else
       throw new CommandFailure({
@@ -175,10 +175,10 @@ async function untilReady(
           node === move.to && ready && awaited.some((one) => one.name === name && one.replica === replica),
       );
       // The deployment may have been scaled down in the meantime.
-      const isWhole =
+      const isComplete =
         there.length >= wanted ||
         replicas.filter(({ ready, node }) => ready && node !== move.from).length >= desired;
-      return isWhole ? [] : name;
+      return isComplete ? [] : name;
     });
     const state = `${missing.join(", ")} starting on ${move.toName}`;
     watch.onState(state);

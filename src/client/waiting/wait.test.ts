@@ -22,20 +22,20 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-function muster(words: string, input = ""): Promise<CliResult> {
-  return runAgainst(node.socketPath, words.split(" "), input);
+function muster(text: string, input = ""): Promise<CliResult> {
+  return runAgainst(node.socketPath, text.split(" "), input);
 }
 
 /**
  * Scripts the next responses: each poll gets the next view, and the last view repeats. The returned function
  * counts the polls.
  */
-function show(...looks: readonly ((view: DeploymentView) => Partial<DeploymentView>)[]): () => number {
+function show(...polls: readonly ((view: DeploymentView) => Partial<DeploymentView>)[]): () => number {
   const inspect = knownReads(deployments);
   let at = 0;
   deployments.find = async (key) => {
     const seen = await inspect(key);
-    const look = looks[Math.min(at++, looks.length - 1)];
+    const look = polls[Math.min(at++, polls.length - 1)];
     return seen.ok && look !== undefined ? { ok: true, value: { ...seen.value, ...look(seen.value) } } : seen;
   };
   return () => at;
@@ -141,12 +141,12 @@ test("a wait continues after an identical write, and while only the directory re
   expect((await muster("scale web 5 --wait")).out).toBe("default/web: running, 5 replicas\n");
   // A directory record has neither the replica count nor the template.
   const charter = { source: "charter", node: "", index: 0 } as const;
-  const looks = show(
+  const polls = show(
     () => ({ epoch: 2, desired: 0, templateHash: "", replicas: [], freshness: charter }),
     () => ({}),
   );
   expect((await muster("scale web 4 --wait")).out).toBe("default/web: running, 4 replicas\n");
-  expect(looks()).toBeGreaterThan(1);
+  expect(polls()).toBeGreaterThan(1);
 });
 
 test("a wait survives a restart of the agent", async () => {
@@ -154,16 +154,16 @@ test("a wait survives a restart of the agent", async () => {
   const client = new MusterClient(node.socketPath);
   const write = await client.scale(web, 5);
   await node.api.close(0);
-  const told: string[] = [];
+  const reported: string[] = [];
   let again: Promise<Api> | undefined;
   // Restart the agent once the client has noticed its absence.
   const onState = (state: string): void => {
-    told.push(state);
-    if (told.length === 1) again = createApi(node.agent, { socketPath: node.socketPath });
+    reported.push(state);
+    if (reported.length === 1) again = createApi(node.agent, { socketPath: node.socketPath });
   };
   const options = { timeoutMs: 120_000, signal: new AbortController().signal, onState };
   expect((await waitUntilReady(client, web, write, options)).desired).toBe(5);
-  expect(told[0]).toContain("no agent answers");
+  expect(reported[0]).toContain("no agent answers");
   atFirstLook(async () => void (await again)?.close(0));
   using _clock = holdClockUntilSecondPoll();
   expect(await muster("scale web 4 --wait --timeout 300ms")).toEqual({
@@ -251,14 +251,14 @@ test("an update to a missing image fails the wait immediately, and reapplying th
 
 test("a wait includes a replica that has to move", async () => {
   await muster("run web --wait");
-  const looks = show(
+  const polls = show(
     ...Array.from({ length: 8 }, () => ({ replicas }: DeploymentView) => ({
       replicas: replicas.map((one) => ({ ...one, misfit: "without disk=ssd" })),
     })),
     () => ({}),
   );
   expect((await muster("scale web 1 --wait")).code).toBe(0);
-  expect(looks()).toBeGreaterThan(8);
+  expect(polls()).toBeGreaterThan(8);
 });
 
 test("a paused rollout is reported immediately, and fails the wait", async () => {

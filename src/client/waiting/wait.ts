@@ -110,11 +110,11 @@ export function waitUntilRestarted(
     const problem = problemsOf(view, { nowMs: Date.now() }).find(
       (each) => "replica" in each && each.replica === replica,
     );
-    const isAnew = one !== undefined && one.restarts > before;
-    if (isAnew && problem?.needs === "person") throw waitFailure(view, problem);
+    const hasRestarted = one !== undefined && one.restarts > before;
+    if (hasRestarted && problem?.needs === "person") throw waitFailure(view, problem);
     const state =
       problem === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : formatSymptom(problem);
-    return { done: isAnew && isThere && problem?.kind !== "failed" ? true : undefined, state };
+    return { done: hasRestarted && isThere && problem?.kind !== "failed" ? true : undefined, state };
   });
 }
 
@@ -156,7 +156,7 @@ export async function poll<T>(
   const { beganMs = performance.now(), work } = options;
   let pauseMs = firstPauseMs;
   let state = "";
-  const tell = (now: string): void => {
+  const report = (now: string): void => {
     if (now !== state) options.onState?.(`${name}: ${now}`);
     state = now;
   };
@@ -165,13 +165,13 @@ export async function poll<T>(
     try {
       const seen = await check();
       if (seen.done !== undefined) return seen.done;
-      tell(seen.state);
+      report(seen.state);
       if (work !== undefined && seen.isAtWork === true) work.seenMs = performance.now();
       againMs = Math.min(pauseMs, seen.againMs ?? pauseMs);
     } catch (error) {
       const why = transientMessage(error);
       if (why === undefined) throw error;
-      if (why !== "") tell(why);
+      if (why !== "") report(why);
     }
     if (options.signal.aborted)
       throw new CommandFailure({

@@ -100,7 +100,7 @@ export class WriteProgress {
     const surplus = heldBy(view).length - view.desired;
     const restarts = Math.max(0, ...waiting.map((replica) => this.#settling.restartsOf(replica)));
     const reasons = [
-      ...formatBriefProblems(view, problems.filter(saysMore)).slice(0, 3),
+      ...formatBriefProblems(view, problems.filter(addsDetail)).slice(0, 3),
       ...(surplus > 0 && !isUpdate ? [`${surplus} more still to stop`] : []),
       ...(restarts === 0 ? [] : [`restarted ${restarts === 1 ? "once" : `${restarts} times`}`]),
     ];
@@ -111,7 +111,7 @@ export class WriteProgress {
 }
 
 /** Returns whether the problem says more than that some replicas are not running yet. */
-function saysMore(problem: DeploymentProblem): boolean {
+function addsDetail(problem: DeploymentProblem): boolean {
   if (problem.kind === "starting") return problem.message !== undefined || problem.pulls.length > 0;
   return problem.kind !== "changing" && problem.kind !== "updating";
 }

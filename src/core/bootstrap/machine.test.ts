@@ -33,7 +33,9 @@ class Harness {
   }
 
   feed(...inputs: readonly BootstrapInput[]): readonly string[] {
-    return inputs.flatMap((input) => this.machine.step(input, this.now).map((effect) => this.#said(effect)));
+    return inputs.flatMap((input) =>
+      this.machine.step(input, this.now).map((effect) => this.#output(effect)),
+    );
   }
 
   /** Advances time to the machine's deadline. */
@@ -59,7 +61,7 @@ class Harness {
     return this.charter;
   }
 
-  #said(effect: BootstrapEffect): string {
+  #output(effect: BootstrapEffect): string {
     if (effect.kind === "claim") this.charter = effect.charter;
     if (effect.kind === "found") return `found ${effect.nodes.map((node) => node[0]).join("")}`;
     if (effect.kind === "lead") return `lead ${effect.node[0]}`;
@@ -71,14 +73,14 @@ const durable = (node: string): BootstrapInput => ({ kind: "durable", node });
 const failed = (node: string): BootstrapInput => ({ kind: "not-durable", node, reason: "its disk is full" });
 
 test("the bootstrap node claims the name, then contacts the other voters, then writes to its own disk", () => {
-  const sponsor = new Harness();
-  expect(sponsor.feed(declared)).toEqual(["search"]);
-  expect(sponsor.feed({ kind: "fleet-met" })).toEqual(["call"]);
+  const bootstrapNode = new Harness();
+  expect(bootstrapNode.feed(declared)).toEqual(["search"]);
+  expect(bootstrapNode.feed({ kind: "fleet-met" })).toEqual(["call"]);
   const volunteers = { kind: "volunteers", nodes: [c, a, b], votersMax: 3, isPlaceable: true } as const;
-  expect(sponsor.feed(volunteers)).toEqual(["admit"]);
-  expect(sponsor.feed({ kind: "admitted" })).toEqual(["claim", "found bc"]);
-  expect(sponsor.machine.deadline()).toBe(sponsor.now);
-  expect(sponsor.wait()).toEqual(["found a"]);
+  expect(bootstrapNode.feed(volunteers)).toEqual(["admit"]);
+  expect(bootstrapNode.feed({ kind: "admitted" })).toEqual(["claim", "found bc"]);
+  expect(bootstrapNode.machine.deadline()).toBe(bootstrapNode.now);
+  expect(bootstrapNode.wait()).toEqual(["found a"]);
 });
 
 test("the bootstrap node needs no second step if it is the only voter or not a voter", () => {
@@ -89,21 +91,21 @@ test("the bootstrap node needs no second step if it is the only voter or not a v
 });
 
 test("F1: a create request is not accepted until a majority of the voters has persisted it", () => {
-  const sponsor = new Harness();
-  sponsor.establish();
-  sponsor.wait();
-  expect(sponsor.claimed()).toEqual([]);
-  expect(sponsor.feed(durable(b))).toEqual([]);
-  expect(sponsor.feed(durable(b))).toEqual([]);
-  expect(sponsor.feed(durable(c))).toEqual(["accept"]);
+  const bootstrapNode = new Harness();
+  bootstrapNode.establish();
+  bootstrapNode.wait();
+  expect(bootstrapNode.claimed()).toEqual([]);
+  expect(bootstrapNode.feed(durable(b))).toEqual([]);
+  expect(bootstrapNode.feed(durable(b))).toEqual([]);
+  expect(bootstrapNode.feed(durable(c))).toEqual(["accept"]);
 });
 
 test("F1: a create request is not accepted until the directory responds, and is refused if another record wins", () => {
-  const sponsor = new Harness();
-  sponsor.establish();
-  sponsor.wait();
-  expect(sponsor.feed(durable(a), durable(b), durable(c))).toEqual([]);
-  expect(sponsor.claimed(false)).toEqual(["abandon", "refuse rival"]);
+  const bootstrapNode = new Harness();
+  bootstrapNode.establish();
+  bootstrapNode.wait();
+  expect(bootstrapNode.feed(durable(a), durable(b), durable(c))).toEqual([]);
+  expect(bootstrapNode.claimed(false)).toEqual(["abandon", "refuse rival"]);
 
   const beaten = new Harness();
   beaten.establish();
@@ -116,17 +118,17 @@ test("F1: a create request is not accepted until the directory responds, and is 
 
 test("F2: the response precedes publishing only if every node is a voter and all directory nodes agree", () => {
   const outcomeOf = (more: Parameters<Harness["claimed"]>[1]) => {
-    const sponsor = new Harness();
-    sponsor.establish();
-    sponsor.wait();
-    sponsor.feed(durable(a), durable(b));
-    return { sponsor, effects: sponsor.claimed(true, more) };
+    const bootstrapNode = new Harness();
+    bootstrapNode.establish();
+    bootstrapNode.wait();
+    bootstrapNode.feed(durable(a), durable(b));
+    return { sponsor: bootstrapNode, effects: bootstrapNode.claimed(true, more) };
   };
-  const { sponsor, effects } = outcomeOf({});
+  const { sponsor: bootstrapNode, effects } = outcomeOf({});
   expect(effects).toEqual(["accept"]);
-  expect(sponsor.machine.deadline()).toBe(sponsor.now);
-  expect(sponsor.wait()).toEqual(["award", "lead a"]);
-  expect(sponsor.machine.deadline()).toBeUndefined();
+  expect(bootstrapNode.machine.deadline()).toBe(bootstrapNode.now);
+  expect(bootstrapNode.wait()).toEqual(["award", "lead a"]);
+  expect(bootstrapNode.machine.deadline()).toBeUndefined();
   for (const more of [{ isCertain: false }, { alive: [a, b, c, d] }, { suspect: [c] }]) {
     const careful = outcomeOf(more);
     expect(careful.effects).toEqual(["publish"]);
@@ -137,10 +139,10 @@ test("F2: the response precedes publishing only if every node is a voter and all
 
 test("F3: the cohort that was created with more participating nodes wins", () => {
   const charterOf = (nodes: readonly string[], random: string): Charter => {
-    const sponsor = new Harness();
-    sponsor.feed({ ...declared, random }, { kind: "fleet-met" });
-    sponsor.feed({ kind: "volunteers", nodes, votersMax: 1, isPlaceable: true }, { kind: "admitted" });
-    return sponsor.known();
+    const bootstrapNode = new Harness();
+    bootstrapNode.feed({ ...declared, random }, { kind: "fleet-met" });
+    bootstrapNode.feed({ kind: "volunteers", nodes, votersMax: 1, isPlaceable: true }, { kind: "admitted" });
+    return bootstrapNode.known();
   };
   const many = charterOf([a, b, c], "ffffffff");
   expect(many.group).toBe(`${deployment}.1.cfffffff`);
@@ -151,12 +153,12 @@ test("F3: the cohort that was created with more participating nodes wins", () =>
 
 test("F4: the bootstrap node repeats the request for offers once if no node responds", () => {
   const silence = { kind: "volunteers", nodes: [], votersMax: 1, isPlaceable: false } as const;
-  const [heard, unheard] = [new Harness(), new Harness()];
-  for (const sponsor of [heard, unheard]) {
-    sponsor.feed(declared, { kind: "fleet-met" });
-    expect(sponsor.machine.step(silence, sponsor.now)).toEqual([{ kind: "call", isAgain: true }]);
+  const [received, unheard] = [new Harness(), new Harness()];
+  for (const bootstrapNode of [received, unheard]) {
+    bootstrapNode.feed(declared, { kind: "fleet-met" });
+    expect(bootstrapNode.machine.step(silence, bootstrapNode.now)).toEqual([{ kind: "call", isAgain: true }]);
   }
-  expect(heard.feed({ ...silence, nodes: [a], isPlaceable: true })).toEqual(["admit"]);
+  expect(received.feed({ ...silence, nodes: [a], isPlaceable: true })).toEqual(["admit"]);
   expect(unheard.feed(silence)).toEqual(["refuse nobody"]);
 });
 
@@ -167,13 +169,13 @@ test("F4: an unschedulable deployment claims nothing, and a bootstrap without a 
   expect(homeless.feed(volunteers)).toEqual(["refuse unplaceable"]);
   expect(homeless.feed({ kind: "admitted" })).toEqual([]);
 
-  const sponsor = new Harness();
-  sponsor.establish();
-  sponsor.wait();
-  sponsor.claimed();
-  expect(sponsor.feed(durable(a), failed(b))).toEqual([]);
-  expect(sponsor.feed(failed(c))).toEqual(["abandon", "refuse no-quorum"]);
-  expect(sponsor.feed(durable(b), durable(c))).toEqual([]);
+  const bootstrapNode = new Harness();
+  bootstrapNode.establish();
+  bootstrapNode.wait();
+  bootstrapNode.claimed();
+  expect(bootstrapNode.feed(durable(a), failed(b))).toEqual([]);
+  expect(bootstrapNode.feed(failed(c))).toEqual(["abandon", "refuse no-quorum"]);
+  expect(bootstrapNode.feed(durable(b), durable(c))).toEqual([]);
 });
 
 test("F4: an unanswered claim is rolled back, and an unconfirmed publish is left to the voters", () => {
@@ -193,9 +195,9 @@ test("F4: an unanswered claim is rolled back, and an unconfirmed publish is left
 });
 
 test("F6: an elected leader claims and publishes before it leads, and retries until the directory responds", () => {
-  const sponsor = new Harness(b);
-  sponsor.establish();
-  const charter = sponsor.known();
+  const bootstrapNode = new Harness(b);
+  bootstrapNode.establish();
+  const charter = bootstrapNode.known();
   const steward = new Harness();
   expect(steward.feed({ kind: "elected", charter, isExclusive: false }, { kind: "fleet-met" })).toEqual([
     "search",
@@ -203,9 +205,9 @@ test("F6: an elected leader claims and publishes before it leads, and retries un
   ]);
   const silence = { kind: "claimed", claim: undefined, alive: [a], suspect: [] } as const;
   expect(steward.feed(silence)).toEqual([]);
-  const askedAt = steward.now;
+  const requestedAt = steward.now;
   expect(steward.wait()).toEqual(["claim"]);
-  expect(steward.now - askedAt).toBe(bootstrapDefaults.askPauseMs);
+  expect(steward.now - requestedAt).toBe(bootstrapDefaults.retryDelayMs);
   expect(steward.claimed()).toEqual(["publish"]);
   expect(steward.feed({ kind: "charter-seen", charter: undefined })).toEqual([]);
   expect(steward.wait()).toEqual(["claim"]);
@@ -214,20 +216,23 @@ test("F6: an elected leader claims and publishes before it leads, and retries un
 });
 
 test("F6: an elected leader abandons its cohort if another cohort was first", () => {
-  const sponsor = new Harness(b);
-  sponsor.establish();
+  const bootstrapNode = new Harness(b);
+  bootstrapNode.establish();
   const steward = new Harness();
-  steward.feed({ kind: "elected", charter: sponsor.known(), isExclusive: false }, { kind: "fleet-met" });
+  steward.feed(
+    { kind: "elected", charter: bootstrapNode.known(), isExclusive: false },
+    { kind: "fleet-met" },
+  );
   expect(steward.claimed(false)).toEqual(["abandon", "refuse rival"]);
 });
 
 test("F7: before contact with the fleet, the bootstrap node times out and an elected leader keeps waiting", () => {
-  const sponsor = new Harness();
-  expect(sponsor.feed(declared, { kind: "timeout" })).toEqual(["search"]);
-  const begunAt = sponsor.now;
-  expect(sponsor.wait()).toEqual(["refuse no-fleet"]);
-  expect(sponsor.now - begunAt).toBe(bootstrapDefaults.searchMs);
-  expect(sponsor.feed({ kind: "fleet-met" })).toEqual([]);
+  const bootstrapNode = new Harness();
+  expect(bootstrapNode.feed(declared, { kind: "timeout" })).toEqual(["search"]);
+  const begunAt = bootstrapNode.now;
+  expect(bootstrapNode.wait()).toEqual(["refuse no-fleet"]);
+  expect(bootstrapNode.now - begunAt).toBe(bootstrapDefaults.searchMs);
+  expect(bootstrapNode.feed({ kind: "fleet-met" })).toEqual([]);
 
   const steward = new Harness();
   const other = new Harness(b);
@@ -240,8 +245,8 @@ test("F7: before contact with the fleet, the bootstrap node times out and an ele
  * Builds a `witnessed` input from one response per node, nearest node first. A group id means that the node
  * knows that cohort.
  */
-function witnessed(...words: readonly string[]): BootstrapInput {
-  const testimonies = words.map((word, at): WitnessResponse => {
+function witnessed(...args: readonly string[]): BootstrapInput {
+  const testimonies = args.map((word, at): WitnessResponse => {
     const node = String(at);
     return word === "silent" || word === "new" || word === "none"
       ? { node, kind: word }
@@ -260,24 +265,24 @@ test.each([
   [["new", "new", "silent"], "refuse unwitnessed"],
   [["new", "new"], "admit"],
   [["none", "none", "none", "none", "none", rival], "refuse exists"],
-])("F10: for an exclusive deployment, witness responses %j lead to %s", (words, next) => {
-  const sponsor = new Harness();
-  sponsor.feed({ ...declared, isExclusive: true }, { kind: "fleet-met" });
-  expect(sponsor.feed(volunteers)).toEqual(["ask-witnesses"]);
-  expect(sponsor.feed(witnessed(...words))).toEqual([next]);
+])("F10: for an exclusive deployment, witness responses %j lead to %s", (args, next) => {
+  const bootstrapNode = new Harness();
+  bootstrapNode.feed({ ...declared, isExclusive: true }, { kind: "fleet-met" });
+  expect(bootstrapNode.feed(volunteers)).toEqual(["ask-witnesses"]);
+  expect(bootstrapNode.feed(witnessed(...args))).toEqual([next]);
 });
 
 test("F10: a recovery after quorum loss needs no witnesses", () => {
-  const sponsor = new Harness();
+  const bootstrapNode = new Harness();
   const ancestry = { line: [{ group: rival, specVersion: 1 }] };
-  sponsor.feed({ ...declared, isExclusive: true, ancestry }, { kind: "fleet-met" });
-  expect(sponsor.feed(volunteers)).toEqual(["admit"]);
+  bootstrapNode.feed({ ...declared, isExclusive: true, ancestry }, { kind: "fleet-met" });
+  expect(bootstrapNode.feed(volunteers)).toEqual(["admit"]);
 });
 
 test("F10: an elected leader waits for its witnesses, and abandons its cohort if they know another one", () => {
-  const sponsor = new Harness(b);
-  sponsor.establish();
-  const charter = sponsor.known();
+  const bootstrapNode = new Harness(b);
+  bootstrapNode.establish();
+  const charter = bootstrapNode.known();
   const elected = (epoch = 1): Harness => {
     const steward = new Harness();
     expect(steward.feed({ kind: "elected", charter: { ...charter, epoch }, isExclusive: true })).toEqual([
@@ -296,8 +301,8 @@ test("F10: an elected leader waits for its witnesses, and abandons its cohort if
 });
 
 test("F10: a cohort of an earlier epoch does not excuse an unresponsive witness, and a recovered cohort waits for none", () => {
-  const sponsor = new Harness(b);
-  sponsor.establish();
+  const bootstrapNode = new Harness(b);
+  bootstrapNode.establish();
   const hears = (charter: Charter): readonly string[] => {
     const steward = new Harness();
     steward.feed({ kind: "elected", charter, isExclusive: true });
@@ -305,7 +310,7 @@ test("F10: a cohort of an earlier epoch does not excuse an unresponsive witness,
   };
   // One node has missed a deletion. On the other side of the partition, the deployment may have been created
   // again and be running.
-  const charter = { ...sponsor.known(), epoch: 2 };
+  const charter = { ...bootstrapNode.known(), epoch: 2 };
   expect(hears(charter)).toEqual([]);
   expect(hears({ ...charter, ancestry: { line: [{ group: rival, specVersion: 1 }] } })).toEqual(["search"]);
 });

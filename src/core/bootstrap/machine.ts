@@ -223,7 +223,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     if (hasEarlierRival(charter, knownCohorts(testimonies)))
       return this.#rollBack(charter, { kind: "rival" });
     if (charter.ancestry === undefined && missingWitnesses(testimonies, this.#options.witnesses).length > 0)
-      this.#stage = { kind: "hearing", charter, againAt: now + this.#options.askPauseMs };
+      this.#stage = { kind: "hearing", charter, againAt: now + this.#options.retryDelayMs };
     else this.#search(undefined);
   }
 
@@ -337,7 +337,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   }
 
   #scheduleRetry(charter: Charter, now: Instant): void {
-    this.#stage = { kind: "claiming", charter, againAt: now + this.#options.askPauseMs };
+    this.#stage = { kind: "claiming", charter, againAt: now + this.#options.retryDelayMs };
   }
 
   /**

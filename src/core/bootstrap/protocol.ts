@@ -124,9 +124,9 @@ export interface BootstrapOptions {
   /** Time within which a newly started node reaches its fleet, if any other node is up. */
   readonly searchMs: number;
   /** Delay before an elected leader retries unresponsive directory nodes or witnesses. */
-  readonly askPauseMs: number;
+  readonly retryDelayMs: number;
   /** Number of witnesses. Equal to the number of directory nodes per record. */
   readonly witnesses: number;
 }
 
-export const bootstrapDefaults: BootstrapOptions = { searchMs: 1_500, askPauseMs: 500, witnesses: 5 };
+export const bootstrapDefaults: BootstrapOptions = { searchMs: 1_500, retryDelayMs: 500, witnesses: 5 };

@@ -8,9 +8,9 @@ import {
   type StandingEvent,
 } from "./standing.ts";
 
-const foundedHere = firstStanding({ isFounding: true, isWritten: false });
-const unwritten = firstStanding({ isFounding: false, isWritten: false });
-const resumed = firstStanding({ isFounding: false, isWritten: true });
+const foundedHere = firstStanding({ isBootstrapping: true, isWritten: false });
+const unwritten = firstStanding({ isBootstrapping: false, isWritten: false });
+const resumed = firstStanding({ isBootstrapping: false, isWritten: true });
 
 const after = (standing: Standing, ...news: readonly StandingEvent[]): Standing =>
   news.reduce(standingAfter, standing);

@@ -40,10 +40,10 @@ export type StandingEvent =
 
 /** Returns a new member's standing. `isWritten` is true if its log has more than the initial snapshot. */
 export function firstStanding(member: {
-  readonly isFounding: boolean;
+  readonly isBootstrapping: boolean;
   readonly isWritten: boolean;
 }): Standing {
-  if (member.isFounding) return { kind: "founded-here" };
+  if (member.isBootstrapping) return { kind: "founded-here" };
   return { kind: "to-be-confirmed", of: member.isWritten ? "lineage" : "founding" };
 }
 

@@ -5,8 +5,8 @@ const durable: VoterInput = { kind: "durable" };
 const needed: VoterInput = { kind: "needed" };
 const takenBack: VoterInput = { kind: "taken-back" };
 
-function play(inputs: readonly VoterInput[], isFounding = true) {
-  const machine = new VoterMachine({ isFounding });
+function play(inputs: readonly VoterInput[], isBootstrapping = true) {
+  const machine = new VoterMachine({ isBootstrapping });
   const effects = inputs.flatMap((input) => machine.step(input, 1_000));
   return { machine, effects: effects.map((effect) => (effect.kind === "make" ? effect : effect.kind)) };
 }

@@ -32,7 +32,7 @@ export type VoterEffect =
 export const createMemberDelayMs = 250;
 
 export class VoterMachine implements Machine<VoterInput, VoterEffect> {
-  readonly #isFounding: boolean;
+  readonly #isBootstrapping: boolean;
   #stage: "writing" | "waiting" | "over" = "writing";
   #isNeeded: boolean;
   #isToLead = false;
@@ -40,12 +40,12 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
   #makeAt: Instant | undefined;
 
   /**
-   * Without `isFounding`, the node is a learner in an existing cohort, and its member is created without a
+   * Without `isBootstrapping`, the node is a learner in an existing cohort, and its member is created without a
    * delay.
    */
-  constructor({ isFounding }: { readonly isFounding: boolean }) {
-    this.#isFounding = isFounding;
-    this.#isNeeded = !isFounding;
+  constructor({ isBootstrapping }: { readonly isBootstrapping: boolean }) {
+    this.#isBootstrapping = isBootstrapping;
+    this.#isNeeded = !isBootstrapping;
   }
 
   step(input: VoterInput, now: Instant): readonly VoterEffect[] {
@@ -57,7 +57,7 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
     else if (input.kind === "founded") {
       this.#isToLead = true;
       this.#isNeeded ||= input.isUrgent;
-    } else if (input.kind === "taken-back" && this.#isFounding) this.#acceptsRollback = true;
+    } else if (input.kind === "taken-back" && this.#isBootstrapping) this.#acceptsRollback = true;
     if (this.#stage !== "waiting") return [];
     // Delete immediately. If the agent died first, the state on disk would campaign after the restart and
     // might beat the surviving cohort.
@@ -79,7 +79,7 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
 }
 
 /** The state that a member checks when it is asked to roll back its bootstrap. */
-export interface FoundedMember {
+export interface BootstrappedMember {
   /** True if no leader has written anything. */
   readonly isUntouched: boolean;
   /** True if the member has voted in an election, which may have produced a leader. */
@@ -91,6 +91,6 @@ export interface FoundedMember {
  * F8: returns true if the member accepts a rollback from node `by`. After a vote, only the elected leader may
  * roll back, because it relies on this voter.
  */
-export function acceptsRollback({ isUntouched, hasVoted, steward }: FoundedMember, by: NodeId): boolean {
+export function acceptsRollback({ isUntouched, hasVoted, steward }: BootstrappedMember, by: NodeId): boolean {
   return isUntouched && (!hasVoted || steward === by);
 }

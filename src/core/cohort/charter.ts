@@ -40,8 +40,8 @@ export function declarationOf(state: CohortState): CharterDeclaration | undefine
   const declaration = bare === undefined || job === undefined ? bare : { ...bare, job: withoutOutput(job) };
   const fallback = fallbackOf(state);
   if (declaration === undefined || fallback === undefined) return declaration;
-  const whole = { ...declaration, fallback };
-  return JSON.stringify(whole).length <= declarationMax ? whole : declaration;
+  const withFallback = { ...declaration, fallback };
+  return JSON.stringify(withFallback).length <= declarationMax ? withFallback : declaration;
 }
 
 /**

@@ -115,12 +115,12 @@ export class DependencyTracker {
   /** The dependencies' versions according to their endpoint lists. Held updates use this too. */
   readonly versions = new Map<DeploymentName, ReportedVersion | "missing">();
 
-  heard(
-    { deployment, standing, heard }: Extract<CohortInput, { readonly kind: "other" }>,
+  reported(
+    { deployment, standing, reported }: Extract<CohortInput, { readonly kind: "other" }>,
     now: Instant,
   ): void {
     if (standing === "missing") this.versions.set(deployment, standing);
-    else if (heard !== undefined) this.versions.set(deployment, heard);
+    else if (reported !== undefined) this.versions.set(deployment, reported);
     this.#standings.set(deployment, standing);
     if (standing !== "missing") this.#missingSince.delete(deployment);
     else if (!this.#missingSince.has(deployment)) this.#missingSince.set(deployment, now);
@@ -134,8 +134,8 @@ export class DependencyTracker {
     const { awaits, awaitedVersions, unplaced } = step.state;
     const statuses = new Map(this.#standings);
     for (const [name, awaited] of Object.entries(awaitedVersions)) {
-      const heard = this.versions.get(name);
-      statuses.set(name, heard === undefined ? "idle" : standingSince(awaited, heard));
+      const reported = this.versions.get(name);
+      statuses.set(name, reported === undefined ? "idle" : standingSince(awaited, reported));
     }
     const reached = Object.entries(awaits).filter(([name, milestone]) => {
       const standing = statuses.get(name);

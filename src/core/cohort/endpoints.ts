@@ -67,7 +67,7 @@ function progressOf({
 function listedVersion(state: CohortState): ListedVersion {
   const { templateHash, requests } = state;
   let writeIndex = 0;
-  for (const answer of requests.values()) if (answer.ok) writeIndex = answer.value.index;
+  for (const response of requests.values()) if (response.ok) writeIndex = response.value.index;
   const standing = standingOf(state);
   const heldHash = waitingUpdate(state)?.templateHash;
   const failure = failureOf(state, standing);

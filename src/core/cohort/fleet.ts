@@ -83,5 +83,8 @@ export function hintsImproved(
 
 function isOpened(then: Candidate, now: Candidate): boolean {
   const takes = ({ isClosed, isLeaving }: Candidate): boolean => isClosed !== true && isLeaving !== true;
-  return (takes(now) && !takes(then)) || JSON.stringify(now.marks) !== JSON.stringify(then.marks);
+  return (
+    (takes(now) && !takes(then)) ||
+    JSON.stringify(now.labelsAndTaints) !== JSON.stringify(then.labelsAndTaints)
+  );
 }

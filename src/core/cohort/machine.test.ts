@@ -325,7 +325,7 @@ describe("requests", () => {
 
   test("the log records which container of a running replica is unready, and its first reason", () => {
     const harness = running();
-    const told = (seq: number, wellness: readonly [boolean, string?][]): readonly boolean[] => {
+    const reported = (seq: number, wellness: readonly [boolean, string?][]): readonly boolean[] => {
       const containers = wellness.map(([ready, message], index) => ({
         ...{ name: `c${index}`, isInit: false, phase: "running" as const, ready, restarts: 0 },
         ...omitUndefined({ message }),
@@ -335,11 +335,11 @@ describe("requests", () => {
       const promise = defined(harness.machine.state?.promises.get("g/1"), "the promise");
       return promise.containers.map(({ ready }) => ready);
     };
-    expect(told(2, [[false, "cold"], [false]])).toEqual([false, false]);
-    expect(told(3, [[false, "cold"], [true]])).toEqual([false, true]);
-    expect(told(4, [[true], [false, "cold"]])).toEqual([true, false]);
+    expect(reported(2, [[false, "cold"], [false]])).toEqual([false, false]);
+    expect(reported(3, [[false, "cold"], [true]])).toEqual([false, true]);
+    expect(reported(4, [[true], [false, "cold"]])).toEqual([true, false]);
     const index = harness.machine.state?.index;
-    told(5, [[true], [false, "still cold"]]);
+    reported(5, [[true], [false, "still cold"]]);
     expect(harness.machine.state?.index).toBe(defined(index, "an index"));
   });
 
@@ -376,7 +376,7 @@ describe("requests", () => {
     const spec = { ...before, template: { ...before.template, hostname: "web" } };
     const change = { kind: "declare", spec, templateHash: "new", createOnly: false } as const;
     const known = { id: "a", name: "node-a", free: { cpuMillis: 0, memoryBytes: 0 } };
-    const told = (protocol: number, hasLeft = false) => {
+    const reported = (protocol: number, hasLeft = false) => {
       harness.feed({
         kind: "members",
         alive: [known],
@@ -386,7 +386,7 @@ describe("requests", () => {
       harness.feed({ kind: "request", requestId: `r${protocol}${hasLeft}`, change });
       return harness.takeEffects("reply")[0]?.outcome;
     };
-    expect(told(nextVersion - 1)).toEqual({
+    expect(reported(nextVersion - 1)).toEqual({
       ok: false,
       error: {
         code: "unsupported",
@@ -394,8 +394,8 @@ describe("requests", () => {
         next: "upgrade it, then run the command again",
       },
     });
-    expect(told(nextVersion - 1, true)?.ok).toBe(true);
-    expect(told(nextVersion)?.ok).toBe(true);
+    expect(reported(nextVersion - 1, true)?.ok).toBe(true);
+    expect(reported(nextVersion)?.ok).toBe(true);
   });
 
   test("H3: a repeated request gets the same response and is applied once", () => {

@@ -146,15 +146,15 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       case "members":
         return this.#takeMembers(fleetOf(input), now);
       case "load-answer":
-        return this.#steward?.load.answer(input.node, input.containers);
+        return this.#steward?.load.recordResponse(input.node, input.containers);
       case "unnamed-data-answer":
-        return this.#steward?.balance.answer(input.promise, input.hasData);
+        return this.#steward?.balance.recordResponse(input.promise, input.hasData);
       case "peer-progress":
         return this.#steward?.progress(input.node, input.caughtUp);
       case "other":
         return this.#steward?.dependencyChanged(input, now);
       case "clock-answer":
-        return this.#steward?.jobs.clock.record(input.ask, input.node, input.wallMs, now);
+        return this.#steward?.jobs.clock.record(input.request, input.node, input.wallMs, now);
       case "peer-forgot":
         if (this.#steward === undefined) this.#votersWithLostLog.add(input.node);
         return this.#steward?.forgot(input.node);
@@ -163,7 +163,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       case "lock-claimed":
       case "lock-left":
         return this.isActiveSteward
-          ? this.#steward?.lockAsked(this.#stepOf(now, this.#steward), input)
+          ? this.#steward?.handleLockRequest(this.#stepOf(now, this.#steward), input)
           : undefined;
       case "wall-clock":
         this.#wallOffsetMs = input.offsetMs;
@@ -288,17 +288,17 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     const step = this.#stepOf(now, steward);
     switch (input.kind) {
       case "call-answer":
-        return steward.callAnswer(input, now);
+        return steward.handleOfferResponse(input, now);
       case "prepare-answer":
-        return steward.prepareAnswer(input);
+        return steward.handlePrepareResponse(input);
       case "award-answer":
-        return steward.awardAnswer(step, input);
+        return steward.handleAwardResponse(step, input);
       case "report":
         return steward.report(step, input);
       case "release-answer":
-        return steward.releaseAnswer(step, input);
+        return steward.handleReleaseResponse(step, input);
       case "lease-asked":
-        return steward.leaseAsked(step, input);
+        return steward.handleLeaseRequest(step, input);
       default:
         return unreachable(input);
     }
@@ -396,9 +396,9 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #refuse(
     requestId: string,
     code: ProblemCode,
-    words: { readonly message: string; readonly next: string },
+    messageFields: { readonly message: string; readonly next: string },
   ): void {
-    this.#reply(requestId, refused({ code, ...words }));
+    this.#reply(requestId, refused({ code, ...messageFields }));
   }
 
   #reply(requestId: string, outcome: RequestOutcome): void {

@@ -3,7 +3,7 @@ import type { Claim, ClaimResponse, Leaving } from "../../model/storage/lock.ts"
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
-import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaints } from "../../model/fleet/labels-and-taints.ts";
 import type { Standing } from "../../model/deployment/start-order.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Pin } from "../../model/images/pin.ts";
@@ -46,7 +46,7 @@ export interface Candidate extends NamedNode {
   readonly promises?: number;
   readonly architecture?: string;
   /** Labels and taints, or undefined while unknown. */
-  readonly marks?: NodeMarks;
+  readonly labelsAndTaints?: LabelsAndTaints;
   /**
    * The node is leaving the fleet or being drained. Its cohort memberships and replicas move to other nodes.
    */
@@ -78,7 +78,7 @@ export interface Members {
  * A node's response to `prepare`: it is ready, is pulling images, or refuses the replica. `fault` is a
  * problem with the spec itself: its images cannot be pulled.
  */
-export type PreparationAnswer =
+export type PreparationResponse =
   | { readonly kind: "ready" }
   | { readonly kind: "pulling" }
   | { readonly kind: "refusal"; readonly refusal: Refusal }
@@ -127,13 +127,13 @@ export type CohortInput =
       readonly kind: "call-answer";
       readonly callId: number;
       readonly node: NodeId;
-      readonly answer: OfferResponse;
+      readonly response: OfferResponse;
     }
   | {
       readonly kind: "prepare-answer";
       readonly node: NodeId;
       readonly replaces: PromiseId;
-      readonly answer: PreparationAnswer;
+      readonly response: PreparationResponse;
     }
   /**
    * The status of a dependency in `after`. Sent initially and on each change, while this member leads a
@@ -143,7 +143,7 @@ export type CohortInput =
       readonly kind: "other";
       readonly deployment: DeploymentName;
       readonly standing: Standing;
-      readonly heard?: ReportedVersion;
+      readonly reported?: ReportedVersion;
     }
   /** The response to `ask-unnamed-data`. A failed call produces no input. */
   | { readonly kind: "unnamed-data-answer"; readonly promise: PromiseId; readonly hasData: boolean }
@@ -176,21 +176,26 @@ export type CohortInput =
       readonly unknown: readonly PromiseId[];
     }
   /**
-   * A node requests lease renewals. `ask` is the driver's request ID. The driver confirms leadership with
+   * A node requests lease renewals. `request` is the driver's request ID. The driver confirms leadership with
    * Raft after the request arrives and before it sends this input. The response is `leases-granted`, unless
    * this member is not an active leader.
    */
   | {
       readonly kind: "lease-asked";
-      readonly ask: number;
+      readonly request: number;
       readonly node: NodeId;
       readonly promises: readonly PromiseId[];
     }
   /** Like `lease-asked`, for a lock of a store. The response is `lock-answered`. */
-  | { readonly kind: "lock-claimed"; readonly ask: number; readonly claim: Claim }
+  | { readonly kind: "lock-claimed"; readonly request: number; readonly claim: Claim }
   | { readonly kind: "lock-left"; readonly leaving: Leaving }
   /** A voter's wall clock, in response to `ask-clock`. A failed call produces no input. */
-  | { readonly kind: "clock-answer"; readonly ask: number; readonly node: NodeId; readonly wallMs: number }
+  | {
+      readonly kind: "clock-answer";
+      readonly request: number;
+      readonly node: NodeId;
+      readonly wallMs: number;
+    }
   /** Sent whenever the membership changes. */
   | ({ readonly kind: "members" } & Members)
   /** Whether a learner's log is close enough to the leader's to promote it. Sent when this changes. */
@@ -318,10 +323,10 @@ export type CohortEffect =
       readonly cohort: CohortRef;
     }
   /** The leader of a job asks each voter, including itself, for the time. */
-  | { readonly kind: "ask-clock"; readonly to: NodeId; readonly ask: number }
-  | { readonly kind: "lock-answered"; readonly ask: number; readonly answer: ClaimResponse }
+  | { readonly kind: "ask-clock"; readonly to: NodeId; readonly request: number }
+  | { readonly kind: "lock-answered"; readonly request: number; readonly response: ClaimResponse }
   /** These promises may run for one lease period, counted from when their node sent the request. */
-  | { readonly kind: "leases-granted"; readonly ask: number; readonly promises: readonly PromiseId[] }
+  | { readonly kind: "leases-granted"; readonly request: number; readonly promises: readonly PromiseId[] }
   | {
       readonly kind: "reply";
       readonly requestId: string;

@@ -355,8 +355,8 @@ test("C11: a restarted voter that suspects the leader and keeps campaigning stil
   const request = { from: "c", to: "b", lastIndex: 9, lastTerm: 9, reason: "timeout" } as const;
   const message = { kind: "pre-vote", term: 10, ...request } as const;
   const effects = machine.step({ kind: "message", from: "c", message }, startedMs);
-  const answers = effects.flatMap((effect) => (effect.kind === "send" ? effect.messages : []));
-  expect(answers).toMatchObject([{ kind: "pre-vote-response", rejected: false }]);
+  const responses = effects.flatMap((effect) => (effect.kind === "send" ? effect.messages : []));
+  expect(responses).toMatchObject([{ kind: "pre-vote-response", rejected: false }]);
 });
 
 test("invalid messages emit events and change no state", () => {

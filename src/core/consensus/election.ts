@@ -34,8 +34,8 @@ export function campaign(raft: RaftState, reason: CampaignReason): void {
  */
 export function leadBootstrapTerm(raft: RaftState): void {
   const { snapshot, lastIndex } = raft.log;
-  const isAsFounded = raft.term === snapshot.term && lastIndex === snapshot.index;
-  if (raft.role !== "follower" || raft.leader !== undefined || !isAsFounded || raft.vote !== raft.id) {
+  const isAsBootstrapped = raft.term === snapshot.term && lastIndex === snapshot.index;
+  if (raft.role !== "follower" || raft.leader !== undefined || !isAsBootstrapped || raft.vote !== raft.id) {
     campaign(raft, "timeout");
     return;
   }

@@ -145,8 +145,8 @@ export class RaftState {
    * leader was heard from recently, or if this member has only just restarted.
    */
   get isLeaseHeld(): boolean {
-    const isLed = this.leader !== undefined && this.electionElapsed < this.options.electionTicks;
-    return this.options.checkQuorum && (isLed || this.awakeningTicks > 0);
+    const hasLeader = this.leader !== undefined && this.electionElapsed < this.options.electionTicks;
+    return this.options.checkQuorum && (hasLeader || this.awakeningTicks > 0);
   }
 
   send(message: Message): void {

@@ -15,14 +15,14 @@ function stored(
   term = Math.max(1, ...entryTerms),
   voters = ["a", "b", "c"],
 ): StoredState {
-  const founded = bootstrapState(voters, new Uint8Array(0));
+  const created = bootstrapState(voters, new Uint8Array(0));
   const entries = entryTerms.map((one, i): Entry => ({
     kind: "normal",
     term: one,
     index: i + 2,
     data: new Uint8Array(1),
   }));
-  return { ...founded, hardState: { term, vote: undefined, commit: 1 }, entries };
+  return { ...created, hardState: { term, vote: undefined, commit: 1 }, entries };
 }
 
 function member(
@@ -163,11 +163,11 @@ test("5.2: a follower that times out starts an election: it increments the term,
 });
 
 test("5.2: a majority of votes makes a leader, a majority of refusals or a tie does not", () => {
-  const outcome = (answers: readonly (readonly [MemberId, boolean])[]): string => {
+  const outcome = (responses: readonly (readonly [MemberId, boolean])[]): string => {
     const node = member("a", stored([], 1, ["a", "b", "c", "d", "e"]));
     node.campaign("timeout");
     settle(node);
-    for (const [from, granted] of answers) {
+    for (const [from, granted] of responses) {
       node.step({
         kind: "vote-response",
         from,
@@ -212,10 +212,10 @@ test("5.2: a server votes for at most one candidate per term, first come first s
   const node = member("a", stored([]));
   node.step(vote("b", 2, 1, 1));
   node.step(vote("c", 2, 1, 1));
-  const answers = settle(node).flatMap((one) =>
+  const responses = settle(node).flatMap((one) =>
     one.kind === "vote-response" ? [[one.to, one.rejected]] : [],
   );
-  expect(answers).toEqual([
+  expect(responses).toEqual([
     ["b", false],
     ["c", true],
   ]);
@@ -276,8 +276,8 @@ test("5.3: a follower rejects entries that do not extend its log", () => {
   const node = member("a", stored([1, 2]));
   node.step(append(3, [3, 3], [3]));
   node.step(append(3, [5, 3], [3]));
-  const answers = settle(node).filter((message) => message.kind === "append-response");
-  expect(answers.map(({ rejected, index }) => [rejected, index])).toEqual([
+  const responses = settle(node).filter((message) => message.kind === "append-response");
+  expect(responses.map(({ rejected, index }) => [rejected, index])).toEqual([
     [true, 3],
     [true, 5],
   ]);

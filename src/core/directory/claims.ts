@@ -30,8 +30,8 @@ interface PendingClaim {
   readonly record: DirectoryRecord;
   readonly waitingFor: Set<NodeId>;
   /** Number of directory nodes queried, including this node if it is one. */
-  readonly askedOf: number;
-  readonly answers: ClaimResponse[];
+  readonly queriedCount: number;
+  readonly responses: ClaimResponse[];
   endsAt: Instant;
 }
 
@@ -87,15 +87,20 @@ export class Claims {
     own: ClaimResponse | undefined,
     now: Instant,
   ): void {
-    const answers = own === undefined ? [] : [own];
-    const askedOf = pending.waitingFor.size + answers.length;
-    this.#pending.set(sequence, { ...pending, askedOf, answers, endsAt: now + this.#waitMs + this.leewayMs });
+    const responses = own === undefined ? [] : [own];
+    const queriedCount = pending.waitingFor.size + responses.length;
+    this.#pending.set(sequence, {
+      ...pending,
+      queriedCount,
+      responses,
+      endsAt: now + this.#waitMs + this.leewayMs,
+    });
   }
 
-  recordResponse(sequence: number, from: NodeId, answer: ClaimResponse): void {
+  recordResponse(sequence: number, from: NodeId, response: ClaimResponse): void {
     const pending = this.#pending.get(sequence);
-    if (pending === undefined || refText(answer.record) !== refText(pending.record)) return;
-    if (pending.waitingFor.delete(from)) pending.answers.push(answer);
+    if (pending === undefined || refText(response.record) !== refText(pending.record)) return;
+    if (pending.waitingFor.delete(from)) pending.responses.push(response);
   }
 
   dropAbsentNodes(isPresent: (id: NodeId) => boolean): void {
@@ -117,16 +122,16 @@ export class Claims {
   ): readonly ClaimOutcome[] {
     const done: ClaimOutcome[] = [];
     for (const [sequence, pending] of this.#pending) {
-      const { requestId, record: own, waitingFor, askedOf, answers } = pending;
+      const { requestId, record: own, waitingFor, queriedCount, responses } = pending;
       if (waitingFor.size > 0 && now > pending.endsAt + lateMs)
         pending.endsAt = now + this.#waitMs + this.leewayMs;
       if (waitingFor.size > 0 && now < pending.endsAt) continue;
       this.#pending.delete(sequence);
       const held = heldOf(own);
       const news = held !== undefined && isTaken(own, held) ? [{ record: held, isPublished: true }] : [];
-      const record = pickWinner([...answers, ...news]) ?? own;
-      const agreed = answers.filter((answer) => isSameCreation(answer.record, record)).length;
-      done.push({ requestId, record, isCertain: agreed === askedOf });
+      const record = pickWinner([...responses, ...news]) ?? own;
+      const agreed = responses.filter((response) => isSameCreation(response.record, record)).length;
+      done.push({ requestId, record, isCertain: agreed === queriedCount });
     }
     return done;
   }
@@ -154,10 +159,10 @@ function isTaken(record: DirectoryRecord, held: DirectoryRecord): boolean {
  * the merge winner does. Otherwise the claim that arrived first at the most directory nodes wins, with ties
  * broken by merge order.
  */
-function pickWinner(answers: readonly ClaimResponse[]): DirectoryRecord | undefined {
-  const published = answers.filter(({ isPublished }) => isPublished).map(({ record }) => record);
+function pickWinner(responses: readonly ClaimResponse[]): DirectoryRecord | undefined {
+  const published = responses.filter(({ isPublished }) => isPublished).map(({ record }) => record);
   if (published.length > 0) return published.toSorted(winnerFirst)[0];
-  const candidates = answers.map(({ record }) => record);
+  const candidates = responses.map(({ record }) => record);
   const votes = (one: DirectoryRecord): number =>
     candidates.filter((other) => isSameCreation(other, one)).length;
   return candidates.toSorted((a, b) => votes(b) - votes(a) || winnerFirst(a, b))[0];

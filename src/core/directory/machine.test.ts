@@ -18,7 +18,7 @@ const charter: Charter = {
 const ref = { kind: "charter", key: charter.deployment } as const;
 
 /** Returns a machine without records that requested a deployment's record from another node at time 0. */
-function asking() {
+function pending() {
   const machine = new DirectoryMachine({ id: "n1", rng: createRng(1) }, directoryDefaults);
   const step = (input: DirectoryInput, now: number): readonly DirectoryEffect[] => machine.step(input, now);
   step({ kind: "start", records: [] }, 0);
@@ -38,20 +38,20 @@ function asking() {
 }
 
 test("a get completes at its timeout when a node does not respond", () => {
-  const { replies } = asking();
+  const { replies } = pending();
   expect(replies({ kind: "timeout" }, directoryDefaults.getTimeoutMs)).toEqual([
-    { kind: "reply", requestId: 7, record: undefined, isWhole: false, heard: ["n1"] },
+    { kind: "reply", requestId: 7, record: undefined, isComplete: false, respondents: ["n1"] },
   ]);
 });
 
 test("a response that arrived during a process pause counts, even if the timer fires first", () => {
-  const { replies, answer } = asking();
+  const { replies, answer } = pending();
   expect(replies({ kind: "timeout" }, 60_000)).toEqual([]);
   expect(replies(answer, 60_001)).toMatchObject([{ requestId: 7, record: { entries: [charter] } }]);
 });
 
 test("after a pause, a get waits only one more timeout", () => {
-  const { replies } = asking();
+  const { replies } = pending();
   replies({ kind: "timeout" }, 60_000);
   expect(replies({ kind: "timeout" }, 60_000 + directoryDefaults.getTimeoutMs)).toHaveLength(1);
 });

@@ -51,7 +51,7 @@ interface Get {
   readonly ref: RecordRef;
   readonly waitingFor: Set<NodeId>;
   /** The response of each directory node. */
-  readonly answers: Map<NodeId, Copy | undefined>;
+  readonly responses: Map<NodeId, Copy | undefined>;
   endsAt: Instant;
 }
 
@@ -176,7 +176,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     const sequence = this.#replicator.nextSequence();
     const waitingFor = this.#otherDirectoryNodes(ref.key);
     const endsAt = now + this.#options.getTimeoutMs + this.#leewayMs;
-    this.#gets.set(sequence, { requestId, ref, waitingFor, answers: new Map(), endsAt });
+    this.#gets.set(sequence, { requestId, ref, waitingFor, responses: new Map(), endsAt });
     for (const to of waitingFor) this.#outbox.send(to, { kind: "fetch", sequence, ref });
   }
 
@@ -188,8 +188,8 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
         return this.#stored(from, message, now);
       case "claim": {
         const { sequence, record } = message;
-        const answer = this.#claims.admit(record, this.held(record), now);
-        return this.#outbox.send(from, { kind: "claimed", sequence, ...answer });
+        const response = this.#claims.admit(record, this.held(record), now);
+        return this.#outbox.send(from, { kind: "claimed", sequence, ...response });
       }
       case "claimed":
         return this.#claims.recordResponse(message.sequence, from, message);
@@ -248,7 +248,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
         : isOther
           ? "the response has a different record than requested"
           : validateRecord(copy.record);
-    if (fault === undefined) get.answers.set(from, copy);
+    if (fault === undefined) get.responses.set(from, copy);
     else this.#outbox.event({ kind: "message-rejected", from, reason: fault });
   }
 
@@ -274,7 +274,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   }
 
   #finishGet(get: Get, now: Instant): void {
-    const copies = [...get.answers.values()].filter((copy) => copy !== undefined);
+    const copies = [...get.responses.values()].filter((copy) => copy !== undefined);
     const held = this.#replicator.get(get.ref);
     if (held !== undefined) copies.push(this.#replicator.copyOf(held, now));
     let newest: DirectoryRecord | undefined;
@@ -286,15 +286,15 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       }
       this.#repair(get, newest, copies);
     }
-    const isWhole = get.waitingFor.size === 0;
-    const heard = [this.#id, ...get.answers.keys()];
-    this.#outbox.push({ kind: "reply", requestId: get.requestId, record: newest, isWhole, heard });
+    const isComplete = get.waitingFor.size === 0;
+    const respondents = [this.#id, ...get.responses.keys()];
+    this.#outbox.push({ kind: "reply", requestId: get.requestId, record: newest, isComplete, respondents });
   }
 
   /** Read repair: sends all copies found to the directory nodes that returned a stale copy or none. */
   #repair(get: Get, newest: DirectoryRecord, copies: readonly Copy[]): void {
     const hash = recordHash(newest);
-    for (const [id, copy] of get.answers) {
+    for (const [id, copy] of get.responses) {
       if (copy !== undefined && recordHash(copy.record) === hash) continue;
       this.#outbox.send(id, { kind: "store", sequence: this.#replicator.nextSequence(), copies });
     }

@@ -106,15 +106,15 @@ export type DirectoryEffect =
   | { readonly kind: "put-refused"; readonly requestId: number; readonly reason: string }
   | ({ readonly kind: "claim-done" } & ClaimOutcome)
   /**
-   * The merged copies of the directory nodes that responded in time. `isWhole` is true if all of them did.
+   * The merged copies of the directory nodes that responded in time. `isComplete` is true if all of them did.
    */
   | {
       readonly kind: "reply";
       readonly requestId: number;
       readonly record: DirectoryRecord | undefined;
-      readonly isWhole: boolean;
+      readonly isComplete: boolean;
       /** The nodes that responded, plus this node. */
-      readonly heard: readonly NodeId[];
+      readonly respondents: readonly NodeId[];
     }
   | { readonly kind: "event"; readonly event: DirectoryEvent };
 
@@ -130,7 +130,7 @@ export type DirectoryEvent =
 /** All times are milliseconds. */
 export interface DirectoryOptions {
   /** Replication factor: the number of live nodes that store each record. */
-  readonly guardians: number;
+  readonly directoryNodes: number;
   /** Timeout after which a get returns the responses received so far. */
   readonly getTimeoutMs: number;
   /**
@@ -151,7 +151,7 @@ export interface DirectoryOptions {
 }
 
 export const directoryDefaults: DirectoryOptions = {
-  guardians: 5,
+  directoryNodes: 5,
   getTimeoutMs: 300,
   claimMs: 5_000,
   putTimeoutMs: 500,

@@ -27,7 +27,7 @@ export interface StoredRecord {
   readonly goneSince: Map<string, Instant>;
   /** Tombstones created before this time were evicted early, and are not accepted again. */
   forgottenUntil: Instant;
-  guardians: readonly NodeId[];
+  directoryNodes: readonly NodeId[];
   /** Nodes that confirmed having an identical copy. */
   readonly confirmed: Set<NodeId>;
 }
@@ -95,7 +95,7 @@ export class RecordStore {
         hash: undefined,
         goneSince: new Map(),
         forgottenUntil: -Infinity,
-        guardians: this.#directoryNodesOf(incoming.key),
+        directoryNodes: this.#directoryNodesOf(incoming.key),
         confirmed: new Set(),
       };
       updateTombstoneAges(fresh, undefined, copy, now);
@@ -208,7 +208,7 @@ function updateTombstoneAges(
   copy: Copy,
   now: Instant,
 ): void {
-  const heard = new Map(copy.gone.map(({ name, forMs }) => [name, now - forMs]));
+  const reportedSince = new Map(copy.gone.map(({ name, forMs }) => [name, now - forMs]));
   const texts = tombstoneTexts(overlap(record, copy.record));
   const ofCopy = tombstoneTexts(copy.record);
   const ofBefore = before === undefined ? undefined : tombstoneTexts(overlap(before, copy.record));
@@ -218,7 +218,7 @@ function updateTombstoneAges(
       goneSince.delete(name);
       continue;
     }
-    const there = ofCopy.get(name) === text ? heard.get(name) : undefined;
+    const there = ofCopy.get(name) === text ? reportedSince.get(name) : undefined;
     const here = ofBefore?.get(name) === text ? goneSince.get(name) : undefined;
     goneSince.set(name, Math.min(now, there ?? now, here ?? now));
   }

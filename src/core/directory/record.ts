@@ -150,7 +150,7 @@ export function creationOf<K extends RecordKind>({
   entries,
 }: DirectoryRecord<K>): Creation | undefined {
   const [entry] = entries;
-  return entry && kinds[kind].founding?.(entry);
+  return entry && kinds[kind].creation?.(entry);
 }
 
 export function hasTombstones<K extends RecordKind>({ kind, entries }: DirectoryRecord<K>): boolean {

@@ -65,7 +65,7 @@ export class Replicator {
   }
 
   directoryNodesOf(key: string): readonly NodeId[] {
-    return nearestIds(key, this.#live, this.#options.guardians);
+    return nearestIds(key, this.#live, this.#options.directoryNodes);
   }
 
   get(ref: RecordRef): StoredRecord | undefined {
@@ -99,7 +99,7 @@ export class Replicator {
     if (this.#live.join() !== before.join()) this.#resetBackoff(now);
     const present = new Set(this.#live);
     for (const held of this.#store.all()) {
-      held.guardians = this.directoryNodesOf(held.record.key);
+      held.directoryNodes = this.directoryNodesOf(held.record.key);
       for (const id of held.confirmed) if (!present.has(id)) held.confirmed.delete(id);
       this.#review(held);
     }
@@ -178,7 +178,8 @@ export class Replicator {
       for (const held of this.#store.all()) {
         const text = refText(held.record);
         if (copies.length >= this.#options.batch) break;
-        if (text <= after || text > through || named.has(text) || !held.guardians.includes(from)) continue;
+        if (text <= after || text > through || named.has(text) || !held.directoryNodes.includes(from))
+          continue;
         copies.push(this.copyOf(held, now));
       }
     }
@@ -222,12 +223,12 @@ export class Replicator {
    */
   #review(held: StoredRecord): void {
     const ref = refOf(held.record);
-    if (held.guardians.some((id) => id !== this.#parts.id && !held.confirmed.has(id))) {
+    if (held.directoryNodes.some((id) => id !== this.#parts.id && !held.confirmed.has(id))) {
       this.#unsettled.set(refText(ref), ref);
       return;
     }
     this.#unsettled.delete(refText(ref));
-    if (!held.guardians.includes(this.#parts.id)) this.#drop(held.record, "handed-over");
+    if (!held.directoryNodes.includes(this.#parts.id)) this.#drop(held.record, "handed-over");
   }
 
   #retryUnconfirmed(now: Instant): void {
@@ -236,7 +237,7 @@ export class Replicator {
     for (const ref of this.#unsettled.values()) {
       const held = this.#store.get(ref);
       if (held === undefined) continue;
-      for (const id of held.guardians) {
+      for (const id of held.directoryNodes) {
         if (id === this.#parts.id || held.confirmed.has(id)) continue;
         const page = pages.get(id) ?? [];
         pages.set(id, page);
@@ -253,14 +254,14 @@ export class Replicator {
    */
   #compareWithNeighbour(): void {
     const { id, rng, outbox } = this.#parts;
-    const others = nearestIds(id, this.#live, this.#options.guardians * 2).filter((other) => other !== id);
+    const others = nearestIds(id, this.#live, this.#options.directoryNodes * 2).filter(
+      (other) => other !== id,
+    );
     const peer = others[rng.int(Math.max(1, others.length))];
     if (peer === undefined) return;
     const after = this.#compareAfter;
     const rest = Array.from(this.#store.all())
-      .filter(
-        ({ record, guardians: directoryNodes }) => directoryNodes.includes(peer) && refText(record) > after,
-      )
+      .filter(({ record, directoryNodes }) => directoryNodes.includes(peer) && refText(record) > after)
       .sort((a, b) => (refText(a.record) < refText(b.record) ? -1 : 1));
     const page = rest.slice(0, this.#options.batch);
     const last = page.at(-1);

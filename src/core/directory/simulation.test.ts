@@ -267,16 +267,16 @@ describe("puts and gets", () => {
         world.at(world.rng.next() * 12, () => {
           const record = charter(key, 1, { founder: node.id });
           const requestId = world.claim(node, record);
-          const answer = (): void => {
+          const response = (): void => {
             const reply = node.log.find(
               (effect) => effect.kind === "claim-done" && effect.requestId === requestId,
             );
-            if (reply === undefined) return world.at(0.1, answer);
+            if (reply === undefined) return world.at(0.1, response);
             if (reply.kind !== "claim-done" || founderOf(reply.record) !== node.id) return;
             published.push(record);
             world.feed(node, { kind: "put", requestId: 1_000_000, record });
           };
-          answer();
+          response();
         });
       world.run(3_000);
       expect(published.length).toBe(1);

@@ -9,7 +9,7 @@ import type { LiveNode } from "./protocol.ts";
 
 interface Steward {
   readonly deployments: Set<DeploymentId>;
-  heardAt: Instant;
+  receivedAt: Instant;
   /** Time since which the node is suspect. Undefined while it responds to probes. */
   suspectAt: Instant | undefined;
 }
@@ -34,7 +34,7 @@ export class StewardLeases {
   /** Renews a leader's lease on its heartbeat. */
   renew(node: NodeId, now: Instant): void {
     const steward = this.#all.get(node);
-    if (steward !== undefined) steward.heardAt = now;
+    if (steward !== undefined) steward.receivedAt = now;
   }
 
   deploymentsOf(node: NodeId): readonly DeploymentId[] {
@@ -45,7 +45,7 @@ export class StewardLeases {
     let steward = this.#all.get(node);
     if (steward === undefined) {
       const suspectAt = this.#live.get(node)?.isSuspect === true ? now : undefined;
-      this.#all.set(node, (steward = { deployments: new Set(), heardAt: now, suspectAt }));
+      this.#all.set(node, (steward = { deployments: new Set(), receivedAt: now, suspectAt }));
     }
     steward.deployments.add(deployment);
   }
@@ -75,9 +75,9 @@ export class StewardLeases {
       .map(([node]) => node);
   }
 
-  #expiryOf(node: NodeId, { heardAt, suspectAt }: Steward): Instant {
+  #expiryOf(node: NodeId, { receivedAt, suspectAt }: Steward): Instant {
     if (node === this.#self) return Infinity;
     const { leaseMs, suspectMs } = this.#options;
-    return Math.min(heardAt + leaseMs, suspectAt === undefined ? Infinity : suspectAt + suspectMs);
+    return Math.min(receivedAt + leaseMs, suspectAt === undefined ? Infinity : suspectAt + suspectMs);
   }
 }

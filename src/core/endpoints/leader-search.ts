@@ -16,7 +16,7 @@ interface Search {
    * Nodes already queried in this round. Prevents a loop between two nodes that name each other as the
    * leader.
    */
-  readonly asked: Set<NodeId>;
+  readonly queried: Set<NodeId>;
   dueAt: Instant;
   /** Backoff before the next round. */
   delayMs: number;
@@ -79,7 +79,7 @@ export class LeaderSearches {
   ): void {
     const search = this.#all.get(deployment) ?? this.#open(now);
     this.#all.set(deployment, search);
-    if (search.asked.has(hint.node) && !hint.isItsOwn) return;
+    if (search.queried.has(hint.node) && !hint.isItsOwn) return;
     search.group = hint.group;
     search.queue = [hint.node, ...search.queue.filter((node) => node !== hint.node)];
     search.dueAt = now;
@@ -88,7 +88,7 @@ export class LeaderSearches {
   /** Moves on to the next node, because the queried node does not know the leader. */
   tryNext(deployment: DeploymentId, from: NodeId, now: Instant): void {
     const search = this.#all.get(deployment);
-    if (search?.asked.has(from) === true && search.queue.length > 0) search.dueAt = now;
+    if (search?.queried.has(from) === true && search.queue.length > 0) search.dueAt = now;
   }
 
   /** Starts the grace period for a listing that is known to be outdated. */
@@ -106,7 +106,7 @@ export class LeaderSearches {
     const search = this.#all.get(deployment);
     if (search === undefined) return;
     search.isLookupPending = false;
-    search.asked.clear();
+    search.queried.clear();
     search.group = charter?.group;
     const voters = charter?.voters ?? [];
     const first = voters.length === 0 ? 0 : this.#rng.int(voters.length);
@@ -125,8 +125,8 @@ export class LeaderSearches {
       const [node, ...rest] = search.queue.filter(isLive);
       search.queue = rest;
       if (node !== undefined && search.group !== undefined) {
-        search.asked.add(node);
-        search.dueAt = now + this.#options.askMs;
+        search.queried.add(node);
+        search.dueAt = now + this.#options.queryTimeoutMs;
         steps.push({ kind: "ask", deployment, group: search.group, node });
       } else if (search.nextLookupAt > now) search.dueAt = search.nextLookupAt;
       else {
@@ -140,9 +140,9 @@ export class LeaderSearches {
   }
 
   #open(dueAt: Instant): Search {
-    const delayMs = this.#options.askMs;
+    const delayMs = this.#options.queryTimeoutMs;
     return {
-      ...{ group: undefined, queue: [], asked: new Set(), dueAt, delayMs },
+      ...{ group: undefined, queue: [], queried: new Set(), dueAt, delayMs },
       ...{ isLookupPending: false, nextLookupAt: -Infinity, staleAt: Infinity },
     };
   }

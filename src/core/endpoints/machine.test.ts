@@ -55,9 +55,12 @@ test("a node that got the first listing from a voter receives later changes from
   feed({ kind: "members", nodes: [{ id: self, isSuspect: false }] });
   feed({ kind: "follow", deployment });
   expect(machine.current(deployment)).toMatchObject({ isFresh: false, endpoints: { index: 1 } });
-  feed({ kind: "leading", listings: [{ ...listingAt(1, []), isFounded: true }] });
+  feed({ kind: "leading", listings: [{ ...listingAt(1, []), isNewlyCreated: true }] });
   pass(1_000);
-  feed({ kind: "leading", listings: [{ ...listingAt(7, [{ replica: 0, node: self }]), isFounded: true }] });
+  feed({
+    kind: "leading",
+    listings: [{ ...listingAt(7, [{ replica: 0, node: self }]), isNewlyCreated: true }],
+  });
   pass(60_000);
   expect(machine.current(deployment)).toMatchObject({ isFresh: true, endpoints: { index: 7 } });
 });
@@ -65,19 +68,19 @@ test("a node that got the first listing from a voter receives later changes from
 test("a recovered cohort's endpoints are removed when the directory reports a deletion that the recovery missed", () => {
   const machine = new EndpointsMachine({ self, rng: createRng(1) }, endpointsDefaults);
   const other = "b".repeat(32);
-  const anew = `${deployment}.2.00000000`;
+  const recovered = `${deployment}.2.00000000`;
   const listing = listingAt(9, [{ replica: 0, node: other }]);
   const piece = fullUpdateOf({
     ...{ founder: other, first: { group, epoch: 1, founder: self }, isOver: false },
-    endpoints: { ...listing.endpoints, group: anew, epoch: 2 },
+    endpoints: { ...listing.endpoints, group: recovered, epoch: 2 },
   });
-  let known: Charter = { ...charter, group: anew, epoch: 2, founder: other, voters: [other] };
+  let known: Charter = { ...charter, group: recovered, epoch: 2, founder: other, voters: [other] };
   let now = 0;
   const feed = (input: EndpointsInput): void => {
     for (const effect of machine.step(input, now)) {
       if (effect.kind === "find") feed({ kind: "found", deployment, charter: known });
       else if (effect.kind === "send" && effect.message.kind === "ask" && !known.deleted)
-        feed({ kind: "message", from: other, message: { kind: "hearsay", group: anew, piece } });
+        feed({ kind: "message", from: other, message: { kind: "hearsay", group: recovered, piece } });
     }
   };
   feed({
@@ -85,7 +88,7 @@ test("a recovered cohort's endpoints are removed when the directory reports a de
     nodes: [self, other].map((id) => ({ id, isSuspect: false })),
   });
   feed({ kind: "follow", deployment });
-  expect(machine.current(deployment)?.endpoints).toMatchObject({ group: anew, index: 9 });
+  expect(machine.current(deployment)?.endpoints).toMatchObject({ group: recovered, index: 9 });
   known = { ...charter, deleted: true, version: 2 };
   for (let next = machine.deadline(); next !== undefined && next <= 60_000; next = machine.deadline()) {
     now = Math.max(now, next);

@@ -57,8 +57,8 @@ export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect
   }
 
   step(input: EndpointsInput, now: Instant): readonly EndpointsEffect[] {
-    const answers = this.#handle(input, now);
-    return [...answers, ...this.#publisher.advance(now), ...this.#follower.advance(now)];
+    const effects = this.#handle(input, now);
+    return [...effects, ...this.#publisher.advance(now), ...this.#follower.advance(now)];
   }
 
   #handle(input: EndpointsInput, now: Instant): readonly EndpointsEffect[] {
@@ -73,7 +73,7 @@ export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect
         this.#publisher.leading(input, now);
         return [];
       case "led":
-        return this.#publisher.led(input);
+        return this.#publisher.handleLeaderChange(input);
       case "follow":
         this.#follower.follow(input.deployment, now);
         return [];

@@ -21,7 +21,7 @@ export interface EndpointsOptions {
   /** Time that a subscriber waits for a new leader to announce itself before searching for it. */
   readonly patienceMs: number;
   /** Timeout for one node's response during a search. The next node is queried after it. */
-  readonly askMs: number;
+  readonly queryTimeoutMs: number;
   /** Maximum backoff between failed searches. */
   readonly searchMaxMs: number;
 }
@@ -36,6 +36,6 @@ export const endpointsDefaults: EndpointsOptions = {
   suspectMs: 2_000,
   lagMs: 1_000,
   patienceMs: 1_500,
-  askMs: 250,
+  queryTimeoutMs: 250,
   searchMaxMs: 10_000,
 };

@@ -81,12 +81,12 @@ export type EndpointsInput =
   | { readonly kind: "members"; readonly nodes: readonly LiveNode[] }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: EndpointsMessage }
   /**
-   * Cohorts that this node leads, passed whenever their state changes. `isFounded` means that this node is
+   * Cohorts that this node leads, passed whenever their state changes. `isNewlyCreated` means that this node is
    * the cohort's first leader, so no node is subscribed to an earlier one.
    */
   | {
       readonly kind: "leading";
-      readonly listings: readonly (Listing & { readonly isFounded: boolean })[];
+      readonly listings: readonly (Listing & { readonly isNewlyCreated: boolean })[];
     }
   /** This node has stopped leading the group. `steward` is the new leader, if the local member knows it. */
   | { readonly kind: "led"; readonly group: GroupId; readonly steward?: NodeId }

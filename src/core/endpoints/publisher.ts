@@ -18,7 +18,7 @@ import {
 import { AckWaits } from "./ack-waits.ts";
 
 /** One cohort that this node leads. */
-interface LedCohort {
+interface PublishedCohort {
   readonly ledger: EndpointChangeLog;
   /** All subscribers, each with the last index that it acked (0 if none). */
   readonly followers: Map<NodeId, number>;
@@ -36,7 +36,7 @@ const replicasPerMessage = 5_000;
 export class Publisher {
   readonly #self: NodeId;
   readonly #options: EndpointsOptions;
-  readonly #leads = new Map<GroupId, LedCohort>();
+  readonly #leads = new Map<GroupId, PublishedCohort>();
   readonly #retransmits: RetransmitQueue;
   readonly #ackWaits: AckWaits;
   #nodes: ReadonlySet<NodeId> = new Set();
@@ -77,10 +77,10 @@ export class Publisher {
   }
 
   leading({ listings }: Input<"leading">, now: Instant): void {
-    for (const { isFounded, ...listing } of listings) {
+    for (const { isNewlyCreated, ...listing } of listings) {
       const { group } = listing.endpoints;
       const lead = this.#leads.get(group);
-      if (lead === undefined) this.#begin(new EndpointChangeLog(listing), isFounded, now);
+      if (lead === undefined) this.#begin(new EndpointChangeLog(listing), isNewlyCreated, now);
       else if (lead.ledger.update(listing)) {
         for (const node of lead.followers.keys()) this.#retransmits.add(node, group);
         this.#subscribeAll(group, lead);
@@ -88,12 +88,12 @@ export class Publisher {
     }
   }
 
-  #begin(ledger: EndpointChangeLog, isFounded: boolean, now: Instant): void {
+  #begin(ledger: EndpointChangeLog, isNewlyCreated: boolean, now: Instant): void {
     const { group } = ledger.listing.endpoints;
-    const lead: LedCohort = { ledger, followers: new Map(), asked: new Set() };
+    const lead: PublishedCohort = { ledger, followers: new Map(), asked: new Set() };
     this.#leads.set(group, lead);
     // The previous leader's subscribers need time to resubscribe.
-    if (!isFounded) this.#ackWaits.begin(group, now + this.#options.succeedMs);
+    if (!isNewlyCreated) this.#ackWaits.begin(group, now + this.#options.succeedMs);
     if (isPublic(lead)) this.#subscribeAll(group, lead);
     else {
       this.#unannounced.add(group);
@@ -101,7 +101,7 @@ export class Publisher {
     }
   }
 
-  led({ group, steward }: Input<"led">): readonly EndpointsEffect[] {
+  handleLeaderChange({ group, steward }: Input<"led">): readonly EndpointsEffect[] {
     const lead = this.#leads.get(group);
     if (lead === undefined) return [];
     this.#leads.delete(group);
@@ -252,18 +252,18 @@ export class Publisher {
     return lead === undefined ? [] : [lead.ledger.since(index)];
   }
 
-  #subscribeAll(group: GroupId, lead: LedCohort): void {
+  #subscribeAll(group: GroupId, lead: PublishedCohort): void {
     if (isPublic(lead)) for (const node of this.#nodes) this.#subscribe(node, group, lead);
   }
 
   /** Subscribes a node implicitly, without a request from it. */
-  #subscribe(node: NodeId, group: GroupId, { followers }: LedCohort): void {
+  #subscribe(node: NodeId, group: GroupId, { followers }: PublishedCohort): void {
     if (followers.has(node)) return;
     followers.set(node, 0);
     this.#retransmits.add(node, group);
   }
 
-  #drop(node: NodeId, group: GroupId, { followers }: LedCohort): void {
+  #drop(node: NodeId, group: GroupId, { followers }: PublishedCohort): void {
     followers.delete(node);
     this.#retransmits.acknowledged(node, group);
   }
@@ -278,7 +278,7 @@ export class Publisher {
 }
 
 /** Returns true if every node follows the cohort. */
-function isPublic({ ledger: { listing } }: LedCohort): boolean {
+function isPublic({ ledger: { listing } }: PublishedCohort): boolean {
   return !listing.isOver && isFollowedByAllNodes(listing.endpoints);
 }
 

@@ -87,22 +87,22 @@ export class Subscriber {
   }
 
   receiveUpdate(from: NodeId, pieces: readonly ListingUpdate[], now: Instant): void {
-    const answer: Replies = { took: [], ask: [], leave: [] };
-    for (const piece of pieces) this.#applyUpdate(from, piece, answer, now);
-    this.#reply(from, answer);
+    const replies: Replies = { took: [], ask: [], leave: [] };
+    for (const piece of pieces) this.#applyUpdate(from, piece, replies, now);
+    this.#reply(from, replies);
   }
 
-  #applyUpdate(from: NodeId, piece: ListingUpdate, answer: Replies, now: Instant): void {
+  #applyUpdate(from: NodeId, piece: ListingUpdate, replies: Replies, now: Instant): void {
     const { deployment, group, index } = piece.about;
     const watch = this.#watches.get(deployment) ?? this.#open(deployment);
     const before = watch.listing;
     const reading = mergeUpdate(before, piece);
-    if (reading.kind === "loser") answer.leave.push(group);
-    else if (reading.kind === "gap") answer.ask.push(this.#appliedVersion({ group, index: reading.index }));
+    if (reading.kind === "loser") replies.leave.push(group);
+    else if (reading.kind === "gap") replies.ask.push(this.#appliedVersion({ group, index: reading.index }));
     else if (reading.kind === "same") {
       watch.listing = reading.listing;
       const debt = this.#pendingAcks.get(group);
-      if (debt === undefined) answer.took.push({ group, index });
+      if (debt === undefined) replies.took.push({ group, index });
       else this.#pendingAcks.set(group, { ...debt, to: from });
       if (!piece.isOver) this.#confirm(watch, from, now);
     } else if (reading.kind === "newer") {
@@ -110,20 +110,20 @@ export class Subscriber {
       this.#setPublisher(watch, from, now);
       if (piece.isOver) this.#end(watch, now);
       if (isNeeded(watch) || before !== undefined) this.#changed(watch, { to: from, group, index });
-      else answer.took.push({ group, index });
+      else replies.took.push({ group, index });
       const wasForAll = before !== undefined && isFollowedByAllNodes(before.endpoints);
       // The deployment is not broadcast to all nodes any more, so this node must subscribe explicitly.
       if (watch.isWanted && wasForAll && !isFollowedByAllNodes(piece.about))
-        answer.ask.push({ group, index: 0 });
+        replies.ask.push({ group, index: 0 });
       // If this node had a listing before, the leader drops the subscription when the ack arrives, after the
       // routes are gone.
-      if (!isNeeded(watch) && before === undefined) answer.leave.push(group);
+      if (!isNeeded(watch) && before === undefined) replies.leave.push(group);
     }
     if (!isNeeded(watch)) this.#close(watch);
   }
 
   leads(from: NodeId, { versions, isAll }: Message<"leads">, now: Instant): void {
-    const answer: Replies = { took: [], ask: [], leave: [] };
+    const replies: Replies = { took: [], ask: [], leave: [] };
     const named = new Set<DeploymentId>();
     for (const { group, index } of versions) {
       const deployment = deploymentOf(group);
@@ -131,14 +131,14 @@ export class Subscriber {
       const watch = this.#watches.get(deployment);
       const has = indexOf(watch, group);
       if (watch === undefined) {
-        if (isAll) answer.ask.push({ group, index: 0 });
+        if (isAll) replies.ask.push({ group, index: 0 });
       } else if (has === index) {
-        const isTold = isAll || watch.publisher === from;
+        const isSubscribed = isAll || watch.publisher === from;
         // Announcements are broadcast. A new leader does not know a node that got this version from another
         // voter, so the node must subscribe.
-        if (!isTold) answer.ask.push(this.#versionOf(watch, group));
+        if (!isSubscribed) replies.ask.push(this.#versionOf(watch, group));
         else if (watch.listing?.isOver !== true) this.#confirm(watch, from, now);
-      } else if (has === 0 && watch.publisher !== undefined) answer.ask.push({ group, index: 0 });
+      } else if (has === 0 && watch.publisher !== undefined) replies.ask.push({ group, index: 0 });
       else if (has < index) {
         this.#searches.hint(deployment, { group, node: from, isItsOwn: true }, now);
         this.#searches.lags(deployment, now);
@@ -149,7 +149,7 @@ export class Subscriber {
       for (const deployment of this.#stewards.deploymentsOf(from))
         if (!named.has(deployment)) this.#lose(deployment, now);
     }
-    this.#reply(from, answer);
+    this.#reply(from, replies);
   }
 
   hearsay(from: NodeId, { group, piece, steward }: Message<"hearsay">, now: Instant): void {

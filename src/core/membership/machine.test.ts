@@ -132,11 +132,11 @@ describe("probing", () => {
   test("a member that acks only indirectly is routed through the relay until a direct ack arrives, however late", () => {
     const harness = new Harness();
     let lastSequence = 0;
-    const told: string[] = [];
+    const reported: string[] = [];
     const note = (effects: readonly MembershipEffect[]): void => {
       for (const effect of effects)
         if (effect.kind === "event" && /cut-off|reached/.test(effect.event.kind))
-          told.push(effect.event.kind);
+          reported.push(effect.event.kind);
     };
     const probeThroughAnna = (): void => {
       for (const { to, message } of sent(harness.pass(20))) {
@@ -151,9 +151,9 @@ describe("probing", () => {
     expect(harness.status(bert)).toBe("alive");
     expect(harness.machine.relayFor(bert)?.id).toBe(anna);
     expect(harness.machine.relayFor(anna)).toBeUndefined();
-    expect(told).toEqual(["member-cut-off"]);
+    expect(reported).toEqual(["member-cut-off"]);
     note(harness.hear(bert, { kind: "ack", sequence: lastSequence }));
-    expect(told).toEqual(["member-cut-off", "member-reached"]);
+    expect(reported).toEqual(["member-cut-off", "member-reached"]);
     expect(harness.machine.relayFor(bert)).toBeUndefined();
   });
 
@@ -322,10 +322,10 @@ test("M11: a banned member cannot be revived by gossip and is not pinged again",
     { kind: "alive", record: record(anna, 9) },
     { kind: "alive", record: record(bert, 9) },
   ]);
-  const told = { record: record(bert, 10), evidence: 0, goneForMs: 0 };
+  const reported = { record: record(bert, 10), evidence: 0, goneForMs: 0 };
   harness.step({
     kind: "push-pull-response",
-    state: { from: { id: anna, address: "a:1" }, members: [told] },
+    state: { from: { id: anna, address: "a:1" }, members: [reported] },
   });
   const effects = harness.hear(bert, { kind: "ping", target: self, sequence: 1 });
   expect([harness.status(anna), harness.status(bert)]).toEqual(["alive", "left"]);

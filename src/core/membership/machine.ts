@@ -136,8 +136,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   relayFor(id: NodeId): MemberRecord | undefined {
     const member = this.#view.get(id);
     if (member?.detour === undefined || !isCutOff(member)) return undefined;
-    const way = this.#view.get(member.detour.through)?.record;
-    return way?.status === "alive" ? way : undefined;
+    const relay = this.#view.get(member.detour.through)?.record;
+    return relay?.status === "alive" ? relay : undefined;
   }
 
   step(input: MembershipInput, now: Instant): readonly MembershipEffect[] {

@@ -306,7 +306,7 @@ export class Roster {
   }
 
   #suspect(member: Member, update: SuspectUpdate, now: Instant): void {
-    const settings = { span: this.#suspicionBounds(update.id), graceMs: this.#options.refusedGraceMs };
+    const settings = { bounds: this.#suspicionBounds(update.id), graceMs: this.#options.refusedGraceMs };
     member.suspicion = new Suspicion(settings, update, now);
     member.changedAt = now;
     this.#parts.view.setRecord(member, {

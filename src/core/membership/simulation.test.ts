@@ -8,8 +8,8 @@ const lossy: NetworkFaults = { lossShare: 0.1, duplicationShare: 0.05, delayMinM
 function settled(seed: number, count: number, faults: NetworkFaults = lan, isTraced = false): SimulatedFleet {
   const fleet = new SimulatedFleet(seed, { count, faults, isTraced });
   fleet.startAll();
-  const took = fleet.runUntil(() => fleet.hasConverged(), 20_000);
-  expect({ seed, converged: took !== undefined }).toEqual({ seed, converged: true });
+  const elapsed = fleet.runUntil(() => fleet.hasConverged(), 20_000);
+  expect({ seed, converged: elapsed !== undefined }).toEqual({ seed, converged: true });
   fleet.run(1_000 + fleet.rng.next() * 1_000);
   return fleet;
 }
@@ -83,11 +83,11 @@ describe("detection", () => {
       const fleet = settled(seed, 30);
       const victim = fleet.node(fleet.rng.int(30));
       fleet.powerOff(victim);
-      const took = fleet.runUntil(
+      const elapsed = fleet.runUntil(
         () => fleet.nodes.some((node) => node !== victim && fleet.statusAt(node, victim) === "suspect"),
         20_000,
       );
-      periods.push(defined(took, "a suspicion") / 200);
+      periods.push(defined(elapsed, "a suspicion") / 200);
     }
     const mean = periods.reduce((sum, value) => sum + value, 0) / periods.length;
     // The suspicion comes one period after its probe began. Some node probes the victim within a period with
@@ -213,9 +213,9 @@ describe("a refused probe", () => {
       const fleet = settled(seed, 3 + (seed % 4));
       const victim = fleet.node(1);
       fleet.stopAgent(victim);
-      const took = defined(untilDead(fleet, victim), "a death");
-      expect(took).toBeGreaterThan(10_000);
-      expect(took).toBeLessThan(11_500);
+      const elapsed = defined(untilDead(fleet, victim), "a death");
+      expect(elapsed).toBeGreaterThan(10_000);
+      expect(elapsed).toBeLessThan(11_500);
     }
   });
 
@@ -357,8 +357,8 @@ describe("convergence", () => {
           );
         }
       }
-      const took = fleet.runUntil(() => fleet.hasConverged(), 60_000);
-      expect({ seed, converged: took !== undefined }).toEqual({ seed, converged: true });
+      const elapsed = fleet.runUntil(() => fleet.hasConverged(), 60_000);
+      expect({ seed, converged: elapsed !== undefined }).toEqual({ seed, converged: true });
       fleet.run(5_000);
       expect({ seed, steady: fleet.hasConverged() }).toEqual({ seed, steady: true });
     }

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { Suspicion } from "./suspicion.ts";
 
-const span = { minMs: 600, maxMs: 3_600, confirmationsWanted: 3 };
-const settings = { span, graceMs: 10_000 };
+const bounds = { minMs: 600, maxMs: 3_600, confirmationsWanted: 3 };
+const settings = { bounds, graceMs: 10_000 };
 
 function suspect(evidence: number): Suspicion {
   return new Suspicion(settings, { accuser: "a", evidence }, 0);

@@ -28,28 +28,28 @@ const ACCUSERS_MAX = 16;
 export type EvidenceOutcome = "changed" | "confirmed" | "known";
 
 export class Suspicion {
-  readonly #span: SuspicionBounds;
+  readonly #bounds: SuspicionBounds;
   readonly #graceMs: number;
   readonly #since: Instant;
   readonly #accusers = new Set<NodeId>();
   #evidence: number;
-  #evidenceHeard: number;
+  #evidenceReceived: number;
   #startedAt: Instant;
   #graceEndsAt: Instant | undefined;
   /** Time this node itself was paused, during which a refutation may have waited unread. */
   #pausedMs = 0;
 
   constructor(
-    settings: { readonly span: SuspicionBounds; readonly graceMs: number },
+    settings: { readonly bounds: SuspicionBounds; readonly graceMs: number },
     first: { readonly accuser: NodeId; readonly evidence: number },
     now: Instant,
   ) {
-    this.#span = settings.span;
+    this.#bounds = settings.bounds;
     this.#graceMs = settings.graceMs;
     this.#since = now;
     this.#startedAt = now;
     this.#evidence = first.evidence;
-    this.#evidenceHeard = first.evidence;
+    this.#evidenceReceived = first.evidence;
     this.#accusers.add(first.accuser);
     if (reasonOf(first.evidence) === "refused") this.#graceEndsAt = now + settings.graceMs;
   }
@@ -73,7 +73,7 @@ export class Suspicion {
 
   /** Returns whether less than half of the minimum suspicion timeout has passed. */
   isYoung(now: Instant): boolean {
-    return now - this.#since - this.#pausedMs < this.#span.minMs / 2;
+    return now - this.#since - this.#pausedMs < this.#bounds.minMs / 2;
   }
 
   /** Returns the time at which the suspect is declared dead unless it refutes. */
@@ -81,19 +81,19 @@ export class Suspicion {
     if (this.reason === "refused" && this.#graceEndsAt !== undefined)
       return this.#graceEndsAt + this.#pausedMs;
     const confirmations = Math.max(0, this.#accusers.size - 1);
-    const ordinary = this.#startedAt + suspicionDurationMs(this.#span, confirmations);
+    const ordinary = this.#startedAt + suspicionDurationMs(this.#bounds, confirmations);
     return Math.min(ordinary, this.#graceEndsAt ?? ordinary) + this.#pausedMs;
   }
 
   /** Records the result of another member's probe. */
   recordRemote(accuser: NodeId, evidence: number, now: Instant): EvidenceOutcome {
     if (evidence === this.#evidence) {
-      this.#evidenceHeard = Math.max(this.#evidenceHeard, evidence);
+      this.#evidenceReceived = Math.max(this.#evidenceReceived, evidence);
       return this.#confirm(accuser);
     }
     if (evidence < this.#evidence) return "known";
-    const isNews = evidence > this.#evidenceHeard;
-    this.#evidenceHeard = Math.max(this.#evidenceHeard, evidence);
+    const isNews = evidence > this.#evidenceReceived;
+    this.#evidenceReceived = Math.max(this.#evidenceReceived, evidence);
     if (this.reason === "refused" && reasonOf(evidence) === "timeout") return isNews ? "confirmed" : "known";
     this.#adopt(accuser, evidence, now);
     return "changed";
@@ -101,10 +101,10 @@ export class Suspicion {
 
   /** Records the result of a local probe. */
   recordLocal(self: NodeId, reason: SuspicionReason, now: Instant): EvidenceOutcome {
-    const heard = this.#evidenceHeard;
-    const evidence = reasonOf(heard) === reason ? heard : heard + 1;
+    const previous = this.#evidenceReceived;
+    const evidence = reasonOf(previous) === reason ? previous : previous + 1;
     if (evidence === this.#evidence) return this.#confirm(self);
-    this.#evidenceHeard = evidence;
+    this.#evidenceReceived = evidence;
     this.#adopt(self, evidence, now);
     return "changed";
   }
@@ -117,7 +117,7 @@ export class Suspicion {
   #confirm(accuser: NodeId): EvidenceOutcome {
     if (this.#accusers.has(accuser) || this.#accusers.size >= ACCUSERS_MAX) return "known";
     this.#accusers.add(accuser);
-    return this.#accusers.size - 1 <= this.#span.confirmationsWanted ? "confirmed" : "known";
+    return this.#accusers.size - 1 <= this.#bounds.confirmationsWanted ? "confirmed" : "known";
   }
 
   #adopt(accuser: NodeId, evidence: number, now: Instant): void {

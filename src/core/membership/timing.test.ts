@@ -42,8 +42,8 @@ test.each([
 ])(
   "after %d confirmations and %d ms a suspicion of 2 s to 30 s has %d ms left",
   (confirmations, elapsedMs, leftMs) => {
-    const span = { minMs: 2_000, maxMs: 30_000, confirmationsWanted: 3 };
-    expect(Math.abs(remainingSuspicionMs(span, confirmations, elapsedMs) - leftMs)).toBeLessThan(10);
+    const bounds = { minMs: 2_000, maxMs: 30_000, confirmationsWanted: 3 };
+    expect(Math.abs(remainingSuspicionMs(bounds, confirmations, elapsedMs) - leftMs)).toBeLessThan(10);
   },
 );
 

@@ -26,19 +26,19 @@ export interface SuspicionBounds {
  * Returns the total suspicion timeout after `confirmations` independent confirmations. The timeout falls
  * logarithmically from the maximum to the minimum (Lifeguard 4.2).
  */
-export function suspicionDurationMs(span: SuspicionBounds, confirmations: number): number {
-  if (span.confirmationsWanted < 1) return span.minMs;
-  const share = Math.log(confirmations + 1) / Math.log(span.confirmationsWanted + 1);
-  return Math.max(span.minMs, Math.floor(span.maxMs - share * (span.maxMs - span.minMs)));
+export function suspicionDurationMs(bounds: SuspicionBounds, confirmations: number): number {
+  if (bounds.confirmationsWanted < 1) return bounds.minMs;
+  const share = Math.log(confirmations + 1) / Math.log(bounds.confirmationsWanted + 1);
+  return Math.max(bounds.minMs, Math.floor(bounds.maxMs - share * (bounds.maxMs - bounds.minMs)));
 }
 
 /** Returns the time left until a suspicion times out, negative if it is overdue. */
 export function remainingSuspicionMs(
-  span: SuspicionBounds,
+  bounds: SuspicionBounds,
   confirmations: number,
   elapsedMs: number,
 ): number {
-  return suspicionDurationMs(span, confirmations) - elapsedMs;
+  return suspicionDurationMs(bounds, confirmations) - elapsedMs;
 }
 
 /** Returns how many times an update is sent in a fleet of n: mult * ceil(log10(n + 1)). */

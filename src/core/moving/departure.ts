@@ -84,16 +84,16 @@ export function departureAfter(departure: Departure, result: StepResult, now: In
   }
 }
 
-function afterPass(departure: Departure, tookMs: number, now: Instant): Departure {
+function afterPass(departure: Departure, elapsedMs: number, now: Instant): Departure {
   const { withinMs = Infinity } = departure;
-  const passes = [...departure.passes, tookMs];
+  const passes = [...departure.passes, elapsedMs];
   const before = departure.passes.at(-1) ?? Infinity;
-  const isShort = tookMs < shortPassMs && tookMs <= withinMs;
-  const isWorthAnother = !isShort && tookMs <= (before * 2) / 3 && passes.length < passesMax;
+  const isShort = elapsedMs < shortPassMs && elapsedMs <= withinMs;
+  const isWorthAnother = !isShort && elapsedMs <= (before * 2) / 3 && passes.length < passesMax;
   const passed = { ...departure, passes, dueAt: now };
   if (isWorthAnother) return passed;
-  if (tookMs <= withinMs) return { ...passed, step: "check" };
-  const reason = `the last pass took ${formatPassTime(tookMs)}, over the limit of ${formatPassTime(withinMs)}`;
+  if (elapsedMs <= withinMs) return { ...passed, step: "check" };
+  const reason = `the last pass took ${formatPassTime(elapsedMs)}, over the limit of ${formatPassTime(withinMs)}`;
   return aborted(passed, reason, now);
 }
 

@@ -14,7 +14,7 @@ const marked: PromiseTableSummary["site"] = {
   name: "n2",
   zone: "a",
   architecture: "amd64",
-  marks: { labels: { disk: "ssd", gpu: "" }, taints: [] },
+  labelsAndTaints: { labels: { disk: "ssd", gpu: "" }, taints: [] },
 };
 
 function promiseTableOf(
@@ -34,8 +34,8 @@ function requestOf(place: Place | undefined, count = 1): PlacementRequest {
 }
 
 function answerTo(promiseTable: PromiseTableSummary, place: Place | undefined, count = 1): string | number {
-  const answer = quote(promiseTable, requestOf(place, count), true);
-  return answer.kind === "offer" ? answer.offer.slots : answer.refusal.detail;
+  const response = quote(promiseTable, requestOf(place, count), true);
+  return response.kind === "offer" ? response.offer.slots : response.refusal.detail;
 }
 
 test.each<[string, string | number]>([
@@ -57,12 +57,12 @@ test.each<[string, string | number]>([
   ["runs=shop/db", 1],
   ["runs!=shop/db", "with runs=shop/db"],
   ["runs=shop/cache", "without runs=shop/cache"],
-])("a node evaluates %s against its labels and its replicas", (constraint, answer) => {
-  expect(answerTo(promiseTableOf(marked, [{}]), { on: [constraint] })).toBe(answer);
+])("a node evaluates %s against its labels and its replicas", (constraint, response) => {
+  expect(answerTo(promiseTableOf(marked, [{}]), { on: [constraint] })).toBe(response);
 });
 
 test("a taint repels deployments that do not tolerate it", () => {
-  const promiseTable = promiseTableOf({ name: "n3", marks: { labels: {}, taints: ["gpu"] } });
+  const promiseTable = promiseTableOf({ name: "n3", labelsAndTaints: { labels: {}, taints: ["gpu"] } });
   expect(answerTo(promiseTable, undefined)).toBe("tainted gpu");
   expect(answerTo(promiseTable, { tolerate: ["gpu"] })).toBe(1);
 });
@@ -99,13 +99,13 @@ test("replicas are spread over zones before nodes, counting existing replicas", 
 
 test("preferred nodes come first, and the first preference outweighs all others", () => {
   const site = (zone: string, disk: string): PromiseTableSummary["site"] => ({
-    ...{ name: zone, zone, marks: { labels: { disk }, taints: [] } },
+    ...{ name: zone, zone, labelsAndTaints: { labels: { disk }, taints: [] } },
   });
   const place = { prefer: ["disk=ssd", "zone=a"] };
   const offers = [site("a", "hdd"), site("b", "ssd"), site("a", "ssd")].map((own, index) => {
-    const answer = quote({ ...promiseTableOf(own), node: `${index}` }, requestOf(place), true);
-    if (answer.kind !== "offer") throw new Error(answer.refusal.detail);
-    return answer.offer;
+    const response = quote({ ...promiseTableOf(own), node: `${index}` }, requestOf(place), true);
+    if (response.kind !== "offer") throw new Error(response.refusal.detail);
+    return response.offer;
   });
   expect(assign(offers, requestOf(place, 3))).toEqual(["2", "1", "0"]);
 });
@@ -115,7 +115,9 @@ test("nodes with matching gossiped labels are queried first, as are nodes with u
     { length: 90 },
     (_, index) => ({
       ...{ id: `${index}`, name: `n${index}`, free: capacity },
-      ...(index === 7 ? {} : { marks: { labels: { disk: index % 30 === 0 ? "ssd" : "hdd" }, taints: [] } }),
+      ...(index === 7
+        ? {}
+        : { labelsAndTaints: { labels: { disk: index % 30 === 0 ? "ssd" : "hdd" }, taints: [] } }),
     }),
   );
   const { first, rest } = sample(hints, requestOf({ on: ["disk=ssd"] }), createRng(1));
@@ -140,13 +142,13 @@ test.each([
   ["*:latest", "localhost:5000/app:latest", "takes no image localhost:5000/app:latest"],
   ["localhost:5000/app", "localhost:5000/app", "takes no image localhost:5000/app"],
   ["registry.example.com/a.b", "registry.example.com/aXb", 1],
-])("a node's policy that refuses %s is applied to the image %s", (pattern, image, answer) => {
+])("a node's policy that refuses %s is applied to the image %s", (pattern, image, response) => {
   const promiseTable = {
     ...promiseTableOf(marked),
     policy: { refuseImages: [pattern], refuseNamespaces: [], refuseAccess: [] },
   };
   const found = quote(promiseTable, { ...requestOf(undefined), images: [image] }, true);
-  expect(found.kind === "offer" ? found.offer.slots : found.refusal.detail).toBe(answer);
+  expect(found.kind === "offer" ? found.offer.slots : found.refusal.detail).toBe(response);
 });
 
 test("a node accepts no replica from a namespace that it refuses", () => {

@@ -70,8 +70,8 @@ function termsOf(
 }
 
 function refusalIn(promiseTable: PromiseTableSummary, request: PlacementRequest): Refusal | undefined {
-  const answer = quote(promiseTable, request, false);
-  return answer.kind === "refusal" ? answer.refusal : undefined;
+  const response = quote(promiseTable, request, false);
+  return response.kind === "refusal" ? response.refusal : undefined;
 }
 
 function offerOf(changes: Partial<Offer>): Offer {
@@ -103,8 +103,8 @@ describe("quote", () => {
   test("P2: offers as many slots as CPU and memory allow, up to the requested count", () => {
     const resources = { cpuMillis: 300, memoryBytes: 100 * mebibyte };
     const slots = (count: number): number => {
-      const answer = quote(promiseTableOf({}), requestOf({ count, resources }), true);
-      return answer.kind === "offer" ? answer.offer.slots : 0;
+      const response = quote(promiseTableOf({}), requestOf({ count, resources }), true);
+      return response.kind === "offer" ? response.offer.slots : 0;
     };
     expect(slots(4)).toBe(4);
     expect(slots(100)).toBe(6);
@@ -124,8 +124,8 @@ describe("quote", () => {
       lineOf({ promise: "1", deployment: "d", resources: { cpuMillis: 500, memoryBytes: 900 * mebibyte } }),
       lineOf({ promise: "2" }),
     ];
-    const answer = quote(promiseTableOf({ lines }), requestOf({}), true);
-    expect(answer).toMatchObject({
+    const response = quote(promiseTableOf({ lines }), requestOf({}), true);
+    expect(response).toMatchObject({
       kind: "offer",
       offer: {
         held: 1,
@@ -157,8 +157,8 @@ describe("quote", () => {
 
   test("a port that the program binds itself allows one replica per node", () => {
     const own = { ports: [http], holdsPorts: true } as const;
-    const answer = quote(promiseTableOf({ sharesPorts: true }), requestOf({ count: 3, ...own }), true);
-    expect(answer).toMatchObject({ offer: { slots: 1 } });
+    const response = quote(promiseTableOf({ sharesPorts: true }), requestOf({ count: 3, ...own }), true);
+    expect(response).toMatchObject({ offer: { slots: 1 } });
     const held = promiseTableOf({ lines: [lineOf({ deployment: "d", ...own })], sharesPorts: true });
     expect(refusalIn(held, requestOf(own))?.reason).toBe("port-taken");
     expect(refusalIn(held, requestOf({ ports: [http] }))?.reason).toBe("port-taken");
@@ -176,8 +176,8 @@ describe("quote", () => {
   });
 
   test("a published port allows one replica per node, and none if it is in use", () => {
-    const answer = quote(promiseTableOf({}), requestOf({ count: 3, ports: [http] }), false);
-    expect(answer).toMatchObject({ kind: "offer", offer: { slots: 1 } });
+    const response = quote(promiseTableOf({}), requestOf({ count: 3, ports: [http] }), false);
+    expect(response).toMatchObject({ kind: "offer", offer: { slots: 1 } });
     const byPromise = promiseTableOf({ lines: [lineOf({ holder: "shop/web", ports: [http] })] });
     expect(refusalIn(byPromise, requestOf({ ports: [http] }))).toMatchObject({
       reason: "port-taken",
@@ -323,8 +323,8 @@ describe("assign", () => {
     fc.assert(
       fc.property(offers, fc.integer({ min: 1, max: 30 }), (given, count) => {
         const chosen = assign(given, requestOf({ count }));
-        const room = given.reduce((total, offer) => total + offer.slots, 0);
-        expect(chosen.length).toBe(Math.min(count, room));
+        const capacity = given.reduce((total, offer) => total + offer.slots, 0);
+        expect(chosen.length).toBe(Math.min(count, capacity));
         for (const offer of given)
           expect(chosen.filter((node) => node === offer.node).length).toBeLessThanOrEqual(offer.slots);
         expect(assign(given.toReversed(), requestOf({ count }))).toEqual(chosen);

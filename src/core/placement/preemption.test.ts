@@ -100,9 +100,9 @@ describe("preemption", () => {
             images: [],
             ...needOf(cpuMillis, priority),
           };
-          const answer = quote(promiseTable, request, true);
-          if (answer.kind === "offer") return;
-          const gone = displacedBy(promiseTable, answer.refusal, request);
+          const response = quote(promiseTable, request, true);
+          if (response.kind === "offer") return;
+          const gone = displacedBy(promiseTable, response.refusal, request);
           const without = (others: readonly PromiseRow[]): number =>
             freeOf(promiseTableOf(lines.filter((one) => !others.includes(one)))).cpuMillis;
           const lesser = lines.filter(({ place }) => rankOf(place) < rankOf(request.place));
@@ -113,7 +113,7 @@ describe("preemption", () => {
             expect(without(gone.filter((other) => other !== one))).toBeLessThan(cpuMillis);
           const most = Math.max(...gone.map(({ place }) => rankOf(place)));
           expect(without(lesser.filter(({ place }) => rankOf(place) < most))).toBeLessThan(cpuMillis);
-          expect(answer.refusal.displaces).toEqual({ count: gone.length, rank: most });
+          expect(response.refusal.displaces).toEqual({ count: gone.length, rank: most });
         },
       ),
     );
@@ -131,11 +131,13 @@ test("the node with the lowest-priority victims, and then the fewest, is chosen 
 });
 
 test("a preempted deployment's reason names the deployment that preempted it", () => {
-  const promiseTable = promiseTableOf([lineOf("web", 900)], { madeRoom: new Map([["batch", "shop/web"]]) });
+  const promiseTable = promiseTableOf([lineOf("web", 900)], {
+    preemptedFor: new Map([["batch", "shop/web"]]),
+  });
   const request = { deployment: "batch", count: 1, ports: [], images: [], ...needOf(200, "low") };
-  const answer = quote(promiseTable, request, true);
-  if (answer.kind === "offer") throw new Error("there is no room");
-  expect(explain([answer.refusal], request).lines).toEqual([
+  const response = quote(promiseTable, request, true);
+  if (response.kind === "offer") throw new Error("there is no room");
+  expect(explain([response.refusal], request).lines).toEqual([
     "1 node: not enough CPU (needs 200m, 100m free); made room for shop/web",
   ]);
 });

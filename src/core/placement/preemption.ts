@@ -30,7 +30,7 @@ export function displacedBy(
   const lesser = lines.filter((line) => rankOf(line.place) < rankOf(place));
   if (lesser.length === 0) return undefined;
   const staying = lines.filter(({ isGoing }) => isGoing !== true);
-  const reserved = [...staying, ...kept.filter((room) => room.promise !== promise)];
+  const reserved = [...staying, ...kept.filter((reservation) => reservation.promise !== promise)];
   const free = { cpuMillis: capacity.cpuMillis, memoryBytes: capacity.memoryBytes };
   const add = (more: Resources, sign: 1 | -1): void => {
     free.cpuMillis += sign * more.cpuMillis;

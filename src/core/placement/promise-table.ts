@@ -57,7 +57,7 @@ export interface PromiseTableSummary {
   /** Deployments that the node recently gave up because it could not run them, with the reasons. */
   readonly unable: ReadonlyMap<DeploymentId, string>;
   /** Maps each deployment that was preempted here to the deployment that preempted it. */
-  readonly madeRoom?: ReadonlyMap<DeploymentId, DeploymentName>;
+  readonly preemptedFor?: ReadonlyMap<DeploymentId, DeploymentName>;
   /** The node is cordoned. It makes no offers, but accepts awards that are already in flight. */
   readonly isClosed?: boolean;
   /** The node is leaving and makes no more promises. */

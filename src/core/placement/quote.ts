@@ -38,7 +38,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 function withDisplacement(table: PromiseTableSummary, refusal: Refusal, request: PlacementRequest): Refusal {
   if (refusal.free === undefined) return refusal;
   const gone = displacedBy(table, refusal, request);
-  const madeRoomFor = table.madeRoom?.get(request.deployment);
+  const madeRoomFor = table.preemptedFor?.get(request.deployment);
   return {
     ...refusal,
     ...(gone === undefined

@@ -210,16 +210,16 @@ test("host ports that the node chose are reported, also after an agent restart",
     chosenPorts,
   });
   harness.done("create").done("start");
-  const said = ({ effects }: Harness) =>
+  const output = ({ effects }: Harness) =>
     effects.flatMap((effect) => (effect.kind === "report" ? [effect.report] : []));
-  expect(said(harness)).toMatchObject([{ phase: "running", chosenPorts }]);
+  expect(output(harness)).toMatchObject([{ phase: "running", chosenPorts }]);
   const moved = [{ ...chosenPorts[0], published: 20_124 }];
   const next = new Harness({
     records: [...harness.disk.values()],
     containers: [container(0, "running")],
     endpoints: [{ ...endpoint, chosenPorts: moved }],
   });
-  expect(said(next)).toMatchObject([{ phase: "running", chosenPorts: moved }]);
+  expect(output(next)).toMatchObject([{ phase: "running", chosenPorts: moved }]);
 });
 
 describe("restarts", () => {
@@ -422,9 +422,9 @@ describe("reports", () => {
   test("from a rolled-back promise table are numbered higher than those the cohort has seen", () => {
     const harness = new Harness().admit(web);
     const records = [...harness.disk.values()];
-    const heard = new Harness({ records }).machine.get(web.id)?.report.seq ?? 0;
+    const received = new Harness({ records }).machine.get(web.id)?.report.seq ?? 0;
     const again = new Harness({ records, wallMs: 1_060_000 });
-    expect(defined(again.machine.get(web.id), "the promise").report.seq).toBeGreaterThan(heard);
+    expect(defined(again.machine.get(web.id), "the promise").report.seq).toBeGreaterThan(received);
   });
 
   test("are resent with backoff until they are acked", () => {

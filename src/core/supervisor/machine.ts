@@ -247,11 +247,11 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const instance = this.#table.instances.get(promise);
     const part = instance?.parts.find(({ name }) => name === container);
     if (instance === undefined || (container !== undefined && part === undefined)) return undefined;
-    const underWay = part === undefined ? instance.inFlight : part.inFlight;
-    if (underWay?.step !== step) return undefined;
+    const inFlight = part === undefined ? instance.inFlight : part.inFlight;
+    if (inFlight?.step !== step) return undefined;
     instance.needsVisit = true;
     if (part !== undefined) part.touched = ++this.#serial;
-    this.#pass.stepEnded(underWay.lane);
+    this.#pass.stepEnded(inFlight.lane);
     return { instance, part };
   }
 
@@ -332,10 +332,10 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
       this.#effects.event({ name: "ending", promise, container, cause });
   }
 
-  #leased({ promise, askedAt }: Input<"leased">): void {
+  #leased({ promise, requestedAt }: Input<"leased">): void {
     const instance = this.#table.instances.get(promise);
     if (instance === undefined) return;
-    applyGrant(instance, askedAt, this.#options);
+    applyGrant(instance, requestedAt, this.#options);
     instance.needsVisit = true;
   }
 

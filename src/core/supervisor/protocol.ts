@@ -249,8 +249,8 @@ export type SupervisorInput =
       /** Undefined if the target was removed. */
       readonly error?: StepFailure;
     }
-  /** The leader has granted a lease, which counts from `askedAt`. */
-  | { readonly kind: "leased"; readonly promise: PromiseId; readonly askedAt: Instant }
+  /** The leader has granted a lease, which counts from `requestedAt`. */
+  | { readonly kind: "leased"; readonly promise: PromiseId; readonly requestedAt: Instant }
   /** A client has attached to this container of a one-off, so it may start. */
   | { readonly kind: "attended"; readonly promise: PromiseId; readonly containerId: string }
   /** The result of a `probe` effect. Ignored if the container is gone. */
@@ -260,7 +260,7 @@ export type SupervisorInput =
       readonly container: string;
       readonly containerId: string;
       readonly purpose: ProbePurpose;
-      readonly isWell: boolean;
+      readonly isHealthy: boolean;
       /** A human-readable description of the result. */
       readonly detail: string;
     }
@@ -355,7 +355,7 @@ export type SupervisorEffect =
       readonly kind: "ask-lease";
       readonly terms: PromiseTerms;
       readonly cohort: CohortRef;
-      readonly askedAt: Instant;
+      readonly requestedAt: Instant;
     }
   /** Remove a container or endpoint that belongs to no promise. The result is `sweep-ended`. */
   | { readonly kind: "sweep"; readonly target: SweepTarget }

@@ -229,9 +229,9 @@ describe("probes", () => {
   });
 
   test("the image's health check runs if the template asks for it, also after an agent restart", () => {
-    const asking = replicaOf([containerOf("app", { probes: { asksImage: true } })]);
-    expect(new Harness(asking).settle().report.ready).toBe(true);
-    const harness = new Harness(asking);
+    const pending = replicaOf([containerOf("app", { probes: { asksImage: true } })]);
+    expect(new Harness(pending).settle().report.ready).toBe(true);
+    const harness = new Harness(pending);
     harness.imageProbe = probeOf({ periodMs: 30_000 });
     expect(harness.settle().report).toMatchObject({ phase: "running", ready: false });
     harness.restart([harness.observed("app", "running")]);
@@ -297,9 +297,9 @@ describe("probes", () => {
       effects.filter((effect) => effect.kind === "probe").length;
     const effects = machine.step({ kind: "start", records, containers, endpoints, wallMs: 0 }, 0);
     expect(countProbes(effects)).toBe(supervisorDefaults.probesMax);
-    const answer = { kind: "probed", promise: "g/0", container: "app", purpose: "liveness" } as const;
+    const response = { kind: "probed", promise: "g/0", container: "app", purpose: "liveness" } as const;
     const id = containerIdOf(defined(terms[0], "the first"), 0, 0);
-    const next = machine.step({ ...answer, containerId: id, isWell: true, detail: "fine" }, 1);
+    const next = machine.step({ ...response, containerId: id, isHealthy: true, detail: "fine" }, 1);
     expect(countProbes(next)).toBe(1);
   });
 });

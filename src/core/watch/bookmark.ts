@@ -92,8 +92,8 @@ export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | 
     const own = lineages.indexOf(first.mark.lineage);
     if (reached[own]?.isGuess === true) return true;
     // The line before a recovery belongs to the previous lineage.
-    const isOfFounding = first.event.kind === "founded" || isRecoveryLine(first.event, kept);
-    const before = lineages[isOfFounding ? Math.max(0, own - 1) : own] ?? "";
+    const isCreationEvent = first.event.kind === "founded" || isRecoveryLine(first.event, kept);
+    const before = lineages[isCreationEvent ? Math.max(0, own - 1) : own] ?? "";
     return first === all[0] && !isRead(before, first.mark.count - 1);
   }
 }

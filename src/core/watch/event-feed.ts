@@ -57,7 +57,7 @@ export class EventFeed {
         continue;
       }
       this.#reading.add(name);
-      const begins = isFirst && markOf(bookmark, lineageIn(sighting.bulletin.group)) === undefined;
+      const begins = isFirst && markOf(bookmark, lineageIn(sighting.statusUpdate.group)) === undefined;
       const tail = begins ? this.#tailOf(name, sighting) : undefined;
       reads.push({ reader: this.#reader, name, sighting, bookmark, tail });
     }
@@ -83,7 +83,7 @@ export class EventFeed {
     const lines: EventLine[] = [];
     const last = read.bookmark.at(-1);
     const isStillReported = sightings.some(
-      ({ bulletin: statusUpdate }) => lineageIn(statusUpdate.group) === last?.lineage,
+      ({ statusUpdate }) => lineageIn(statusUpdate.group) === last?.lineage,
     );
     const lacksEnd = !excerpt.isRelated && last?.isEnd === false && !isStillReported;
     if (excerpt.hasGap || lacksEnd) lines.push({ event, missed: true });
@@ -114,14 +114,14 @@ export class EventFeed {
    * Returns the `tail` for a history's first fetch. A new reader has missed nothing, and gets no lines of
    * deployments that were already deleted.
    */
-  #tailOf(name: DeploymentName, { bulletin: statusUpdate }: MemberUpdate): number | undefined {
+  #tailOf(name: DeploymentName, { statusUpdate }: MemberUpdate): number | undefined {
     const { have, tail } = this.#request;
     if (have.event !== undefined) return Object.hasOwn(have.event, name) ? undefined : tail;
     return statusUpdate.is.status === "deleted" ? 0 : (tail ?? Number.MAX_SAFE_INTEGER);
   }
 }
 
-function hasMore({ bulletin: statusUpdate }: MemberUpdate, bookmark: Bookmark): boolean {
+function hasMore({ statusUpdate }: MemberUpdate, bookmark: Bookmark): boolean {
   return statusUpdate.historyCount > (markOf(bookmark, lineageIn(statusUpdate.group))?.count ?? 0);
 }
 
@@ -131,10 +131,10 @@ function hasMore({ bulletin: statusUpdate }: MemberUpdate, bookmark: Bookmark): 
 function unreadSighting(sightings: readonly MemberUpdate[], bookmark: Bookmark): MemberUpdate | undefined {
   const unread = sightings.filter((one) => hasMore(one, bookmark));
   return (
-    unread.findLast(({ bulletin: statusUpdate }) => statusUpdate.group === unread[0]?.bulletin.group) ??
+    unread.findLast(({ statusUpdate }) => statusUpdate.group === unread[0]?.statusUpdate.group) ??
     // An ancestor's own lines may differ from those that the reader got from its successor.
     sightings.findLast(
-      ({ bulletin: statusUpdate }) => markOf(bookmark, lineageIn(statusUpdate.group))?.trail !== undefined,
+      ({ statusUpdate }) => markOf(bookmark, lineageIn(statusUpdate.group))?.trail !== undefined,
     )
   );
 }

@@ -103,7 +103,7 @@ class Harness {
   }
 
   #read(read: HistoryRead): void {
-    const kept = this.histories.get(read.sighting.bulletin.group.slice(-8));
+    const kept = this.histories.get(read.sighting.statusUpdate.group.slice(-8));
     this.reads.push(read);
     this.feed({ kind: "excerpt", read, excerpt: kept && excerptOf(kept, read.bookmark, read.tail) });
   }
@@ -218,7 +218,7 @@ function history(lineages: readonly string[], count: number, kinds: readonly His
 const times = (length: number, kind: HistoryKind) => Array.from({ length }, () => kind);
 
 describe("W5: histories", () => {
-  const anew = history([a, b], 14, ["scaled", "ready", "founded", "steward"]);
+  const recovered = history([a, b], 14, ["scaled", "ready", "founded", "steward"]);
   test.each([
     ["", undefined, `missed ${a}.11 ${a}.12 ${b}.13 ${b}.14`],
     [`${a}.9`, undefined, `missed ${a}.11 ${a}.12 ${b}.13 ${b}.14`],
@@ -231,7 +231,7 @@ describe("W5: histories", () => {
     ["", 1, `${b}.14`],
     ["no version", 0, ""],
   ])("after %p with tail %p", (text, tail, expected) => {
-    const { hasGap, lines } = excerptOf(anew, parseBookmark(text), tail);
+    const { hasGap, lines } = excerptOf(recovered, parseBookmark(text), tail);
     const marks = lines.map(({ mark }) => `${mark.lineage}.${mark.count}`);
     expect([...(hasGap ? ["missed"] : []), ...marks].join(" ")).toBe(expected);
   });
@@ -259,8 +259,8 @@ describe("W5: histories", () => {
     const lines = heir.lines.map((line) =>
       line.kind === "promised" ? { ...line, atMs: heir.declaredMs } : line,
     );
-    const told = excerptOf({ ...heir, lines }, parseBookmark(`${a}.20`), undefined).lines;
-    expect(told.map(({ mark }) => bookmarkText([mark]))).toEqual([`${b}.2`, `${b}.3`]);
+    const reported = excerptOf({ ...heir, lines }, parseBookmark(`${a}.20`), undefined).lines;
+    expect(reported.map(({ mark }) => bookmarkText([mark]))).toEqual([`${b}.2`, `${b}.3`]);
   });
 
   test("a long history is sent in batches, each line once", () => {

@@ -130,7 +130,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     for (const statusUpdate of statusUpdates) {
       const name = deploymentName(statusUpdate.is);
       this.#names.set(statusUpdate.is.id, name);
-      this.#change(name, now, (subject) => subject.receiveUpdate({ node, bulletin: statusUpdate }, now));
+      this.#change(name, now, (subject) => subject.receiveUpdate({ node, statusUpdate }, now));
     }
     for (const group of withdrawn) {
       const name = this.#names.get(deploymentOf(group));
@@ -169,16 +169,16 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
       this.#forget(readers, now);
       for (const reader of readers) reader.beats(wallMs);
     }
-    const areSourcesHeard = [...this.#sources.values()].every(
+    const haveSourcesReported = [...this.#sources.values()].every(
       ({ stage, since }) =>
         stage === "whole" || (stage === "awaited" && now >= since + watchTimes.patienceMs),
     );
     for (const reader of readers) {
-      if (!reader.isGathered && this.#hasGathered(reader, areSourcesHeard, now)) reader.gathered();
+      if (!reader.isGathered && this.#hasGathered(reader, haveSourcesReported, now)) reader.gathered();
       reader.mayBeUnsureOtherwise = true;
       this.#send(reader, now);
     }
-    if (areSourcesHeard) this.#startLookups(readers, now);
+    if (haveSourcesReported) this.#startLookups(readers, now);
     if (this.#haveNamesChanged) this.#effects.push({ kind: "names-changed" });
     this.#haveNamesChanged = false;
     const isGathering = readers.some(({ isGathered }) => !isGathered);
@@ -186,14 +186,14 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   }
 
   /** Returns true once this node has all the initial state that it can get quickly. */
-  #hasGathered(reader: Reader, areSourcesHeard: boolean, now: Instant): boolean {
+  #hasGathered(reader: Reader, haveSourcesReported: boolean, now: Instant): boolean {
     const isLate = now >= reader.openedAt + watchTimes.patienceMs;
     const lacksList = reader.wants("namespace") && this.#state.namespaces === undefined;
     if (lacksList && !isLate) return false;
     if (!reader.wantsDeployments) return true;
     if (isLate) return [...this.#sources.values()].every(({ stage }) => stage !== "telling");
-    const wasAsked = (name: DeploymentName): boolean => this.#subjects.get(name)?.wasAsked !== false;
-    return areSourcesHeard && this.#hasCensus && [...this.#open].every(wasAsked);
+    const wasRequested = (name: DeploymentName): boolean => this.#subjects.get(name)?.wasRequested !== false;
+    return haveSourcesReported && this.#hasCensus && [...this.#open].every(wasRequested);
   }
 
   #startLookups(readers: readonly Reader[], now: Instant): void {

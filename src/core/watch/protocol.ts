@@ -14,11 +14,11 @@ export const watchTimes = {
   patienceMs: 1_000,
   /** Time without a leader before a deployment is marked `unsure`. Most elections finish sooner. */
   graceMs: 3_000,
-  /** Initial delay between directory lookups of one name. The delay doubles up to `lastAskPauseMs`. */
-  firstAskPauseMs: 100,
-  lastAskPauseMs: 16_000,
+  /** Initial delay between directory lookups of one name. The delay doubles up to `maxRetryDelayMs`. */
+  firstRetryDelayMs: 100,
+  maxRetryDelayMs: 16_000,
   /** Delay between lookups of a name that the directory does not know, until the directory lists it. */
-  unknownAskPauseMs: 120_000,
+  unknownRetryDelayMs: 120_000,
   /** Delay before the directory is queried after a deployment has lost its leader. */
   electionMs: 2_000,
   /**
@@ -41,7 +41,7 @@ export interface WatchSubscription {
 /** A status update and the member that sent it. */
 export interface MemberUpdate {
   readonly node: NodeId;
-  readonly bulletin: StatusUpdate;
+  readonly statusUpdate: StatusUpdate;
 }
 
 /** The result of a directory lookup for one name. */
@@ -52,12 +52,12 @@ export interface DirectoryLookup {
 }
 
 /**
- * The known objects of one kind. If `isWhole` is true, the list is complete, so missing objects have been
+ * The known objects of one kind. If `isComplete` is true, the list is complete, so missing objects have been
  * deleted.
  */
 export interface Listing<View> {
   readonly items: ReadonlyMap<string, { readonly version: string; readonly is: View }>;
-  readonly isWhole: boolean;
+  readonly isComplete: boolean;
 }
 
 /**

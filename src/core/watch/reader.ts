@@ -200,7 +200,7 @@ type Change<View> = { readonly version: string; readonly is: View } | { readonly
 /** Updates `has` to match the listing, and returns the changes. */
 function differences<View>(
   has: Map<string, string>,
-  { items, isWhole }: Listing<View>,
+  { items, isComplete }: Listing<View>,
   mayBeGone: (name: string) => boolean,
 ): ReadonlyMap<string, Change<View>> {
   const changes = new Map<string, Change<View>>();
@@ -209,7 +209,7 @@ function differences<View>(
     has.set(name, item.version);
   }
   for (const name of has.keys())
-    if (isWhole && !items.has(name) && mayBeGone(name)) {
+    if (isComplete && !items.has(name) && mayBeGone(name)) {
       has.delete(name);
       changes.set(name, { gone: true });
     }

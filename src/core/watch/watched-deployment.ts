@@ -26,10 +26,10 @@ export interface HeldPosition {
 
 export class WatchedDeployment {
   #streamed: readonly MemberUpdate[] = [];
-  #shown: (HeldPosition & { readonly bulletin: StatusUpdate }) | undefined;
+  #shown: (HeldPosition & { readonly statusUpdate: StatusUpdate }) | undefined;
   #tombstone: Tombstone | undefined;
   /** The current lineage according to a majority of the directory nodes. */
-  #named: { readonly lineage: string; readonly askedAt: Instant } | undefined;
+  #named: { readonly lineage: string; readonly requestedAt: Instant } | undefined;
   #isListed = false;
   /** The status update that the shown state comes from, if a leader sent it. */
   #lead: MemberUpdate | undefined;
@@ -37,11 +37,11 @@ export class WatchedDeployment {
   #isDisputed = false;
   #leaderlessSince: Instant;
   #silentSince: Instant;
-  #askAt: Instant = -Infinity;
-  #askPauseMs: number = watchTimes.firstAskPauseMs;
+  #requestAt: Instant = -Infinity;
+  #retryDelayMs: number = watchTimes.firstRetryDelayMs;
   /** The start time of the directory lookup in flight. */
-  #askedAt: Instant | undefined;
-  #wasAsked = false;
+  #requestedAt: Instant | undefined;
+  #wasRequested = false;
   #wasSighted = false;
 
   constructor(now: Instant) {
@@ -51,7 +51,7 @@ export class WatchedDeployment {
 
   /** The newest state. Undefined before the first update and after the deployment is gone. */
   get shown(): StatusUpdate | undefined {
-    return this.#shown?.bulletin;
+    return this.#shown?.statusUpdate;
   }
 
   get tombstone(): Tombstone | undefined {
@@ -60,7 +60,7 @@ export class WatchedDeployment {
 
   /** The members' status updates, oldest first. */
   get updates(): readonly MemberUpdate[] {
-    return this.#streamed.toSorted((a, b) => this.#compare(a.bulletin, b.bulletin));
+    return this.#streamed.toSorted((a, b) => this.#compare(a.statusUpdate, b.statusUpdate));
   }
 
   /**
@@ -68,7 +68,7 @@ export class WatchedDeployment {
    */
   get exists(): boolean {
     if (this.#tombstone !== undefined) return false;
-    return this.#shown === undefined ? this.#isListed : this.#shown.bulletin.is.status !== "deleted";
+    return this.#shown === undefined ? this.#isListed : this.#shown.statusUpdate.is.status !== "deleted";
   }
 
   /** True if no leader's stream confirms the deployment's state. */
@@ -82,8 +82,8 @@ export class WatchedDeployment {
     return !this.#wasSighted && !this.#isListed && this.#tombstone === undefined;
   }
 
-  get wasAsked(): boolean {
-    return this.#wasAsked;
+  get wasRequested(): boolean {
+    return this.#wasRequested;
   }
 
   /** True if this node has ever received a member's status update for the deployment. */
@@ -105,7 +105,8 @@ export class WatchedDeployment {
    */
   isOver(now: Instant): boolean {
     const isSilent = this.#streamed.length === 0;
-    if (!isSilent || this.#shown !== undefined || this.#isListed || this.#askedAt !== undefined) return false;
+    if (!isSilent || this.#shown !== undefined || this.#isListed || this.#requestedAt !== undefined)
+      return false;
     return this.#tombstone === undefined || now >= this.#silentSince + watchTimes.forgetMs;
   }
 
@@ -116,11 +117,11 @@ export class WatchedDeployment {
   mayFollow(next: Position, had: HeldPosition): boolean {
     const order = comparePositions(next, had.position);
     if (next.lineage === had.position.lineage) return order >= 0;
-    return order > 0 || (this.#named?.lineage === next.lineage && this.#named.askedAt >= had.since);
+    return order > 0 || (this.#named?.lineage === next.lineage && this.#named.requestedAt >= had.since);
   }
 
   receiveUpdate(sighting: MemberUpdate, now: Instant): void {
-    const others = this.#without(sighting.node, sighting.bulletin.group);
+    const others = this.#without(sighting.node, sighting.statusUpdate.group);
     this.#streamed = [...others, sighting];
     this.#decide(now);
   }
@@ -148,26 +149,26 @@ export class WatchedDeployment {
 
   /** Resets the lookup backoff, because a new doubt has arisen. */
   resetLookupBackoff(): void {
-    this.#askAt = -Infinity;
-    this.#askPauseMs = watchTimes.firstAskPauseMs;
+    this.#requestAt = -Infinity;
+    this.#retryDelayMs = watchTimes.firstRetryDelayMs;
   }
 
   /** Returns true if a directory lookup is due, and marks it as in flight. */
   startLookup(now: Instant): boolean {
-    if (this.#askedAt !== undefined || now < this.#askAt) return false;
-    this.#askedAt = now;
+    if (this.#requestedAt !== undefined || now < this.#requestAt) return false;
+    this.#requestedAt = now;
     return true;
   }
 
   found({ charter, isMajority }: DirectoryLookup, now: Instant): void {
-    const askedAt = this.#askedAt ?? -Infinity;
-    this.#askedAt = undefined;
-    this.#wasAsked = true;
-    this.#askAt = now + this.#askPauseMs;
-    this.#askPauseMs = Math.min(2 * this.#askPauseMs, watchTimes.lastAskPauseMs);
+    const requestedAt = this.#requestedAt ?? -Infinity;
+    this.#requestedAt = undefined;
+    this.#wasRequested = true;
+    this.#requestAt = now + this.#retryDelayMs;
+    this.#retryDelayMs = Math.min(2 * this.#retryDelayMs, watchTimes.maxRetryDelayMs);
     if (charter !== undefined || isMajority) this.#isListed = charter?.isDeleted === false;
     const isLiving = charter?.isDeleted === false;
-    this.#named = isLiving && isMajority ? { lineage: charter.lineage, askedAt } : undefined;
+    this.#named = isLiving && isMajority ? { lineage: charter.lineage, requestedAt } : undefined;
     const old = this.#tombstone;
     if (isLiving && old !== undefined && charter.lineage !== old.lineage)
       if (isMajority || !isCoveredByTombstone(charter, old)) this.#tombstone = undefined;
@@ -177,7 +178,7 @@ export class WatchedDeployment {
     // No member and no directory node knows the deployment. Readers that have it keep it as unsure, and other
     // readers do not get it.
     this.#shown = undefined;
-    this.#askAt = now + watchTimes.unknownAskPauseMs;
+    this.#requestAt = now + watchTimes.unknownRetryDelayMs;
   }
 
   /**
@@ -196,25 +197,25 @@ export class WatchedDeployment {
   }
 
   #decide(now: Instant): void {
-    const [wasLed, wasDisputed] = [this.#lead !== undefined, this.#isDisputed];
+    const [hadLeader, wasDisputed] = [this.#lead !== undefined, this.#isDisputed];
     const wasDeleted = this.shown?.is.status === "deleted";
     const { updates } = this;
     this.#wasSighted ||= updates.length > 0;
-    const leads = ({ bulletin: statusUpdate }: MemberUpdate): boolean => statusUpdate.isSteward;
-    const newer = updates.filter(({ bulletin: statusUpdate }) => this.#mayShow(positionOf(statusUpdate)));
+    const leads = ({ statusUpdate }: MemberUpdate): boolean => statusUpdate.isSteward;
+    const newer = updates.filter(({ statusUpdate }) => this.#mayShow(positionOf(statusUpdate)));
     // Prefer a lineage that has a leader. Within it, take the newest update, because any member may be ahead
     // of a deposed leader.
-    const group = (newer.findLast(leads) ?? newer.at(-1))?.bulletin.group;
-    const best = newer.findLast(({ bulletin: statusUpdate }) => statusUpdate.group === group);
-    if (best !== undefined) this.#show(best.bulletin, now);
+    const group = (newer.findLast(leads) ?? newer.at(-1))?.statusUpdate.group;
+    const best = newer.findLast(({ statusUpdate }) => statusUpdate.group === group);
+    if (best !== undefined) this.#show(best.statusUpdate, now);
     this.#lead = best !== undefined && leads(best) ? best : undefined;
     const counts = this.#shown?.position.lineage ?? this.#tombstone?.lineage;
-    this.#isDisputed = updates.some((one) => leads(one) && lineageIn(one.bulletin.group) !== counts);
-    if (wasLed && this.#lead === undefined) {
+    this.#isDisputed = updates.some((one) => leads(one) && lineageIn(one.statusUpdate.group) !== counts);
+    if (hadLeader && this.#lead === undefined) {
       this.#leaderlessSince = now;
       this.resetLookupBackoff();
       // Delay the lookup, because an election usually resolves this.
-      this.#askAt = now + watchTimes.electionMs;
+      this.#requestAt = now + watchTimes.electionMs;
     }
     const isDeleted = this.shown?.is.status === "deleted";
     if ((isDeleted && !wasDeleted) || (this.#isDisputed && !wasDisputed)) this.resetLookupBackoff();
@@ -228,7 +229,7 @@ export class WatchedDeployment {
   #show(statusUpdate: StatusUpdate, now: Instant): void {
     const position = positionOf(statusUpdate);
     const since = this.#shown?.position.lineage === position.lineage ? this.#shown.since : now;
-    this.#shown = { bulletin: statusUpdate, position, since };
+    this.#shown = { statusUpdate, position, since };
     this.#tombstone = undefined;
   }
 
@@ -241,7 +242,7 @@ export class WatchedDeployment {
 
   #without(node: NodeId, group: GroupId | undefined): readonly MemberUpdate[] {
     return this.#streamed.filter(
-      (one) => one.node !== node || (group !== undefined && one.bulletin.group !== group),
+      (one) => one.node !== node || (group !== undefined && one.statusUpdate.group !== group),
     );
   }
 }

@@ -4,7 +4,7 @@
  * still correct.
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
-import { askedRestartCause, haltCause } from "../../model/cohort/promise.ts";
+import { requestedRestartCause, haltCause } from "../../model/cohort/promise.ts";
 import { formatCause, formatReason } from "../event-cause.ts";
 
 export function isDeath({ kind, heardMs, cause }: HistoryEvent): boolean {
@@ -30,7 +30,7 @@ export function isRestart({ kind, cause }: HistoryEvent): boolean {
 export function previousExit({ kind, cause }: HistoryEvent): string | undefined {
   if (kind !== "starting" && kind !== "running") return undefined;
   const end = /^(ended|exited) with /.test(cause) ? cause : /^restart \d+: (.*)/s.exec(cause)?.[1];
-  return end?.endsWith(askedRestartCause) === true || end?.endsWith(haltCause) === true ? undefined : end;
+  return end?.endsWith(requestedRestartCause) === true || end?.endsWith(haltCause) === true ? undefined : end;
 }
 
 export function hasEndedBadly({ kind, cause }: HistoryEvent): boolean {

@@ -64,7 +64,7 @@ export function groupEvents(history: readonly HistoryEvent[]): readonly EventGro
  * Returns when the dead node was last seen, as an offset from the group's `atMs`. Undefined if the event does
  * not record it.
  */
-export function heardAfterMs({ afterMs, atMs, heardMs }: TimedEvent): number | undefined {
+export function lastSeenAfterMs({ afterMs, atMs, heardMs }: TimedEvent): number | undefined {
   return heardMs === undefined ? undefined : afterMs - Math.max(0, atMs - heardMs);
 }
 
@@ -114,7 +114,7 @@ class EventGroupBuilder {
 
   /** A death is recorded only when it is detected, so the group may start before its first event. */
   close(): EventGroup {
-    const leadMs = this.#moments.reduce((most, one) => Math.max(most, -(heardAfterMs(one) ?? 0)), 0);
+    const leadMs = this.#moments.reduce((most, one) => Math.max(most, -(lastSeenAfterMs(one) ?? 0)), 0);
     return {
       atMs: this.#first.atMs - leadMs,
       first: this.#first,

@@ -91,11 +91,11 @@ function ofDeaths({ events, lanes, names, stuck }: Material): Headline | undefin
     const where = `${fate} ${joined(alike.map(({ nodeName }) => nodeName).toSorted())}`;
     return `${counted(alike.length, "replica")} ${fate !== "lost" ? where : stuck === undefined ? "lost" : "not scheduled"}`;
   });
-  const anew = lastOf(events, "founded") === undefined ? [] : ["recovered after quorum loss"];
+  const recovered = lastOf(events, "founded") === undefined ? [] : ["recovered after quorum loss"];
   return {
     kind: "death",
     isBad: fates.some(({ fate }) => fate === "lost" || fate === "failing on"),
-    words: `${nodesOf(deaths, names)} died: ${[...anew, ...parts].join(", ")}`,
+    words: `${nodesOf(deaths, names)} died: ${[...recovered, ...parts].join(", ")}`,
   };
 }
 
@@ -152,11 +152,11 @@ function ofMoves({ events, names, stuck }: Material): Headline | undefined {
   const isOver = lastOf(events, "releasing") !== undefined;
   // The replacement may be refused or fail, in which case the replica stays.
   if (!isOver && lastOf(events, "kept") !== undefined) return undefined;
-  const way = `from ${nodesOf(moves, names)} to ${nodesOf(awards, names)}`;
+  const route = `from ${nodesOf(moves, names)} to ${nodesOf(awards, names)}`;
   return {
     kind: "move",
     isBad: stuck !== undefined,
-    words: `${counted(moves.length, "replica")} ${isOver ? "moved" : "moving"} ${way}: ${formatCause(first)}`,
+    words: `${counted(moves.length, "replica")} ${isOver ? "moved" : "moving"} ${route}: ${formatCause(first)}`,
   };
 }
 

@@ -16,7 +16,7 @@ function transcript(name: string): readonly HistoryEvent[] {
     .map((line): HistoryEvent => JSON.parse(line));
 }
 
-const told = (history: readonly HistoryEvent[]): readonly Incident[] => incidentsOf(history, String);
+const reported = (history: readonly HistoryEvent[]): readonly Incident[] => incidentsOf(history, String);
 const lineOf = ({ isBad, headline, tookMs }: Incident): string =>
   `${isBad ? "! " : ""}${headline}${tookMs === undefined ? "" : ` (${formatElapsed(tookMs)})`}`;
 
@@ -55,13 +55,13 @@ test.each([
   ],
   ["scale", ["scaled: 2 -> 4 replicas (0.1 s)", "scaled: 4 -> 1 replicas"]],
 ])("%s", (name, lines) => {
-  const [founding, ...rest] = told(transcript(name));
+  const [founding, ...rest] = reported(transcript(name));
   expect(founding?.headline).toStartWith("declared: created with");
   expect(rest.map(lineOf)).toEqual(lines);
 });
 
 test("the steps and lanes of a failover are timed from the last contact with the node", () => {
-  const death = told(transcript("steward-dies")).at(-1);
+  const death = reported(transcript("steward-dies")).at(-1);
   expect(death?.steps.map(({ afterMs, words }) => `${formatOffset(afterMs)} ${words}`)).toEqual([
     "+0.00 n1 was last heard",
     "+1.05 n4 was elected leader",
@@ -83,7 +83,7 @@ test("the steps and lanes of a failover are timed from the last contact with the
 
 test("a death is recognized in a history that an earlier release wrote", () => {
   const history = transcript("steward-dies").map(({ heardMs: _heardMs, ...event }) => event);
-  expect(told(history).map(lineOf).at(-1)).toBe("n1 died: 1 replica moved to n4 (0.1 s)");
+  expect(reported(history).map(lineOf).at(-1)).toBe("n1 died: 1 replica moved to n4 (0.1 s)");
 });
 
 /** Returns the history with the last event of this kind, and all later events, delayed by `ms`. */
@@ -96,15 +96,15 @@ test.each([
   ["an election long before the death is found", "broken", 3_000, "4.1 s"],
   ["a lease that has to run out", "awarded", 13_000, "14 s"],
   ["a slow pull", "running", 60_000, "61 s"],
-])("%s stays in the incident of the death", (_what, kind, ms, took) => {
-  const [, ...rest] = told(delayed(transcript("steward-dies"), kind, ms));
-  expect(rest.map(lineOf)).toEqual([`n1 died: 1 replica moved to n4 (${took})`]);
+])("%s stays in the incident of the death", (_what, kind, ms, elapsed) => {
+  const [, ...rest] = reported(delayed(transcript("steward-dies"), kind, ms));
+  expect(rest.map(lineOf)).toEqual([`n1 died: 1 replica moved to n4 (${elapsed})`]);
 });
 
 test("an incident keeps its key while it grows, and its headline shows the progress", () => {
   const history = transcript("steward-dies");
   const from = history.findLastIndex(({ kind }) => kind === "steward");
-  const growing = [1, 2, 3, 5].flatMap((count) => told(history.slice(0, from + count)).slice(-1));
+  const growing = [1, 2, 3, 5].flatMap((count) => reported(history.slice(0, from + count)).slice(-1));
   expect(growing.map(lineOf)).toEqual([
     "n4 is the new leader",
     "! n1 died: 1 replica lost",
@@ -116,7 +116,7 @@ test("an incident keeps its key while it grows, and its headline shows the progr
 
 test("a crash loop is one incident, even if the process runs for minutes between crashes", () => {
   const history = transcript("crash-loop");
-  const [loop, ...rest] = told(history);
+  const [loop, ...rest] = reported(history);
   expect([loop?.headline, loop?.steps.length, rest]).toEqual([
     "replicas 0 and 1 exited with 3, 20 times",
     12,
@@ -124,13 +124,13 @@ test("a crash loop is one incident, even if the process runs for minutes between
   ]);
   const ends = history.filter(({ kind, replica }) => kind === "backoff" && replica === 0);
   const slow = ends.map((event, at) => ({ ...event, atMs: at * 600_000 }));
-  expect(told(slow).map(lineOf)).toEqual(["! replica 0 exited with 3, 9 times"]);
+  expect(reported(slow).map(lineOf)).toEqual(["! replica 0 exited with 3, 9 times"]);
 });
 
 test("an exit is counted once, although the following start and run repeat it", () => {
   const history = transcript("crash-loop-of-containers");
   const restarts = history.filter(({ cause }) => cause.startsWith("restart ")).length;
-  expect(told(history).map(lineOf)).toEqual([`! replica 0 exited with 3, ${restarts + 1} times`]);
+  expect(reported(history).map(lineOf)).toEqual([`! replica 0 exited with 3, ${restarts + 1} times`]);
 });
 
 function anyHistory(seed: number, length: number, gaps: readonly number[]): readonly HistoryEvent[] {
@@ -162,7 +162,7 @@ function anyHistory(seed: number, length: number, gaps: readonly number[]): read
 test.each(seeds(20, 2_000))(
   "seed %d: random events with jumping clocks give ordered steps without control characters",
   (seed) => {
-    const incidents = told(
+    const incidents = reported(
       anyHistory(seed, 200, [0, 0, 5, 40, 900, 1_500, 9_000, -700, -3_600_000, 3_600_000]),
     );
     expect(new Set(incidents.map(({ key }) => key)).size).toBe(incidents.length);
@@ -193,7 +193,7 @@ test.each([
 ])("the cost of %s is linear in the events", (_what, gaps) => {
   const costOf = (length: number): number => {
     const history = anyHistory(1, length, gaps);
-    return cpuMsOf(() => told(history));
+    return cpuMsOf(() => reported(history));
   };
   // With 16 times the events, a quadratic algorithm would take 256 times as long.
   expect(costOf(32_000) / Math.max(5, costOf(2_000))).toBeLessThan(80);

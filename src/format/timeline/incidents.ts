@@ -4,7 +4,7 @@ import { sanitize } from "../../model/sanitize.ts";
 import { isDeath } from "./causes.ts";
 import type { Incident, NodeNames } from "./incident.ts";
 import { headlineOf } from "./headline.ts";
-import { lanesOf, tookMsOf } from "./lanes.ts";
+import { lanesOf, elapsedMsOf } from "./lanes.ts";
 import { groupEvents } from "./event-groups.ts";
 import { stepsOf, withTimes } from "./steps.ts";
 
@@ -26,7 +26,7 @@ export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames):
     const own = `${first.epoch}.${first.atMs}`;
     const key = repeated?.key ?? (keys.has(own) ? `${own}.${incidents.length}` : own);
     keys.add(key);
-    const tookMs = kind === "exit" || kind === "failure" ? undefined : tookMsOf(lanes);
+    const tookMs = kind === "exit" || kind === "failure" ? undefined : elapsedMsOf(lanes);
     incidents.push({
       key,
       deployment: first.deployment,

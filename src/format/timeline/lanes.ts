@@ -2,7 +2,7 @@
 import { sanitize } from "../../model/sanitize.ts";
 import { hasEndedBadly } from "./causes.ts";
 import type { Lane, NodeNames, Segment } from "./incident.ts";
-import { heardAfterMs, type TimedEvent } from "./event-groups.ts";
+import { lastSeenAfterMs, type TimedEvent } from "./event-groups.ts";
 import { moveCause } from "../../model/cohort/promise.ts";
 
 const states = new Map<string, Segment["state"]>([
@@ -56,7 +56,7 @@ function stretchesOf(moments: readonly TimedEvent[], names: NodeNames, spanMs: n
     const last = begun.at(-1);
     const nodeName = moment.node === undefined ? "" : sanitize(names(moment.node));
     if (last?.state === state && last.nodeName === nodeName) continue;
-    const fromMs = Math.max(last?.fromMs ?? 0, heardAfterMs(moment) ?? moment.afterMs);
+    const fromMs = Math.max(last?.fromMs ?? 0, lastSeenAfterMs(moment) ?? moment.afterMs);
     begun.push({ state, nodeName, fromMs, index: moment.index });
   }
   return begun.map(({ state, nodeName, fromMs }, at) => ({
@@ -71,7 +71,7 @@ function stretchesOf(moments: readonly TimedEvent[], names: NodeNames, spanMs: n
 /**
  * Returns the time until the last replica was ready. Undefined if one is not ready yet, or none was started.
  */
-export function tookMsOf(lanes: readonly Lane[]): number | undefined {
+export function elapsedMsOf(lanes: readonly Lane[]): number | undefined {
   const ends = lanes
     .flatMap(({ stretches }) => stretches.at(-1) ?? [])
     .filter(({ state }) => state !== "ended");

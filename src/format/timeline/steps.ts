@@ -3,7 +3,7 @@ import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { previousExit, formatExit, isDeath, causeDetail } from "./causes.ts";
 import type { NodeNames, Step } from "./incident.ts";
-import { heardAfterMs, type TimedEvent } from "./event-groups.ts";
+import { lastSeenAfterMs, type TimedEvent } from "./event-groups.ts";
 import { moveCause } from "../../model/cohort/promise.ts";
 import { formatCause, formatKind } from "../event-cause.ts";
 
@@ -11,13 +11,17 @@ import { formatCause, formatKind } from "../event-cause.ts";
  * A repeated step is listed at its last occurrence, so that a replica's last step shows its current state.
  */
 export function stepsOf(moments: readonly TimedEvent[], names: NodeNames): readonly Step[] {
-  const heard = new Map<string, Step>();
+  const lastSeen = new Map<string, Step>();
   const byText = new Map<string, Omit<Step, "words"> & { readonly times: number }>();
   for (const moment of moments) {
     const { node, kind, afterMs } = moment;
-    const heardMs = heardAfterMs(moment);
-    if (node !== undefined && heardMs !== undefined && !heard.has(node))
-      heard.set(node, { afterMs: heardMs, kind: "heard", words: sanitize(`${names(node)} was last heard`) });
+    const heardMs = lastSeenAfterMs(moment);
+    if (node !== undefined && heardMs !== undefined && !lastSeen.has(node))
+      lastSeen.set(node, {
+        afterMs: heardMs,
+        kind: "heard",
+        words: sanitize(`${names(node)} was last heard`),
+      });
     const words = sanitize(formatStep(moment, names));
     const times = (byText.get(words)?.times ?? 0) + 1;
     byText.delete(words);
@@ -27,7 +31,7 @@ export function stepsOf(moments: readonly TimedEvent[], names: NodeNames): reado
     ...step,
     words: withTimes(words, times),
   }));
-  return [...heard.values(), ...steps].toSorted((a, b) => a.afterMs - b.afterMs);
+  return [...lastSeen.values(), ...steps].toSorted((a, b) => a.afterMs - b.afterMs);
 }
 
 export function withTimes(words: string, times: number): string {

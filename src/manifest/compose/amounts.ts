@@ -23,15 +23,15 @@ export function durationMsOf(text: string): Outcome<number, string> {
   if (text === "0") return ok(0);
   if (!/^(?:\d{1,15}(?:\.\d{1,9})?(?:ns|us|µs|ms|s|m|h|d))+$/.test(text))
     return refused(`is not a duration such as 30s or 1m30s${/^\d+$/.test(text) ? `; write ${text}s` : ""}`);
-  let spanMs = 0;
+  let durationMs = 0;
   for (const [, count, unit = ""] of text.matchAll(/([\d.]+)([a-zµ]+)/g))
-    spanMs += Number(count) * (durationUnits[unit] ?? 0);
-  return ok(Math.round(spanMs));
+    durationMs += Number(count) * (durationUnits[unit] ?? 0);
+  return ok(Math.round(durationMs));
 }
 
 export function writtenDuration(text: string): Outcome<string, string> {
-  const span = durationMsOf(text);
-  return span.ok ? ok(formatDuration(span.value)) : span;
+  const duration = durationMsOf(text);
+  return duration.ok ? ok(formatDuration(duration.value)) : duration;
 }
 
 /**
@@ -39,7 +39,7 @@ export function writtenDuration(text: string): Outcome<string, string> {
  * Docker silently truncates the command there.
  */
 export function splitArguments(text: string): Outcome<readonly string[], string> {
-  const words: string[] = [];
+  const parts: string[] = [];
   let word: string | undefined;
   let quote = "";
   for (let at = 0; at < text.length; at += 1) {
@@ -54,13 +54,13 @@ export function splitArguments(text: string): Outcome<readonly string[], string>
       quote = char;
       word ??= "";
     } else if (/\s/.test(char)) {
-      if (word !== undefined) words.push(word);
+      if (word !== undefined) parts.push(word);
       word = undefined;
     } else if (/[;&|<>()`]/.test(char))
       return refused(`contains ${char}, which needs a shell: write [sh, -c, "..."], or put it in quotes`);
     else word = `${word ?? ""}${char}`;
   }
   if (quote !== "") return refused(`has an unclosed ${quote} quote`);
-  if (word !== undefined) words.push(word);
-  return ok(words);
+  if (word !== undefined) parts.push(word);
+  return ok(parts);
 }

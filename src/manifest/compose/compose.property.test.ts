@@ -18,7 +18,7 @@ const nowhere = {
   architecture: "amd64",
   folder: "/srv/shop",
   read: () => refused({ isMissing: true, message: "is not there" }),
-  look: () => undefined,
+  stat: () => undefined,
   filesBelow: () => undefined,
 };
 const read = (value: unknown) =>

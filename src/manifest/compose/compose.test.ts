@@ -31,7 +31,7 @@ function inMemory(files: ReadonlyMap<string, string>, env: ComposeHost["env"] = 
         ? refused({ isMissing: true, message: "is not there" })
         : ok(new TextEncoder().encode(text));
     },
-    look: (path) => (at(path) === undefined ? undefined : { isFile: true, mode: 0o644 }),
+    stat: (path) => (at(path) === undefined ? undefined : { isFile: true, mode: 0o644 }),
     filesBelow(path) {
       const inside = [...files.keys()].filter((file) => file.startsWith(`${path}/`));
       return inside.length === 0 ? undefined : inside.map((file) => file.slice(path.length + 1));
@@ -56,13 +56,13 @@ function outcomeOf(input: string): string {
     { profiles: [...head.matchAll(/^-p (.*)$/gm)].map((match) => match[1] ?? "") },
     inMemory(files, env),
   );
-  return read.ok ? wordsOf(read.value) : read.error.map(lineOf).join("");
+  return read.ok ? textOf(read.value) : read.error.map(lineOf).join("");
 }
 
 const lineOf = ({ message, path, ...place }: Composed["notes"][number]): string =>
   `${formatPlace(place)}: ${path === undefined ? "" : `${path}: `}${message}\n`;
 
-function wordsOf({ specs, notes, missing }: Composed): string {
+function textOf({ specs, notes, missing }: Composed): string {
   const written = specs.map((spec) => manifestText(shortManifest(spec))).join("---\n");
   // The exported manifests must declare the same specs, without the content of secrets.
   const again = parseManifests([{ text: written }], "elsewhere");
@@ -122,8 +122,8 @@ test("a Compose file is detected in any encoding and despite syntax errors", () 
 });
 
 test("a no-break space is reported with its position", () => {
-  const said = outcomeOf(">>> compose.yaml\nservices:\n  web:\n    image:\u00a0nginx\n    user: a\n");
-  expect(said).toBe(
+  const output = outcomeOf(">>> compose.yaml\nservices:\n  web:\n    image:\u00a0nginx\n    user: a\n");
+  expect(output).toBe(
     "compose.yaml:3:5: this line contains a no-break or wide space, which YAML does not treat as a space: retype it\n",
   );
 });
@@ -185,7 +185,7 @@ test("error messages never show the values of variables", () => {
     ],
   ].map((line) => `    ${line}`);
   const text = ["services:", "  a:", ...fields, ...lists, "  b:", "    image: x", ...long, ""].join("\n");
-  const said = outcomeOf(`>>> compose.yaml\n${text}>>> .env\nSECRET="${secret}"\nOTHER="${secret}\n`);
-  expect(said.split("\n").length).toBeGreaterThan(30);
-  expect(said).not.toMatch(/S3cret|Wort/i);
+  const output = outcomeOf(`>>> compose.yaml\n${text}>>> .env\nSECRET="${secret}"\nOTHER="${secret}\n`);
+  expect(output.split("\n").length).toBeGreaterThan(30);
+  expect(output).not.toMatch(/S3cret|Wort/i);
 });

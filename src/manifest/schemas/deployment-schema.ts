@@ -43,13 +43,13 @@ function refusedEntries(keys: readonly string[], why: (key: string) => string) {
 }
 
 const containerName = parsedText("a name", parseName);
-const nameWords = {
+const nameDocs = {
   type: "name",
   meaning: "Name of the container, unique within the replica.",
   example: "web",
 };
 const named = {
-  name: v.optional(field(containerName, { ...nameWords, absent: "`main` if there is only one container" })),
+  name: v.optional(field(containerName, { ...nameDocs, absent: "`main` if there is only one container" })),
 };
 
 /** Rejects the fields that init containers cannot have, with a specific error. */
@@ -74,7 +74,7 @@ export const longEntries = {
   initContainers: v.optional(
     field(
       containersOf({
-        name: field(containerName, { ...nameWords, example: "init" }),
+        name: field(containerName, { ...nameDocs, example: "init" }),
         ...initEntries,
         ...notOfInit,
       }),

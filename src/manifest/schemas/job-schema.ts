@@ -22,8 +22,8 @@ import { parseDuration } from "../values/quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 
-export const jobSpanMsMin = 1_000;
-export const jobSpanMsMax = 366 * 86_400_000;
+export const jobDurationMsMin = 1_000;
+export const jobDurationMsMax = 366 * 86_400_000;
 
 /** Validates a cron schedule and normalizes its whitespace. */
 export function parseScheduleText(text: string): Outcome<string, string> {
@@ -49,10 +49,10 @@ export function parseTimeZone(text: string): Outcome<string, string> {
 }
 
 function parseJobDuration(text: string): Outcome<number, string> {
-  const span = parseDuration(text);
-  return !span.ok || (span.value >= jobSpanMsMin && span.value <= jobSpanMsMax)
-    ? span
-    : refused(`is not from ${formatDuration(jobSpanMsMin)} to ${formatDuration(jobSpanMsMax)}`);
+  const duration = parseDuration(text);
+  return !duration.ok || (duration.value >= jobDurationMsMin && duration.value <= jobDurationMsMax)
+    ? duration
+    : refused(`is not from ${formatDuration(jobDurationMsMin)} to ${formatDuration(jobDurationMsMax)}`);
 }
 
 function upTo(max: number): (text: string) => Outcome<number, string> {
@@ -62,7 +62,7 @@ function upTo(max: number): (text: string) => Outcome<number, string> {
       : refused(`is not a whole number from 1 to ${max}`);
 }
 
-const span = parsedText("a duration such as 1h", parseJobDuration);
+const duration = parsedText("a duration such as 1h", parseJobDuration);
 const count = (max: number) => parsedText("a whole number", upTo(max));
 
 const jobFields = closedObject({
@@ -94,7 +94,7 @@ const jobFields = closedObject({
     `${jobDefaults.tries}`,
   ),
   timeLimit: v.optional(
-    field(span, {
+    field(duration, {
       type: "duration",
       meaning: "Maximum duration of one attempt. A longer attempt is stopped and counts as failed.",
       example: "1h",
@@ -111,7 +111,7 @@ const jobFields = closedObject({
     jobDefaults.overlap,
   ),
   startWithin: v.optional(
-    field(span, {
+    field(duration, {
       type: "duration",
       meaning:
         "Deadline for starting a run that missed its scheduled time. Only the most recent missed run is started.",

@@ -6,7 +6,7 @@ import type { Probe, ProbeAction, Probes, StopHook } from "../../model/container
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseHttpTarget, parseThreshold } from "../values/container.ts";
-import { headerNamePattern, httpPathPattern, parsePortNumber, spanMsMax } from "../values/fields.ts";
+import { headerNamePattern, httpPathPattern, parsePortNumber, durationMsMax } from "../values/fields.ts";
 import { parseDuration } from "../values/quantity.ts";
 import {
   choice,
@@ -33,7 +33,7 @@ const port = field(parsedText("a port number", parsePortNumber), {
 
 const durationSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
-  v.maxValue(spanMsMax, "longer than a day"),
+  v.maxValue(durationMsMax, "longer than a day"),
 );
 const periodSchema = v.pipe(durationSchema, v.minValue(1, "must be greater than 0"));
 

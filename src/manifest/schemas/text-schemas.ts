@@ -24,8 +24,8 @@ export interface FieldDocs {
 }
 
 /** Attaches documentation to a schema. */
-export function field<const Schema extends v.GenericSchema>(schema: Schema, words: FieldDocs) {
-  return v.pipe(schema, v.metadata({ words }));
+export function field<const Schema extends v.GenericSchema>(schema: Schema, docs: FieldDocs) {
+  return v.pipe(schema, v.metadata({ words: docs }));
 }
 
 export function expected(what: string) {

@@ -12,14 +12,14 @@ import {
 } from "../../model/deployment/update-policy.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
-import { spanMsMax } from "../values/fields.ts";
+import { durationMsMax } from "../values/fields.ts";
 import { parseDuration } from "../values/quantity.ts";
 import type { Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 
-const span = v.pipe(
+const duration = v.pipe(
   parsedText("a duration such as 30s", parseDuration),
-  v.maxValue(spanMsMax, "longer than a day"),
+  v.maxValue(durationMsMax, "longer than a day"),
 );
 
 function parseParallel(text: string): Outcome<number, string> {
@@ -40,7 +40,7 @@ const updateFields = closedObject({
     }),
   ),
   watch: v.optional(
-    field(span, {
+    field(duration, {
       type: "duration",
       meaning:
         "Time for which each new replica must be running and ready before it counts as updated and the old replica stops.",
@@ -49,7 +49,7 @@ const updateFields = closedObject({
     }),
   ),
   readyWithin: v.optional(
-    field(span, {
+    field(duration, {
       type: "duration",
       meaning:
         "Time within which a new replica must become ready, or else it fails. The time allowed by its startup probe is added.",

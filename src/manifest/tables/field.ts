@@ -120,13 +120,13 @@ export function writtenFields<Shape extends object>(
 }
 
 /** Returns a copy with each field normalized. Properties without a row are unchanged. */
-export function canonicalFields<Shape extends object, Whole extends Shape>(
+export function canonicalFields<Shape extends object, Base extends Shape>(
   table: Table<Shape>,
-  whole: Whole,
-): Whole {
-  const copy = { ...whole };
+  base: Base,
+): Base {
+  const copy = { ...base };
   for (const { key, form } of rowsOf(table)) {
-    const value: unknown = Reflect.get(whole, key);
+    const value: unknown = Reflect.get(base, key);
     if (value === undefined || value === null || form.canonical === undefined) continue;
     const canonical = form.canonical(value);
     if (canonical === undefined) Reflect.deleteProperty(copy, key);

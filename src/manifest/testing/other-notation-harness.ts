@@ -33,7 +33,7 @@ function choicesOf(coins: () => boolean) {
       : (variablesForm.write(env) ?? {});
   };
   const mixed = <T>(list: readonly T[]): readonly T[] => (coins() ? list.toReversed() : list);
-  const span = (ms: number): string => (coins() ? `${ms}ms` : formatDuration(ms));
+  const duration = (ms: number): string => (coins() ? `${ms}ms` : formatDuration(ms));
   const amount = (count: number): string => (coins() ? `${count}` : exactBytes(count));
   const unless = <T>(isDefault: boolean, value: T): T | undefined =>
     isDefault && coins() ? undefined : value;
@@ -52,7 +52,7 @@ function choicesOf(coins: () => boolean) {
     return `${what.source}:/.${target}:${access},r${what.propagation ?? "private"}`;
   };
   const capability = (known: string): string => (coins() ? `cap_${known.toLowerCase()}` : known);
-  return { lines, variables, mixed, span, amount, unless, mounted, capability };
+  return { lines, variables, mixed, duration, amount, unless, mounted, capability };
 }
 
 function otherContainer(
@@ -141,7 +141,7 @@ export function equivalentManifest(
   one: DeploymentSpec,
   coins: () => boolean,
 ): { readonly [key: string]: Written | undefined } {
-  const { lines, mixed, span, unless } = choicesOf(coins);
+  const { lines, mixed, duration, unless } = choicesOf(coins);
   const written = writtenSpec(one);
   const asList = (list: Written | undefined) => (Array.isArray(list) ? list : []);
   const [containers, inits] = [asList(written["containers"]), asList(written["initContainers"])].map(
@@ -171,7 +171,7 @@ export function equivalentManifest(
         coins() ? host.replace(":", "=") : host.toUpperCase().replace("HOST-GATEWAY", "host-gateway"),
       )
       .toReversed(),
-    stopTimeout: span(one.template.stopTimeoutMs),
+    stopTimeout: duration(one.template.stopTimeoutMs),
     containers,
     initContainers: unless((inits ?? []).length === 0, inits),
   };

@@ -19,7 +19,7 @@ import {
   type ReplicaTemplate,
 } from "../../model/deployment/spec.ts";
 import {
-  asksFor,
+  requestsKey,
   needsImages,
   noImageName,
   reservationOf,
@@ -124,7 +124,7 @@ function socketConflicts({ mounts, files }: ContainerTemplate): readonly Conflic
   ];
 }
 
-function treeConflict({ key, words: formatConflictPath }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
+function treeConflict({ key, text: formatConflictPath }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
   return {
     // The disk limit has no row of its own.
     path: [allRows.find((row) => row.key === key)?.name ?? "resources"],
@@ -159,7 +159,7 @@ function hostsConflicts({ files, mounts }: ContainerTemplate): readonly Conflict
 /** Returns errors for the fields that init containers cannot have. */
 function initConflicts(container: ContainerTemplate, path: Path): readonly Conflict[] {
   return containerRows
-    .filter(({ key, notOfInit }) => notOfInit === true && asksFor(container, key))
+    .filter(({ key, notOfInit }) => notOfInit === true && requestsKey(container, key))
     .map(({ name }) => ({ path: [...path, name], message: `an init container has no ${name}` }));
 }
 

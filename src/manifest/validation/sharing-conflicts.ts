@@ -73,12 +73,12 @@ function portConflicts({ ports }: ContainerTemplate): readonly Conflict[] {
 function networkNeeds({ ports, probes, preStop }: ContainerTemplate): readonly Conflict[] {
   const message = "needs a network, but the deployment has network: none";
   const { startup, readiness, liveness } = probes;
-  const asking = Object.entries({ startup, readiness, liveness }).filter(
+  const networkProbes = Object.entries({ startup, readiness, liveness }).filter(
     ([, probe]) => probe !== undefined && probe.action.kind !== "exec",
   );
   return [
     ...ports.map((_port, index) => ({ path: ["ports", index], message })),
-    ...asking.map(([name]) => ({ path: ["probes", name], message })),
+    ...networkProbes.map(([name]) => ({ path: ["probes", name], message })),
     ...(preStop === undefined || preStop.kind === "exec" ? [] : [{ path: ["preStop"], message }]),
   ];
 }

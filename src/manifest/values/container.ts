@@ -211,11 +211,11 @@ export function parseMount(text: string): Outcome<Mount, string> {
   if (source === tmpfsSource) return tmpfsMount(target.value, option);
   const isPath = source.startsWith("/");
   const options = option?.split(",") ?? [];
-  const words = options.filter((word) => word !== "ro" && word !== "rw");
-  const propagation = isPath ? parsePropagation(words[0] ?? "private") : ok(undefined);
-  if (words.length > (isPath ? 1 : 0) || !propagation.ok)
+  const unknown = options.filter((word) => word !== "ro" && word !== "rw");
+  const propagation = isPath ? parsePropagation(unknown[0] ?? "private") : ok(undefined);
+  if (unknown.length > (isPath ? 1 : 0) || !propagation.ok)
     return refused(
-      `has the unknown option ${JSON.stringify(words.join().slice(0, 32))}; use ro or rw, and for a host path also slave or shared`,
+      `has the unknown option ${JSON.stringify(unknown.join().slice(0, 32))}; use ro or rw, and for a host path also slave or shared`,
     );
   const readOnly = options.includes("ro");
   if (isPath) {

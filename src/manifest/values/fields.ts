@@ -30,7 +30,7 @@ export const httpPathPattern = /^\/[\x21-\x7e]{0,4095}$/;
 export const imageLengthMax = 512;
 export const stopTimeoutMsMax = 3_600_000;
 /** Upper limit for the durations of a probe. */
-export const spanMsMax = 86_400_000;
+export const durationMsMax = 86_400_000;
 export const logFilesMax = 100;
 /** Maximum number of containers in a replica. Init containers are counted separately. */
 export const containersMax = 64;

@@ -1,5 +1,5 @@
 /** Parsers for node labels and taints. */
-import { ownLabels, type MarksChange } from "../../model/fleet/labels-and-taints.ts";
+import { ownLabels, type LabelsAndTaintsChange } from "../../model/fleet/labels-and-taints.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { labelPattern } from "./fields.ts";
 
@@ -13,7 +13,7 @@ export function isFreeLabel(name: string): boolean {
 }
 
 /** Parses a label change: `disk=ssd` sets a label, and `disk-` removes it. */
-export function parseLabelChange(text: string): Outcome<MarksChange["labels"], string> {
+export function parseLabelChange(text: string): Outcome<LabelsAndTaintsChange["labels"], string> {
   const [, name = "", value] = /^([^=]*?)(?:=(.*)|-)$/.exec(text) ?? [];
   if (ownLabels.some((own) => own === name)) return refused(`cannot be set: ${name} is a built-in label`);
   if (isFreeLabel(name) && (value === undefined || labelValuePattern.test(value)))
@@ -22,7 +22,7 @@ export function parseLabelChange(text: string): Outcome<MarksChange["labels"], s
 }
 
 /** Parses a taint change: `gpu` sets a taint, and `gpu-` removes it. */
-export function parseTaintChange(text: string): Outcome<MarksChange["taints"], string> {
+export function parseTaintChange(text: string): Outcome<LabelsAndTaintsChange["taints"], string> {
   const name = text.replace(/-$/, "");
   if (taintPattern.test(name)) return ok({ [name]: name === text });
   return refused("is not of the form NAME to set a taint, or NAME- to remove one, such as gpu or gpu-");

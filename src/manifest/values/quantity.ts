@@ -34,14 +34,14 @@ export function parseQuantity(
   malformed = "is not a quantity such as 500m, 0.5, 64Mi or 1G",
 ): Outcome<number, string> {
   const match = quantityPattern.exec(text);
-  const whole = match?.[2] ?? "";
+  const integerPart = match?.[2] ?? "";
   const fraction = match?.[3] ?? "";
-  if (match === null || whole + fraction === "") return refused(malformed);
+  if (match === null || integerPart + fraction === "") return refused(malformed);
   const suffix = match[4] ?? "";
   const exponent = /^[eE][+-]?\d/.test(suffix) ? Number(suffix.slice(1)) : (decimalPowers.get(suffix) ?? 0);
   const shift = exponent - fraction.length;
   const digits =
-    BigInt(whole + fraction) *
+    BigInt(integerPart + fraction) *
     2n ** (binaryPowers.get(suffix) ?? 0n) *
     scale *
     10n ** BigInt(Math.max(0, shift));
@@ -126,15 +126,15 @@ const durationUnits: ReadonlyMap<string, number> = new Map([
  * `1m30s`.
  */
 export function parseDuration(text: string): Outcome<number, string> {
-  const noSpan = refused("is not a duration such as 10s, 500ms, 1m30s or 1h");
-  if (!/^\d{1,9}(?:\.\d{1,6})?$|^(?:\d{1,9}(?:\.\d{1,6})?(?:ms|s|m|h|d))+$/.test(text)) return noSpan;
-  let spanMs = 0;
+  const notADuration = refused("is not a duration such as 10s, 500ms, 1m30s or 1h");
+  if (!/^\d{1,9}(?:\.\d{1,6})?$|^(?:\d{1,9}(?:\.\d{1,6})?(?:ms|s|m|h|d))+$/.test(text)) return notADuration;
+  let durationMs = 0;
   let before = Number.POSITIVE_INFINITY;
   for (const [, count, unit] of text.matchAll(/([\d.]+)(ms|s|m|h|d)?/g)) {
     const size = durationUnits.get(unit ?? "");
-    if (size === undefined || size >= before) return noSpan;
-    spanMs += Number(count) * size;
+    if (size === undefined || size >= before) return notADuration;
+    durationMs += Number(count) * size;
     before = size;
   }
-  return ok(Math.round(spanMs));
+  return ok(Math.round(durationMs));
 }

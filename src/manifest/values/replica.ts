@@ -70,6 +70,6 @@ export function parseLabelLine(text: string): Outcome<readonly [string, string],
 }
 
 export function parseStopTimeout(text: string): Outcome<number, string> {
-  const span = parseDuration(text);
-  return span.ok && span.value > stopTimeoutMsMax ? refused("is longer than an hour") : span;
+  const duration = parseDuration(text);
+  return duration.ok && duration.value > stopTimeoutMsMax ? refused("is longer than an hour") : duration;
 }

@@ -74,7 +74,7 @@ export const containerPhases = [
 export type ContainerPhase = (typeof containerPhases)[number];
 
 /** The `lastEnd` of a container that a user restarted. Nodes of all releases must use exactly this text. */
-export const askedRestartCause = "a restart was asked for";
+export const requestedRestartCause = "a restart was asked for";
 
 /** The cause recorded when a container is stopped for its node's shutdown. */
 export const haltCause = "its machine was shut down";

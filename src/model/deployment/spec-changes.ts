@@ -26,5 +26,5 @@ export function changesBeside(before: DeploymentSpec, spec: DeploymentSpec): rea
     guarantee: guarantee !== before.guarantee && `guarantee ${guarantee ?? "available"}`,
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
   };
-  return [...reachChanges(before, spec), ...Object.values(changes).filter((words) => words !== false)];
+  return [...reachChanges(before, spec), ...Object.values(changes).filter((text) => text !== false)];
 }

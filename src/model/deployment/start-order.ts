@@ -54,7 +54,7 @@ export function isReached(milestone: Milestone, standing: Standing): boolean {
 }
 
 /** This text is stored in histories, so it must not change. `formatCause` rewords it for display. */
-const words: Readonly<Record<Milestone, { readonly aim: string; readonly reached: string }>> = {
+const phrases: Readonly<Record<Milestone, { readonly aim: string; readonly reached: string }>> = {
   running: { aim: "to be started", reached: "has been started" },
   ready: { aim: "to be ready", reached: "is ready" },
   ended: { aim: "to end well", reached: "has ended well" },
@@ -77,7 +77,7 @@ export function hindranceOf(standing: Standing | undefined): string | undefined 
 
 export function formatWaiting(name: DeploymentName, milestone: Milestone, standing?: Standing): string {
   const hindrance = hindranceOf(standing);
-  return `waits for ${name} ${words[milestone].aim}${hindrance === undefined ? "" : `: ${hindrance}`}`;
+  return `waits for ${name} ${phrases[milestone].aim}${hindrance === undefined ? "" : `: ${hindrance}`}`;
 }
 
 /**
@@ -94,7 +94,7 @@ export function formatMilestones(awaited: Prerequisites, namespace: string): str
 }
 
 export function formatReached(name: DeploymentName, milestone: Milestone): string {
-  return `${name} ${words[milestone].reached}`;
+  return `${name} ${phrases[milestone].reached}`;
 }
 
 /** Returns the shortest dependency cycle through a deployment, or undefined if there is none. */
@@ -116,10 +116,10 @@ function pathTo(
   end: DeploymentName,
   waiting: ReadonlyMap<DeploymentName, DeploymentName | undefined>,
 ): readonly DeploymentName[] {
-  const way: DeploymentName[] = [];
+  const chain: DeploymentName[] = [];
   for (let name: DeploymentName | undefined = end; name !== undefined; name = waiting.get(name))
-    way.push(name);
-  return way.toReversed();
+    chain.push(name);
+  return chain.toReversed();
 }
 
 /** `a waits for b, b for c, c for a`. */

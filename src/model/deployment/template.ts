@@ -117,7 +117,7 @@ export function portsOf({ containers }: ReplicaTemplate): readonly PortSpec[] {
 const defaults: Readonly<Record<string, unknown>> = { ...containerDefaults, ...containerResourcesDefault };
 
 /** Returns whether a field of a container, or of its resources, differs from the default. */
-export function asksFor(container: object, key: string): boolean {
+export function requestsKey(container: object, key: string): boolean {
   const value: unknown = Reflect.get(container, key);
   return value !== undefined && JSON.stringify(value) !== JSON.stringify(defaults[key]);
 }
@@ -125,9 +125,9 @@ export function asksFor(container: object, key: string): boolean {
 /** Returns the settings that the runtime `process` cannot support. */
 export function treeNeedsOf(
   settings: Partial<Record<Setting, unknown>>,
-): readonly { readonly key: string; readonly words: string }[] {
-  return Object.entries(treeNeeds).flatMap(([key, words]) =>
-    words !== undefined && asksFor(settings, key) ? [{ key, words }] : [],
+): readonly { readonly key: string; readonly text: string }[] {
+  return Object.entries(treeNeeds).flatMap(([key, text]) =>
+    text !== undefined && requestsKey(settings, key) ? [{ key, text }] : [],
   );
 }
 
@@ -314,10 +314,10 @@ export function canOverlap(template: ReplicaTemplate): boolean {
  * rules it out, because the port would have to move to another node.
  */
 export function canUpdateBeside(template: ReplicaTemplate, order: string | undefined): boolean {
-  const isDataInWay = order === "start-first" ? keepsOwnData(template) : keepsData(template);
+  const isBlockedByData = order === "start-first" ? keepsOwnData(template) : keepsData(template);
   return (
     order !== "stop-first" &&
-    !isDataInWay &&
+    !isBlockedByData &&
     !isSolitary(template) &&
     portNeedsOf(template).holdsPorts !== true
   );

@@ -85,8 +85,8 @@ export interface ReportedVersion {
 export type Verdict =
   | { readonly kind: "reached" | "missing" }
   | { readonly kind: "waiting"; readonly hindrance?: string }
-  /** `words` is a phrase whose subject is the prerequisite. It is stored in histories. */
-  | { readonly kind: "failed"; readonly words: string; readonly cause?: string };
+  /** `description` is a phrase whose subject is the prerequisite. It is stored in histories. */
+  | { readonly kind: "failed"; readonly description: string; readonly cause?: string };
 
 function isNoOlder({ epoch, index }: ReportedVersion, awaited: AwaitedVersion): boolean {
   return epoch === awaited.epoch ? index >= awaited.index : epoch > awaited.epoch;
@@ -96,22 +96,23 @@ function isNoOlder({ epoch, index }: ReportedVersion, awaited: AwaitedVersion): 
 export function verdictOn(
   awaited: AwaitedVersion,
   milestone: Milestone,
-  heard: ReportedVersion | "missing" | undefined,
+  reported: ReportedVersion | "missing" | undefined,
 ): Verdict {
-  if (heard === "missing" || awaited.templateHash === "") return { kind: "missing" };
-  if (heard === undefined || !isNoOlder(heard, awaited)) return { kind: "waiting" };
-  if (heard.version === undefined)
+  if (reported === "missing" || awaited.templateHash === "") return { kind: "missing" };
+  if (reported === undefined || !isNoOlder(reported, awaited)) return { kind: "waiting" };
+  if (reported.version === undefined)
     return { kind: "waiting", hindrance: "its steward runs an earlier release" };
-  const { templateHash, standing, heldHash, failure } = heard.version;
+  const { templateHash, standing, heldHash, failure } = reported.version;
   if (heldHash === awaited.templateHash) return { kind: "waiting" };
   const isWanted = templateHash === awaited.templateHash;
   if (failure?.templateHash === awaited.templateHash)
-    return { kind: "failed", words: isWanted ? "has failed" : "was taken back", cause: failure.cause };
-  if (!isWanted) return { kind: "failed", words: "was declared otherwise meanwhile" };
+    return { kind: "failed", description: isWanted ? "has failed" : "was taken back", cause: failure.cause };
+  if (!isWanted) return { kind: "failed", description: "was declared otherwise meanwhile" };
   if (standing === "paused") return { kind: "waiting", hindrance: "its updates are paused" };
   if (standing === "stopped") return { kind: "waiting", hindrance: "it is stopped" };
   if (isReached(milestone, standing)) return { kind: "reached" };
-  if (standing === "failed" || standing === "ended") return { kind: "failed", words: `has ${standing}` };
+  if (standing === "failed" || standing === "ended")
+    return { kind: "failed", description: `has ${standing}` };
   return { kind: "waiting" };
 }
 
@@ -119,10 +120,10 @@ export function verdictOn(
  * Evaluates a prerequisite of a first start. With nothing to roll back to, it also accepts a later version
  * that fixes the awaited one.
  */
-export function standingSince(awaited: AwaitedVersion, heard: ReportedVersion | "missing"): Standing {
-  if (heard === "missing" || awaited.templateHash === "") return "missing";
-  const { version } = heard;
-  if (version === undefined || !isNoOlder(heard, awaited) || version.heldHash !== undefined) return "idle";
+export function standingSince(awaited: AwaitedVersion, reported: ReportedVersion | "missing"): Standing {
+  if (reported === "missing" || awaited.templateHash === "") return "missing";
+  const { version } = reported;
+  if (version === undefined || !isNoOlder(reported, awaited) || version.heldHash !== undefined) return "idle";
   const { standing, failure, templateHash } = version;
   if (failure !== undefined && standing !== "failed") return "taken-back";
   if (failure !== undefined && failure.templateHash !== templateHash) return "taken-back";

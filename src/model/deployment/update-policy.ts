@@ -54,12 +54,12 @@ export function formatUpdatePolicy({
   order,
   onFailure,
 }: UpdatePolicy): string {
-  const words = [
+  const parts = [
     ...(parallel === undefined ? [] : [`parallel ${parallel}`]),
     ...(watchMs === undefined ? [] : [`watch ${watchMs / 1_000} s`]),
     ...(readyWithinMs === undefined ? [] : [`readyWithin ${readyWithinMs / 1_000} s`]),
     ...(order === undefined ? [] : [order]),
     ...(onFailure === undefined ? [] : [`${onFailure} on failure`]),
   ];
-  return words.join(", ") || "default";
+  return parts.join(", ") || "default";
 }

@@ -1,5 +1,5 @@
 /** Membership records: the metadata that a node gossips about itself, and its status as the fleet sees it. */
-import type { NodeMarks } from "./labels-and-taints.ts";
+import type { LabelsAndTaints } from "./labels-and-taints.ts";
 
 /**
  * `suspect`: a probe failed, and the member has not refuted it yet. `dead`: the suspicion timed out. `left`:
@@ -42,8 +42,8 @@ export interface MemberMeta {
   /** As in OCI platform names: `amd64`, `arm64`. */
   readonly architecture?: string;
   /** `labels` is gossiped even if empty. `taints` is omitted if empty. */
-  readonly labels?: NodeMarks["labels"];
-  readonly taints?: NodeMarks["taints"];
+  readonly labels?: LabelsAndTaints["labels"];
+  readonly taints?: LabelsAndTaints["taints"];
   /** The agent's version, for display. */
   readonly version?: string;
   readonly capacityCpuMillis?: number;

@@ -56,7 +56,7 @@ export function policyRefusal(
 
 function isNamedBy(pattern: string, image: string): boolean {
   // The node's own image belongs to no registry.
-  const wanted = (image === ownImage ? pattern : wholePattern(pattern))
+  const wanted = (image === ownImage ? pattern : anchoredPattern(pattern))
     .split("*")
     .map((part) => part.replaceAll(/[.\\[\]()+?^$|{}]/g, "\\$&"))
     .join(".*");
@@ -67,7 +67,7 @@ function isNamedBy(pattern: string, image: string): boolean {
 }
 
 /** Qualifies the pattern with its registry, unless it starts with `*`. */
-function wholePattern(pattern: string): string {
+function anchoredPattern(pattern: string): string {
   if (pattern.startsWith("*")) return pattern.replace(/^[^/]*(?=\/)/, (host) => host.toLowerCase());
   return pulledName(pattern).replace(/^([^/]+)\/library\/\*$/, "$1/*");
 }
@@ -81,7 +81,7 @@ function spellingsOf(image: string): readonly string[] {
   const { registry, repository } = splitRegistry(name);
   const tags = tag === undefined ? [""] : ["", `:${tag}`];
   const digests = digest === undefined ? [""] : ["", `@${digest}`];
-  return [pulledName(name), `${registry}/${repository}`].flatMap((whole) =>
-    tags.flatMap((tagged) => digests.map((pinned) => whole + tagged + pinned)),
+  return [pulledName(name), `${registry}/${repository}`].flatMap((fullName) =>
+    tags.flatMap((tagged) => digests.map((pinned) => fullName + tagged + pinned)),
   );
 }

@@ -47,8 +47,8 @@ export const tagsPerRequestMax = 1_024;
  * always`.
  */
 export function tagsToResolve(template: ReplicaTemplate, isAlways: boolean): readonly string[] {
-  const asked = taggedOf(template).filter(({ pull }) => (isAlways ? pull === "always" : pull !== "never"));
-  return [...new Set(asked.map(({ image }) => image))];
+  const selected = taggedOf(template).filter(({ pull }) => (isAlways ? pull === "always" : pull !== "never"));
+  return [...new Set(selected.map(({ image }) => image))];
 }
 
 export function pinFor(pins: readonly Pin[] | undefined, image: string): Pin | undefined {

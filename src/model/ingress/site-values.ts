@@ -122,13 +122,18 @@ const flag = scalar("true or false", (text) =>
 );
 
 const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-const spanMsMax = 86_400_000;
+const durationMsMax = 86_400_000;
 
 function parseDuration(text: string): Read<number> | undefined {
   if (!/^(?:\d{1,9}(?:ms|[smhd])){1,4}$/.test(text)) return undefined;
   const parts = [...text.matchAll(/(\d+)(ms|[smhd])/g)];
-  const spanMs = parts.reduce((sum, [, count, unit = ""]) => sum + Number(count) * (unitMs[unit] ?? 0), 0);
-  return spanMs >= 1000 && spanMs <= spanMsMax ? ok(spanMs) : refused("is not between 1s and 24h");
+  const durationMs = parts.reduce(
+    (sum, [, count, unit = ""]) => sum + Number(count) * (unitMs[unit] ?? 0),
+    0,
+  );
+  return durationMs >= 1000 && durationMs <= durationMsMax
+    ? ok(durationMs)
+    : refused("is not between 1s and 24h");
 }
 
 function parseBytes(text: string): Read<number> | undefined {
@@ -143,10 +148,11 @@ function parseBytes(text: string): Read<number> | undefined {
 
 function parseRate(text: string): Read<RateLimit> | undefined {
   const [, requests, period = ""] = /^([1-9]\d{0,6}) ?\/ ?(\w+)$/.exec(text) ?? [];
-  const span = requests === undefined ? undefined : parseDuration(/^\d/.test(period) ? period : `1${period}`);
-  if (span === undefined) return undefined;
-  return span.ok && span.value % 1000 === 0
-    ? ok({ requests: Number(requests), periodMs: span.value })
+  const duration =
+    requests === undefined ? undefined : parseDuration(/^\d/.test(period) ? period : `1${period}`);
+  if (duration === undefined) return undefined;
+  return duration.ok && duration.value % 1000 === 0
+    ? ok({ requests: Number(requests), periodMs: duration.value })
     : refused("has a period that is not whole seconds between 1s and 24h");
 }
 

@@ -92,7 +92,7 @@ export function formatJob(job: JobSpec | undefined): string {
     startWithinMs !== undefined && `start within ${startWithinMs / 1_000} s`,
     completions !== jobDefaults.completions && `completions ${completions}`,
     parallel !== jobDefaults.parallel && `parallel ${parallel}`,
-  ].filter((words) => words !== false);
+  ].filter((text) => text !== false);
   const when = schedule === undefined ? "job once" : `job at "${schedule}"`;
   return settings.length === 0 ? when : `${when} (${settings.join(", ")})`;
 }

@@ -33,7 +33,7 @@ interface Column {
   readonly min: number;
   readonly max: number;
   /** The names of the values, starting at `min`. */
-  readonly words?: readonly string[];
+  readonly names?: readonly string[];
 }
 
 const minute: Column = { name: "minute", min: 0, max: 59 };
@@ -43,13 +43,13 @@ const month: Column = {
   name: "month",
   min: 1,
   max: 12,
-  words: "january february march april may june july august september october november december".split(" "),
+  names: "january february march april may june july august september october november december".split(" "),
 };
 const weekday: Column = {
   name: "day of the week",
   min: 0,
   max: 7,
-  words: "sunday monday tuesday wednesday thursday friday saturday".split(" "),
+  names: "sunday monday tuesday wednesday thursday friday saturday".split(" "),
 };
 const columns = [minute, hour, day, month, weekday];
 const longestMonths = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
@@ -123,13 +123,13 @@ function valuesOf(field: string, column: Column): Outcome<readonly number[], str
 
 /** `5/15` is `5-59/15`, as most schedulers read it. */
 function rangeOf(item: string, column: Column): Outcome<readonly number[], string> {
-  const { min, max, words } = column;
+  const { min, max, names } = column;
   const [, from = "", to, step] = /^(\*|\w+)(?:-(\w+))?(?:\/(\d+))?$/.exec(item) ?? [];
   const isAll = from === "*" && to === undefined;
   const first = isAll ? min : numberOf(from, column);
   const end = to === undefined ? (isAll || step !== undefined ? max : first) : numberOf(to, column);
   if (first === undefined || end === undefined) {
-    const named = words === undefined ? "" : ` or a name such as ${words[1]?.slice(0, 3) ?? ""}`;
+    const named = names === undefined ? "" : ` or a name such as ${names[1]?.slice(0, 3) ?? ""}`;
     return refused(`write a number from ${min} to ${max}${named}, a range, a list, * or */2`);
   }
   const last = column === weekday && end === 0 && first > 0 ? 7 : end;
@@ -140,8 +140,8 @@ function rangeOf(item: string, column: Column): Outcome<readonly number[], strin
   return ok(Array.from({ length: Math.floor((last - first) / stride) + 1 }, (_, at) => first + at * stride));
 }
 
-function numberOf(text: string, { min, max, words = [] }: Column): number | undefined {
-  const named = text.length < 3 ? -1 : words.findIndex((word) => word.startsWith(text));
+function numberOf(text: string, { min, max, names = [] }: Column): number | undefined {
+  const named = text.length < 3 ? -1 : names.findIndex((word) => word.startsWith(text));
   const value = named >= 0 ? min + named : /^\d{1,2}$/.test(text) ? Number(text) : -1;
   return value >= min && value <= max ? value : undefined;
 }

@@ -25,7 +25,7 @@ const confiningRuntimes = ["runc", "crun", "runsc"];
 export function machineAccessOf(template: ReplicaTemplate): readonly MachineAccess[] {
   const { runtime, networkMode, pid, ipc } = template;
   const all = [...template.initContainers, ...template.containers];
-  const isAsked: Readonly<Record<MachineAccess, boolean>> = {
+  const isRequested: Readonly<Record<MachineAccess, boolean>> = {
     program: runtime === processRuntime,
     runtime: runtime !== undefined && ![processRuntime, ...confiningRuntimes].includes(runtime),
     privileged: all.some(({ privileged }) => privileged === true),
@@ -41,5 +41,5 @@ export function machineAccessOf(template: ReplicaTemplate): readonly MachineAcce
     paths: all.some(({ mounts }) => mounts.some(({ kind }) => kind === "bind")),
     api: template.api !== undefined,
   };
-  return machineAccesses.filter((access) => isAsked[access]);
+  return machineAccesses.filter((access) => isRequested[access]);
 }

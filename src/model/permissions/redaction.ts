@@ -101,8 +101,8 @@ function ofHook(hook: StopHook, change: Change): StopHook {
 }
 
 /** Equal arguments are merged, so that a redacted command does not reveal its length. */
-function ofArguments(words: readonly string[], change: Change): readonly string[] {
-  return [...new Set(words.map(change))];
+function ofArguments(args: readonly string[], change: Change): readonly string[] {
+  return [...new Set(args.map(change))];
 }
 
 function ofValues(values: Readonly<Record<string, string>>, change: Change): Record<string, string> {

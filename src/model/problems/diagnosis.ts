@@ -14,7 +14,7 @@ import { cycleThrough } from "../deployment/start-order.ts";
 import { absentPlaces, placeOf } from "../network/host-port.ts";
 import { outlineOf, type Outline } from "./template-outline.ts";
 import { anyPort, deploymentName, type PortSpec } from "../deployment/spec.ts";
-import { askedRestartCause, isPlannedEnd, isReadyOrDone, moveCause } from "../cohort/promise.ts";
+import { requestedRestartCause, isPlannedEnd, isReadyOrDone, moveCause } from "../cohort/promise.ts";
 import { problemsOfReports, type ReportedSymptom } from "./reported-problems.ts";
 import { portsOf } from "../deployment/template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
@@ -401,7 +401,7 @@ function hasEndedByItself({ phase, isInit, exitCode, lastEnd }: ContainerView): 
     !isInit &&
     phase !== "completed" &&
     exitCode !== undefined &&
-    lastEnd !== askedRestartCause &&
+    lastEnd !== requestedRestartCause &&
     !isPlannedEnd(lastEnd)
   );
 }
@@ -439,16 +439,16 @@ function ofNetwork(
   { namespace, name, ports, outline, replicas }: Diagnosed,
   { nodes }: NetworkView,
 ): readonly DeploymentProblem[] {
-  const look = { kind: "look-at-network" } as const;
+  const networkHint = { kind: "look-at-network" } as const;
   const taken = nodes.flatMap(({ nodeName, heldPorts }) =>
     heldPorts
       .filter((one) => one.namespace === namespace && one.name === name)
       .map(({ namespace: _namespace, name: _name, ...port }) =>
-        problem({ kind: "port-taken", nodeName, ...port }, "person", look),
+        problem({ kind: "port-taken", nodeName, ...port }, "person", networkHint),
       ),
   );
   const nowhere = absentPlaces(ports.map(placeOf), nodes).map(({ port, protocol, address }) =>
-    problem({ kind: "port-nowhere", port, protocol, address }, "attention", look),
+    problem({ kind: "port-nowhere", port, protocol, address }, "attention", networkHint),
   );
   const holders = new Map(
     replicas.filter(({ ready }) => ready).map(({ node, nodeName }) => [node, nodeName]),
@@ -456,7 +456,7 @@ function ofNetwork(
   const cut = [...holders].flatMap(([holder, nodeName]) => {
     const from = nodes.filter(({ silent = [] }) => silent.some(({ node }) => node === holder));
     const symptom = { kind: "cut-off", nodeName, from: from.map((one) => one.nodeName) } as const;
-    return from.length === 0 ? [] : problem(symptom, "attention", look);
+    return from.length === 0 ? [] : problem(symptom, "attention", networkHint);
   });
   const hosts = new Set(replicas.filter(({ phase }) => phase === "running").map(({ nodeName }) => nodeName));
   return [...cut, ...taken, ...nowhere, ...ofFirewalls(ports, outline, nodes, hosts)];
@@ -472,7 +472,7 @@ export function ofFirewalls(
   return nodes.flatMap(({ nodeName, firewall = [], addresses = [] }) => {
     const isHost = hosts.has(nodeName);
     // Traffic to or from the host's own processes is not forwarded, so these chains do not affect it.
-    const isAsked =
+    const isRequested =
       !(isHost && networkMode === "host") &&
       ports.some(
         ({ published, local, address }) =>
@@ -481,7 +481,7 @@ export function ofFirewalls(
           (published !== anyPort || isHost) &&
           (address === undefined || addresses.includes(address)),
       );
-    const stoppingIn = firewall.filter(({ stopsIn }) => stopsIn && isAsked);
+    const stoppingIn = firewall.filter(({ stopsIn }) => stopsIn && isRequested);
     const stoppingOut = firewall.filter(({ stopsOut }) => stopsOut && isHost && networkMode === undefined);
     const chains = [...new Set([...stoppingIn, ...stoppingOut].map(({ chain }) => chain))];
     if (chains.length === 0) return [];

@@ -46,7 +46,7 @@ export interface Problem {
 }
 
 /** Returns the problem with its hint replaced by `next`. */
-export function withNext<Told extends Omit<Problem, "code">>(problem: Told, next: string) {
+export function withNext<Base extends Omit<Problem, "code">>(problem: Base, next: string) {
   const { helps: _helps, ...rest } = problem;
   return { ...rest, next };
 }

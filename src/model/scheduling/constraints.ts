@@ -4,7 +4,7 @@
  */
 import type { DeploymentName } from "../ids.ts";
 import { isSameName } from "../fleet/member.ts";
-import type { NodeMarks } from "../fleet/labels-and-taints.ts";
+import type { LabelsAndTaints } from "../fleet/labels-and-taints.ts";
 
 /**
  * A condition on a node's labels: `disk=ssd`, `disk!=hdd`, `gpu`, `!gpu`. The built-in labels are `node`,
@@ -44,7 +44,7 @@ export interface Site {
   readonly zone?: string;
   readonly architecture?: string;
   /** If undefined, the labels and taints are unknown, and do not disqualify the node. */
-  readonly marks?: NodeMarks;
+  readonly labelsAndTaints?: LabelsAndTaints;
   /** Undefined on other nodes, because only the node itself knows what it runs. */
   readonly runs?: (deployment: DeploymentName) => boolean;
 }
@@ -72,7 +72,7 @@ function holds(constraint: Constraint, site: Site): boolean | undefined {
 }
 
 function hasLabel(
-  { id, name: node, zone, architecture, marks, runs }: Site,
+  { id, name: node, zone, architecture, labelsAndTaints, runs }: Site,
   { name, value }: Parts,
 ): boolean | undefined {
   const is = (own: string | undefined): boolean =>
@@ -87,14 +87,14 @@ function hasLabel(
     case "runs":
       return runs?.(value ?? "");
     default:
-      if (marks === undefined) return undefined;
-      return is(Object.hasOwn(marks.labels, name) ? marks.labels[name] : undefined);
+      if (labelsAndTaints === undefined) return undefined;
+      return is(Object.hasOwn(labelsAndTaints.labels, name) ? labelsAndTaints.labels[name] : undefined);
   }
 }
 
 /** Returns the human-readable reason why the node does not match, or undefined if none is known. */
 export function misfit(place: Place | undefined, site: Site): string | undefined {
-  const taint = site.marks?.taints.find((word) => place?.tolerate?.includes(word) !== true);
+  const taint = site.labelsAndTaints?.taints.find((word) => place?.tolerate?.includes(word) !== true);
   if (taint !== undefined) return `tainted ${taint}`;
   const broken = place?.on?.find((constraint) => holds(constraint, site) === false);
   return broken === undefined ? undefined : formatUnmetConstraint(broken);
@@ -173,7 +173,7 @@ export function isPriority(text: string | undefined): text is Priority {
  * not change.
  */
 export function formatPlace({ on, prefer, tolerate, perNode, everywhere, priority }: Place = {}): string {
-  const words = [
+  const parts = [
     ...(everywhere === undefined ? [] : ["one on each machine"]),
     ...(on === undefined ? [] : [`on ${on.join(", ")}`]),
     ...(prefer === undefined ? [] : [`prefers ${prefer.join(", ")}`]),
@@ -181,5 +181,5 @@ export function formatPlace({ on, prefer, tolerate, perNode, everywhere, priorit
     ...(perNode === undefined ? [] : [`at most ${perNode} on a machine`]),
     ...(priority === undefined ? [] : [`priority ${priority}`]),
   ];
-  return words.join("; ") || "anywhere";
+  return parts.join("; ") || "anywhere";
 }

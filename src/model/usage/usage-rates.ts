@@ -43,7 +43,7 @@ function nodeRate(node: NodeUsageView, first: NodeUsageView | undefined): NodeRa
   const { machine } = node;
   return {
     node: node.nodeName,
-    cpuMillis: cpuMillis(machine.cpuMicros, first?.machine.cpuMicros, spanMs(node, first)),
+    cpuMillis: cpuMillis(machine.cpuMicros, first?.machine.cpuMicros, durationMs(node, first)),
     cpuCount: machine.cpuCount,
     memoryBytes: machine.memoryBytes,
     memoryTotalBytes: machine.memoryTotalBytes,
@@ -60,10 +60,10 @@ function containerRate(
   const { id: _id, cpuMicros, ...rest } = one;
   // A container that started between the two readings counts from zero.
   const since = known?.cpuMicros ?? (first === undefined ? undefined : 0);
-  return { ...rest, node: node.nodeName, cpuMillis: cpuMillis(cpuMicros, since, spanMs(node, first)) };
+  return { ...rest, node: node.nodeName, cpuMillis: cpuMillis(cpuMicros, since, durationMs(node, first)) };
 }
 
-function spanMs(node: NodeUsageView, first: NodeUsageView | undefined): number {
+function durationMs(node: NodeUsageView, first: NodeUsageView | undefined): number {
   return first === undefined ? 0 : node.atMs - first.atMs;
 }
 

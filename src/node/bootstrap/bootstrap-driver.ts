@@ -150,9 +150,9 @@ export class BootstrapDriver {
   }
 
   /** Resolves to undefined if the directory call fails, for example because the local disk is too slow. */
-  async #orUndefined<Result>(answer: Promise<Result>): Promise<Result | undefined> {
+  async #orUndefined<Result>(response: Promise<Result>): Promise<Result | undefined> {
     try {
-      return await answer;
+      return await response;
     } catch (error) {
       this.#directoryError = error;
       this.#ports.logger.debug("directory call failed while creating a cohort", { error: String(error) });

@@ -27,17 +27,17 @@ export function namespaceFullProblem(spec: DeploymentSpec): Problem {
 
 export function unplaceableProblem(
   policy: Policy,
-  asked: RequestedDeployment,
+  requested: RequestedDeployment,
   { refusals }: OfferResults,
 ): Problem {
-  const { lines } = policy.explain(refusals, [], placementRequestFor(asked.deployment, asked.spec));
+  const { lines } = policy.explain(refusals, [], placementRequestFor(requested.deployment, requested.spec));
   const isMisplaced = refusals.some(({ reason }) => reason === "place");
   const next = isMisplaced
     ? advise`check ${{ kind: "list-nodes" }}, and change a node's labels with ${{ kind: "label-node" }} or its taints`
     : "free resources, request less, or add a node";
   return {
     code: "unplaceable",
-    message: `no node can run ${deploymentName(asked.spec)}: ${lines.join("; ")}`,
+    message: `no node can run ${deploymentName(requested.spec)}: ${lines.join("; ")}`,
     ...advise`${next}; this deployment was not created`,
   };
 }

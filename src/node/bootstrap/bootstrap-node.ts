@@ -154,13 +154,13 @@ class BootstrapNode {
 
   async #requestOffers(isAgain: boolean): Promise<void> {
     const { deployment, spec } = this.#request;
-    const asked = isAgain ? undefined : this.#request.volunteers;
+    const given = isAgain ? undefined : this.#request.volunteers;
     if (this.#ports.directory.isFull(spec.namespace)) return this.#object(namespaceFullProblem(spec));
-    const volunteers = await (asked ?? requestOffers(this.#ports, deployment, spec, isAgain));
+    const volunteers = await (given ?? requestOffers(this.#ports, deployment, spec, isAgain));
     const first = await initialPlacement(this.#ports, this.#request, volunteers);
     this.#volunteers = volunteers;
     this.#first = first;
-    const nodes = this.#withoutLeaving(this.#withProtocolSupport(volunteers.answered));
+    const nodes = this.#withoutLeaving(this.#withProtocolSupport(volunteers.respondents));
     const isPlaceable = first.placeable > 0 || spec.replicas === 0 || first.mayWait;
     const votersMax = votersTarget(nodes.length, spec.replicas);
     this.#lane.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });

@@ -35,17 +35,17 @@ export async function gatherSurvivingState(
   { peers, fleet, logger }: RecoverCohortPorts,
   { deployment, voters }: Extract<RecoveryRequest, { readonly kind: "gather" }>,
 ): Promise<RecoveryResponse> {
-  const toAsk = () => fleet().alive.filter(({ id }, at) => at < queriedMax || voters.includes(id));
-  const asked = toAsk();
+  const nodesToQuery = () => fleet().alive.filter(({ id }, at) => at < queriedMax || voters.includes(id));
+  const queried = nodesToQuery();
   const calls = peers.callEach(
-    asked.map(({ id }) => id),
+    queried.map(({ id }) => id),
     methods.remains,
     { deployment },
     queryTimeoutMs,
   );
   const remains: NodeRemains[] = [];
   const silent: NodeId[] = [];
-  const responses = asked.map(async ({ id: node, name }, at) => {
+  const responses = queried.map(async ({ id: node, name }, at) => {
     try {
       const { newest, held } = await defined(calls[at], "a call for each machine");
       remains.push({ node, log: newest === undefined ? undefined : { decided: 0, ...newest }, held });
@@ -59,7 +59,7 @@ export async function gatherSurvivingState(
   });
   await Promise.all(responses);
   // A6: a voter that has returned in the meantime must not count as lost, because its log may be the newest.
-  for (const { id } of toAsk()) if (!asked.some((node) => node.id === id)) silent.push(id);
+  for (const { id } of nodesToQuery()) if (!queried.some((node) => node.id === id)) silent.push(id);
   return { kind: "gather", remains, silent, suspect: fleet().suspect.map(({ id }) => id) };
 }
 

@@ -56,7 +56,7 @@ export function fleetInputOf({ groups, directory }: HoldingsPorts, { alive, dead
     });
   const guarded = directory
     .guarded()
-    .map((charter) => ({ charter, guardians: directory.directoryNodesOf(charter.deployment) }));
+    .map((charter) => ({ charter, directoryNodes: directory.directoryNodesOf(charter.deployment) }));
   return { ...fleet, members, guarded };
 }
 

@@ -63,9 +63,9 @@ export function refusalProblem(
 /** Returns the `cause` of the history event: which voters were lost, and where the state came from. */
 export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voters }: SurvivingState): string {
   // Use the responses on which the decision was based, because membership may have changed since.
-  const answered = new Set(remains.map(({ node }) => node));
-  const dead = lost.filter((node) => !answered.has(node)).map((node) => nodeNameOf(ports.view, node));
-  const forgetful = lost.filter((node) => answered.has(node)).map((node) => nodeNameOf(ports.view, node));
+  const respondents = new Set(remains.map(({ node }) => node));
+  const dead = lost.filter((node) => !respondents.has(node)).map((node) => nodeNameOf(ports.view, node));
+  const forgetful = lost.filter((node) => respondents.has(node)).map((node) => nodeNameOf(ports.view, node));
   const losses = [
     ...(dead.length === 0 ? [] : [`${dead.join(", ")} ${dead.length === 1 ? "is" : "are"} lost`]),
     ...(forgetful.length === 0

@@ -38,47 +38,47 @@ const settlePauseMs = 20;
 export async function runRecoveryQuery(
   ports: RecoveryQueryPorts,
   group: GroupId,
-  question: Exclude<RecoveryRequest, { readonly kind: "found-anew" }>,
+  request: Exclude<RecoveryRequest, { readonly kind: "found-anew" }>,
 ): Promise<RecoveryResponse> {
   const { groups, directory, peers } = ports;
-  const { kind } = question;
+  const { kind } = request;
   switch (kind) {
     case "look":
       // If the bootstrap is cancelled in the meantime, there is no member.
       await groups.joined(group).catch(() => undefined);
       return { kind };
     case "meet-fleet":
-      await waitForFleet(ports, group, question.withinMs);
+      await waitForFleet(ports, group, request.withinMs);
       return { kind };
     case "look-up": {
-      const own = question.mayBeOwnCopy === true ? directory.held(question.deployment) : undefined;
-      return { kind, charter: own ?? (await directory.charterOf(question.deployment)) };
+      const own = request.mayBeOwnCopy === true ? directory.held(request.deployment) : undefined;
+      return { kind, charter: own ?? (await directory.charterOf(request.deployment)) };
     }
     case "publish":
-      await directory.publish(question.charter);
+      await directory.publish(request.charter);
       return { kind };
     case "poll":
       return {
         kind,
-        words: await pollVoters(
+        responses: await pollVoters(
           peers,
-          question.cohort,
-          question.isPatient === true ? queryTimeoutMs : undefined,
+          request.cohort,
+          request.isPatient === true ? queryTimeoutMs : undefined,
         ),
       };
     case "hand-over":
-      return { kind, reply: await handOver(ports, group, question.to) };
+      return { kind, reply: await handOver(ports, group, request.to) };
     case "remind": {
-      const { charter, requestId } = question;
+      const { charter, requestId } = request;
       return {
         kind,
         reply: await proposeTo(ports, charter, { requestId, change: restoreChangeOf(charter, peers.self) }),
       };
     }
     case "ask-steward":
-      return { kind, reply: await proposeTo(ports, question.of, question) };
+      return { kind, reply: await proposeTo(ports, request.of, request) };
     case "propose": {
-      const outcome = await groups.get(group)?.change(question.requestId, question.change);
+      const outcome = await groups.get(group)?.change(request.requestId, request.change);
       return { kind, isTaken: outcome?.ok === true };
     }
     case "drop":
@@ -94,9 +94,9 @@ export async function runRecoveryQuery(
       return { kind, isLinked: ports.machineNetwork.isLinked(own) };
     }
     case "gather":
-      return gatherSurvivingState(ports, question);
+      return gatherSurvivingState(ports, request);
     case "read":
-      return readNewest(question);
+      return readNewest(request);
     default:
       return unreachable(kind);
   }
@@ -138,9 +138,9 @@ async function proposeTo(
 ): Promise<StewardReply> {
   const { peers, clock } = ports;
   const request = { group: cohort.group, requestId, change };
-  const answer = await callSteward(ports, cohort, clock.now() + queryTimeoutMs, (node, timeoutMs) =>
+  const response = await callSteward(ports, cohort, clock.now() + queryTimeoutMs, (node, timeoutMs) =>
     requestChange(peers, node, request, timeoutMs),
   );
-  if (answer.ok) return answer.value.ok ? "taken" : "not-taken";
-  return answer.error.isStale ? "forgotten" : "not-taken";
+  if (response.ok) return response.value.ok ? "taken" : "not-taken";
+  return response.error.isStale ? "forgotten" : "not-taken";
 }

@@ -55,8 +55,8 @@ export class Recovery {
   close(): void {
     this.#isClosed = true;
     this.#cancelTimer?.();
-    for (const answer of this.#elected.values()) answer(false);
-    for (const answer of this.#userRequests.values()) answer(shuttingDown);
+    for (const reply of this.#elected.values()) reply(false);
+    for (const reply of this.#userRequests.values()) reply(shuttingDown);
   }
 
   fleetChanged(fleet: Members): void {
@@ -146,26 +146,22 @@ export class Recovery {
    * Runs a query. `here` is read synchronously with the step that receives it, so nothing can change before
    * that step's effects start.
    */
-  async #query({
-    ticket,
-    group,
-    question,
-  }: Extract<RecoveryEffect, { readonly kind: "ask" }>): Promise<void> {
+  async #query({ ticket, group, request }: Extract<RecoveryEffect, { readonly kind: "ask" }>): Promise<void> {
     let input: RecoveryInput;
     try {
-      const answer = await this.#runQuery(group, question);
-      input = { kind: "answer", ticket, answer, here: localStateOf(this.#ports, group) };
+      const reply = await this.#runQuery(group, request);
+      input = { kind: "answer", ticket, response: reply, here: localStateOf(this.#ports, group) };
     } catch (error) {
       input = { kind: "failed", ticket, error: String(error) };
     }
     this.#feed(input);
   }
 
-  async #runQuery(group: GroupId, question: RecoveryRequest): Promise<RecoveryResponse> {
-    if (question.kind !== "found-anew") return runRecoveryQuery(this.#ports, group, question);
-    const founding = recoverCohort(this.#ports, question.left);
-    if (question.request !== undefined) reply(this.#userRequests, question.request, founding);
-    const outcome = await founding;
+  async #runQuery(group: GroupId, request: RecoveryRequest): Promise<RecoveryResponse> {
+    if (request.kind !== "found-anew") return runRecoveryQuery(this.#ports, group, request);
+    const recovered = recoverCohort(this.#ports, request.left);
+    if (request.request !== undefined) reply(this.#userRequests, request.request, recovered);
+    const outcome = await recovered;
     return { kind: "found-anew", refusal: outcome.ok ? undefined : outcome.error.message };
   }
 }

@@ -30,7 +30,7 @@ export interface OfferResults {
   readonly offers: readonly Offer[];
   readonly refusals: readonly Refusal[];
   /** All nodes that responded, those with offers first. */
-  readonly answered: readonly NodeId[];
+  readonly respondents: readonly NodeId[];
   /**
    * Names of machines that are down or unresponsive, but would be suitable according to their last gossip.
    */
@@ -59,11 +59,11 @@ export async function requestOffers(
   // Always include this node if the spec mounts a host directory, because the user usually means this
   // machine.
   const first = request.paths === undefined ? sampled : [...new Set([ports.peers.self, ...sampled])];
-  const answers = new Map<NodeId, OfferResponse>();
+  const responses = new Map<NodeId, OfferResponse>();
   let failure: string | undefined;
   const pending = first.map(async (node) => {
     try {
-      answers.set(node, await ports.peers.call(node, methods.call, request, timeoutMs));
+      responses.set(node, await ports.peers.call(node, methods.call, request, timeoutMs));
     } catch (error) {
       failure ??= errorMessage(error);
       ports.logger.debug("no response to a request for offers", { node, error: String(error) });
@@ -72,10 +72,10 @@ export async function requestOffers(
   await Promise.all(pending);
   const offers: Offer[] = [];
   const refusals: Refusal[] = [];
-  for (const answer of answers.values()) {
+  for (const result of responses.values()) {
     // Any replica that a node has under this name belongs to a deleted predecessor and is being removed.
-    if (answer.kind === "offer") offers.push({ ...answer.offer, held: 0 });
-    else refusals.push(answer.refusal);
+    if (result.kind === "offer") offers.push({ ...result.offer, held: 0 });
+    else refusals.push(result.refusal);
   }
   // Sort the least loaded nodes first.
   offers.sort(
@@ -87,14 +87,14 @@ export async function requestOffers(
   const awaited = ports.membership
     .allKnownMembers()
     .map((member) => withEffectiveStatus(member, ports.peers.self))
-    .filter(({ id, status }) => !answers.has(id) && (status !== "alive" || first.includes(id)))
+    .filter(({ id, status }) => !responses.has(id) && (status !== "alive" || first.includes(id)))
     .filter((member) => !isHopeless && wouldFit(member, request));
   return {
     awaited: awaited.map(({ name }) => name).toSorted(),
     offers,
     refusals,
     failure,
-    answered: [...offers.map(({ node }) => node), ...refusals.map(({ node }) => node).sort()],
+    respondents: [...offers.map(({ node }) => node), ...refusals.map(({ node }) => node).sort()],
   };
 }
 
@@ -106,7 +106,12 @@ function wouldFit({ id, name, status, meta }: MemberRecord, { place, resources }
   const { condition, labels, taints = [] } = meta;
   if (status === "left" || condition === "leaving" || condition === "cordoned" || condition === "draining")
     return false;
-  const site = { ...meta, id, name, ...(labels === undefined ? {} : { marks: { labels, taints } }) };
+  const site = {
+    ...meta,
+    id,
+    name,
+    ...(labels === undefined ? {} : { labelsAndTaints: { labels, taints } }),
+  };
   const capacity = {
     cpuMillis: meta.capacityCpuMillis ?? meta.freeCpuMillis,
     memoryBytes: meta.capacityMemoryBytes ?? meta.freeMemoryBytes,

@@ -27,8 +27,8 @@ export async function queryWitnesses(
   deployment: DeploymentId,
 ): Promise<readonly WitnessResponse[]> {
   const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
-  const asked = nearestIds(deployment, members.map(({ id }) => id).toSorted(), queriedMax);
-  const testimonies = asked.map(async (node): Promise<WitnessResponse> => {
+  const queried = nearestIds(deployment, members.map(({ id }) => id).toSorted(), queriedMax);
+  const testimonies = queried.map(async (node): Promise<WitnessResponse> => {
     try {
       const { group, isNew } = await peers.call(node, methods.cohortOf, { deployment }, responseTimeoutMs);
       if (group !== undefined) return { node, kind: "cohort", group };

@@ -47,11 +47,11 @@ const store: Store = {
   get: async () => undefined,
   scan: async () => [],
   readLog: async () => [],
-  hasRoom: () => true,
+  hasFreeSpace: () => true,
   close: async () => {},
 };
 
-function foundedState(by: readonly string[] = voters): StoredState {
+function initialState(by: readonly string[] = voters): StoredState {
   const template = singleContainer({ image: "web" }, { stopTimeoutMs: 0 });
   const spec = { namespace: "default", name: "web", replicas: 0, template };
   const facts = { group, deployment, epoch: 1, founder: candidate, spec, templateHash: "t", voters: by };
@@ -71,7 +71,7 @@ interface Rig {
 
 function started(
   stored: StoredState,
-  isFounding: boolean,
+  isBootstrapping: boolean,
   confirm: () => Promise<boolean> = async () => true,
 ): Rig {
   const sent: Message[] = [];
@@ -97,7 +97,7 @@ function started(
       charter,
       fleet: { alive: [], suspect: [], dead: [] },
       log: logDefaults,
-      isFounding,
+      isBootstrapping,
     },
     stored,
   );
@@ -107,10 +107,10 @@ function started(
 
 async function sentBy(
   stored: StoredState,
-  isFounding: boolean,
+  isBootstrapping: boolean,
   act: (member: Group) => void,
 ): Promise<readonly Message[]> {
-  const { member, turn, sent } = started(stored, isFounding);
+  const { member, turn, sent } = started(stored, isBootstrapping);
   act(member);
   await turn.idle();
   member.close();
@@ -121,7 +121,7 @@ const envelope = { from: candidate, to: self, term: 2 } as const;
 const log = { lastIndex: 1, lastTerm: 1, reason: "timeout" } as const;
 
 test("the outdated-disk warning is logged only by a member that started with a log from disk", async () => {
-  const snapshot = defined(foundedState().snapshot, "the first snapshot");
+  const snapshot = defined(initialState().snapshot, "the first snapshot");
   const heartbeat = { ...envelope, kind: "heartbeat", commit: 5, readSequence: 0 } as const;
   using warn = spyOn(logger, "warn");
   using info = spyOn(logger, "info");
@@ -130,7 +130,7 @@ test("the outdated-disk warning is logged only by a member that started with a l
   );
   expect(info).toHaveBeenCalledWith(expect.stringContaining("joins the cohort again"), expect.anything());
   expect(warn).not.toHaveBeenCalled();
-  await answersTo(foundedState(), heartbeat);
+  await answersTo(initialState(), heartbeat);
   expect(warn).toHaveBeenCalledWith(expect.stringContaining("this disk is older"), expect.anything());
 });
 
@@ -140,8 +140,8 @@ test.each(["vote", "pre-vote"] as const)("a member without state does not grant 
 
 test.each(["vote", "pre-vote"] as const)("a bootstrap voter grants a %s", async (kind) => {
   const request = { ...envelope, kind, ...log };
-  const answersOf = async (isFounding: boolean) =>
-    sentBy(foundedState(), isFounding, (member) => member.receive(candidate, [request]));
+  const answersOf = async (isBootstrapping: boolean) =>
+    sentBy(initialState(), isBootstrapping, (member) => member.receive(candidate, [request]));
   expect(await answersOf(true)).toMatchObject([{ kind: `${kind}-response` }]);
   // After an agent restart the voter waits, because its disk may have been rolled back.
   expect(await answersOf(false)).toEqual([]);
@@ -154,12 +154,12 @@ test("a member without state responds to a leader", async () => {
 });
 
 test("the first leader skips the election in the process that bootstrapped the group, and campaigns after a restart", async () => {
-  const first = await sentBy(foundedState(), true, (member) => member.lead());
+  const first = await sentBy(initialState(), true, (member) => member.lead());
   expect(first).toMatchObject([
     { kind: "append", term: 1 },
     { kind: "append", term: 1 },
   ]);
-  const later = await sentBy(foundedState(), false, (member) => member.lead());
+  const later = await sentBy(initialState(), false, (member) => member.lead());
   expect(later).toMatchObject([
     { kind: "pre-vote", term: 2 },
     { kind: "pre-vote", term: 2 },
@@ -169,7 +169,7 @@ test("the first leader skips the election in the process that bootstrapped the g
 test("a leader elected after an unconfirmed bootstrap accepts changes only once the directory nodes confirm it", async () => {
   for (const isSettled of [true, false]) {
     // A sole voter wins its election immediately.
-    const { member, turn } = started(foundedState([self]), false, async () => isSettled);
+    const { member, turn } = started(initialState([self]), false, async () => isSettled);
     await turn.idle();
     expect(member.isSteward).toBe(true);
     const change = member.change("r2", { kind: "scale", replicas: 0 });
@@ -183,7 +183,7 @@ describe("data written by a newer release", () => {
   /** Returns a log whose second entry is of a kind that this release does not know. */
   const newer = (): StoredState => {
     const data = encode({ kind: "made-up", atMs: 0, actor: "user", proposal: 1 });
-    const stored = foundedState([self]);
+    const stored = initialState([self]);
     return {
       ...stored,
       hardState: { ...stored.hardState, commit: 2 },
@@ -203,7 +203,7 @@ describe("data written by a newer release", () => {
   });
 
   test("an unreadable record quarantines its cohort and stays on disk", async () => {
-    const { snapshot } = foundedState([self]);
+    const { snapshot } = initialState([self]);
     const writes: StoreWrite[] = [];
     const records = [
       { key: group, value: encode({ charter, snapshot: { ...snapshot, conf: "of another shape" } }) },

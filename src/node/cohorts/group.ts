@@ -39,7 +39,7 @@ import { logConsensus } from "./raft/event-logging.ts";
 import { EventHub } from "./history/event-hub.ts";
 import { commandOf, confChangeOf, persistWrites, proposalOf, stateOf } from "./raft/log-encoding.ts";
 import { MemberRole } from "./raft/member-role.ts";
-import { isBeyondFounding, survivingStateOf, type SurvivingState } from "./raft/surviving-state.ts";
+import { isPastBootstrap, survivingStateOf, type SurvivingState } from "./raft/surviving-state.ts";
 import type { LogOptions } from "../log-options.ts";
 import { GroupPeers } from "./liveness/group-peers.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
@@ -88,7 +88,7 @@ export interface GroupOptions {
    * True if the group was bootstrapped in this process. The member may then lead without an election when the
    * bootstrap node instructs it to.
    */
-  readonly isFounding: boolean;
+  readonly isBootstrapping: boolean;
 }
 
 export class Group {
@@ -116,8 +116,11 @@ export class Group {
     this.#ports = ports;
     this.#options = options;
     this.#charter = options.charter;
-    this.#standing = firstStanding({ isFounding: options.isFounding, isWritten: isBeyondFounding(stored) });
-    this.#isResumed = !options.isFounding && stored.snapshot !== undefined;
+    this.#standing = firstStanding({
+      isBootstrapping: options.isBootstrapping,
+      isWritten: isPastBootstrap(stored),
+    });
+    this.#isResumed = !options.isBootstrapping && stored.snapshot !== undefined;
     this.#consensus = new ConsensusMachine(
       {
         ...defaultConsensusOptions,
@@ -239,8 +242,8 @@ export class Group {
    * quarantined.
    */
   remains(): SurvivingState | undefined {
-    const isWhole = this.state !== undefined && this.#standing.kind !== "set-aside";
-    return isWhole ? survivingStateOf(this.state, this.#consensus.dumpLog()) : undefined;
+    const isComplete = this.state !== undefined && this.#standing.kind !== "set-aside";
+    return isComplete ? survivingStateOf(this.state, this.#consensus.dumpLog()) : undefined;
   }
 
   start(): void {
@@ -250,7 +253,7 @@ export class Group {
     const { voters } = this.status();
     // A sole voter campaigns immediately, except during bootstrap, when it waits for the bootstrap node.
     const isAlone = voters.length === 1 && voters[0] === this.#options.self;
-    if (isAlone && !this.#options.isFounding) this.#consensusLane.feed({ kind: "campaign" });
+    if (isAlone && !this.#options.isBootstrapping) this.#consensusLane.feed({ kind: "campaign" });
   }
 
   close(): void {
@@ -288,10 +291,10 @@ export class Group {
 
   /** Proposes a change. A member that is not the leader refuses with `no-steward`. */
   async change(requestId: string, change: UserChange, by?: string): Promise<Outcome<WriteReceipt, Problem>> {
-    const answered = this.#requests.waitFor(requestId);
+    const pending = this.#requests.waitFor(requestId);
     if (this.#standing.kind === "set-aside") this.#requests.fail(this.#standing.reason);
     else this.feed({ kind: "request", requestId, change, ...byField(by) });
-    return answered;
+    return pending;
   }
 
   /** Returns true if the request is being replicated, or its result is already in the state. */
@@ -355,7 +358,7 @@ export class Group {
 
   #consensusWork(effect: ConsensusEffect): Work {
     if (effect.kind === "persist") {
-      if (isBeyondFounding(effect)) this.learn("written");
+      if (isPastBootstrap(effect)) this.learn("written");
       return {
         kind: "write",
         writes: persistWrites(this.#charter, effect),
@@ -442,12 +445,12 @@ export class Group {
         this.#consensusLane.feed({ kind: "transfer-leadership", to: effect.voter });
         return;
       case "reply":
-        this.#requests.answer(effect.requestId, effect.outcome);
+        this.#requests.resolve(effect.requestId, effect.outcome);
         return;
       case "leases-granted":
         return this.leases.granted(effect);
       case "lock-answered":
-        return this.locks.answered(effect);
+        return this.locks.handleResponse(effect);
       case "publish-charter":
         this.#charter = effect.charter;
         this.#ports.publishCharter(effect.charter);

@@ -220,7 +220,7 @@ export class Groups {
     charter: Charter,
     writes: readonly StoreWrite[],
     stored: StoredState,
-    isFounding: boolean,
+    isBootstrapping: boolean,
   ): Joining | undefined {
     const { group } = charter;
     assert(!this.#unreadable.has(group), "an unreadable group must not be recreated");
@@ -229,14 +229,14 @@ export class Groups {
     if (existing !== undefined) return existing;
     const create = async (isToLead: boolean): Promise<Group> => {
       if (this.#isClosed) throw new Error("the agent is shutting down");
-      const opened = this.#open(charter, stored, isFounding);
+      const opened = this.#open(charter, stored, isBootstrapping);
       if (isToLead) await opened.lead();
       return opened;
     };
     const { clock } = this.#ports;
     const joining = new Joining(
       { clock, make: create, forget: async () => this.#forget(group) },
-      { group, isFounding },
+      { group, isBootstrapping },
     );
     this.#joining.set(group, joining);
     const end = (): void => void this.#joining.delete(group);
@@ -257,13 +257,13 @@ export class Groups {
     });
   }
 
-  #open(charter: Charter, stored: StoredState, isFounding: boolean): Group {
-    const group = this.#create(charter, stored, isFounding);
+  #open(charter: Charter, stored: StoredState, isBootstrapping: boolean): Group {
+    const group = this.#create(charter, stored, isBootstrapping);
     group.start();
     return group;
   }
 
-  #create(charter: Charter, stored: StoredState, isFounding: boolean): Group {
+  #create(charter: Charter, stored: StoredState, isBootstrapping: boolean): Group {
     assert(!this.#groups.has(charter.group), "a group is opened once");
     const seed = new DataView(this.#ports.entropy.bytes(4).slice().buffer).getUint32(0);
     const group = new Group(
@@ -274,7 +274,7 @@ export class Groups {
         serial: ++this.#createdCount,
         charter,
         fleet: this.#ports.fleet(),
-        isFounding,
+        isBootstrapping,
       },
       stored,
     );

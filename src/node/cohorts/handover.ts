@@ -39,17 +39,17 @@ export async function handOver(ports: HandoverPorts): Promise<readonly string[]>
   // A stalled node does not count as up, because it may not have stored any of the log yet.
   const isUp = (node: NodeId): boolean =>
     withEffectiveStatus(fleet.member(node), peers.self)?.status === "alive";
-  const isLed = (group: Group): boolean =>
+  const isLeaderOf = (group: Group): boolean =>
     group.isSteward && group.status().voters.some((node) => node !== peers.self && isUp(node));
   const all = await groups.allCreated();
   const needed = new Set(all.filter((group) => isNeededBy(group, peers.self, isUp)));
-  let left = all.filter((group) => isLed(group) || needed.has(group));
+  let left = all.filter((group) => isLeaderOf(group) || needed.has(group));
   const end = clock.now() + handoverMs;
   while (left.length > 0 && clock.now() < end) {
     await pause(clock, pollIntervalMs);
     const isOver = await Promise.all(
       left.map(
-        async (group) => !isLed(group) && (!needed.has(group) || (await isRemovedAsVoter(group, peers))),
+        async (group) => !isLeaderOf(group) && (!needed.has(group) || (await isRemovedAsVoter(group, peers))),
       ),
     );
     left = left.filter((_, at) => isOver[at] !== true);
@@ -82,12 +82,12 @@ function isNeededBy(group: Group, self: NodeId, isUp: (node: NodeId) => boolean)
 /** Returns true if a leader reports that this node is not a voter. */
 async function isRemovedAsVoter(group: Group, peers: Peers): Promise<boolean> {
   const others = group.status().voters.filter((node) => node !== peers.self);
-  const question = { group: group.id, what: "cohort" } as const;
-  const answers = others.map(async (node) => {
-    const answer = await requestView(peers, node, question, requestTimeoutMs);
-    if (answer.kind !== "done") return false;
-    const { members } = answer.value;
+  const request = { group: group.id, what: "cohort" } as const;
+  const responses = others.map(async (node) => {
+    const response = await requestView(peers, node, request, requestTimeoutMs);
+    if (response.kind !== "done") return false;
+    const { members } = response.value;
     return !members.some((member) => member.node === peers.self && member.roles.includes("voter"));
   });
-  return (await Promise.all(answers.map((answer) => answer.catch(() => false)))).includes(true);
+  return (await Promise.all(responses.map((response) => response.catch(() => false)))).includes(true);
 }

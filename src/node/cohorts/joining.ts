@@ -18,10 +18,10 @@ export class Joining {
   readonly #created = Promise.withResolvers<Group>();
   #cancelTimer: (() => void) | undefined;
 
-  constructor(ports: JoiningPorts, { group, isFounding }: { group: GroupId; isFounding: boolean }) {
+  constructor(ports: JoiningPorts, { group, isBootstrapping }: { group: GroupId; isBootstrapping: boolean }) {
     this.#ports = ports;
     this.#group = group;
-    this.#machine = new VoterMachine({ isFounding });
+    this.#machine = new VoterMachine({ isBootstrapping });
     // Avoid unhandled rejections: not every caller awaits both promises.
     this.#created.promise.catch(() => undefined);
     this.#acknowledged.promise.catch(() => undefined);

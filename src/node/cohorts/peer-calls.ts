@@ -53,7 +53,7 @@ export async function runPendingCall(
       kind: "call-answer",
       callId: pendingCall.callId,
       node: pendingCall.to,
-      answer: { kind: "refusal", refusal: { node: pendingCall.to, reason: "unreachable", detail } },
+      response: { kind: "refusal", refusal: { node: pendingCall.to, reason: "unreachable", detail } },
     });
   }
 }
@@ -66,14 +66,14 @@ async function execute(
   const { to: node } = pendingCall;
   switch (pendingCall.kind) {
     case "call": {
-      const answer = await peers.call(node, methods.call, pendingCall.request, callTimeoutMs);
-      group.feed({ kind: "call-answer", callId: pendingCall.callId, node, answer });
+      const response = await peers.call(node, methods.call, pendingCall.request, callTimeoutMs);
+      group.feed({ kind: "call-answer", callId: pendingCall.callId, node, response });
       return;
     }
     case "prepare": {
       const { kind: _kind, to: _to, ...request } = pendingCall;
-      const answer = await peers.call(node, methods.prepare, request, callTimeoutMs);
-      group.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, answer });
+      const response = await peers.call(node, methods.prepare, request, callTimeoutMs);
+      group.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, response });
       return;
     }
     case "award": {
@@ -85,8 +85,8 @@ async function execute(
     case "release": {
       const { cohort, promises, reason } = pendingCall;
       await settled(group, group.state?.spec.programs === undefined ? settledTimeoutMs : ackTimeoutMs);
-      const answer = await peers.call(node, methods.release, { cohort, promises, reason }, callTimeoutMs);
-      group.feed({ kind: "release-answer", node, ...answer });
+      const response = await peers.call(node, methods.release, { cohort, promises, reason }, callTimeoutMs);
+      group.feed({ kind: "release-answer", node, ...response });
       return;
     }
     case "ask-unnamed-data": {
@@ -98,8 +98,8 @@ async function execute(
     }
     case "ask-load": {
       const { namespace, name, steps } = pendingCall;
-      const question = { namespaces: [namespace], name, steps, containersMax: replicasMax };
-      const { containers } = await peers.call(node, methods.pastUsage, question, loadTimeoutMs);
+      const request = { namespaces: [namespace], name, steps, containersMax: replicasMax };
+      const { containers } = await peers.call(node, methods.pastUsage, request, loadTimeoutMs);
       group.feed({ kind: "load-answer", node, containers });
       return;
     }
@@ -117,7 +117,7 @@ async function execute(
     }
     case "ask-clock": {
       const { wallMs } = await peers.call(node, methods.clock, {}, callTimeoutMs);
-      group.feed({ kind: "clock-answer", ask: pendingCall.ask, node, wallMs });
+      group.feed({ kind: "clock-answer", request: pendingCall.request, node, wallMs });
       return;
     }
     case "ack-report": {

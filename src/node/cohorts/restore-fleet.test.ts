@@ -42,7 +42,7 @@ test("restore keeps quotas, even exceeded or unused ones, and an open namespace 
     const { deployments, access, quotas, namespaces } = node.agent;
     const quiet = (): void => {};
     const logger: Logger = { error: quiet, warn: quiet, info: quiet, debug: quiet, child: () => logger };
-    const ports = { clock: node.world.clock, logger, access, quotas, lookAt: async () => {} };
+    const ports = { clock: node.world.clock, logger, access, quotas, addSearchAddresses: async () => {} };
     const saved = {
       deployments: [{ epoch: 1, spec: { ...key, replicas: 2, template: singleContainer({ image: "web" }) } }],
       quotas: ["blog", "shop"].map((name) => ({ name, quota: { replicas: 1 } })),
@@ -55,7 +55,7 @@ test("restore keeps quotas, even exceeded or unused ones, and an open namespace 
       node.directory,
     );
     // Wait for the leader to publish the directory record, and with it the namespace.
-    for (let looks = 0; looks < 100 && namespaces.open?.length !== 1; looks++) await pause(ports.clock, 100);
+    for (let polls = 0; polls < 100 && namespaces.open?.length !== 1; polls++) await pause(ports.clock, 100);
     expect(await quotas.namespaces()).toMatchObject([
       { name: "blog", isOpen: false, quota: { replicas: 1 } },
       { name: "shop", isOpen: true, quota: { replicas: 1 }, use: { replicas: 2 } },

@@ -27,9 +27,11 @@ export interface RestoringPorts {
   /** Does nothing if the fleet already has the store. */
   readonly stores: { restore(one: SavedStore): Promise<Outcome<unknown, Problem>> };
   readonly access: { restore(saved: AccessView): Promise<void> };
-  readonly quotas: { restore(saved: readonly NamedQuota[], founded: ReadonlySet<string>): Promise<void> };
+  readonly quotas: {
+    restore(saved: readonly NamedQuota[], createdNamespaces: ReadonlySet<string>): Promise<void>;
+  };
   /** Adds addresses at which to search for the fleet's machines. They persist across restarts. */
-  readonly lookAt: (addresses: readonly string[]) => Promise<void>;
+  readonly addSearchAddresses: (addresses: readonly string[]) => Promise<void>;
 }
 
 /**
@@ -51,7 +53,7 @@ export async function restoreFleet(
   if (users !== undefined) await ports.access.restore(users);
   if (quotas !== undefined)
     await ports.quotas.restore(quotas, new Set(deployments.map(({ spec }) => spec.namespace)));
-  await ports.lookAt(addresses);
+  await ports.addSearchAddresses(addresses);
   deleteRestored(dataDirectory);
   ports.logger.info("fleet restored", { deployments: deployments.length });
   if (missing.length > 0)

@@ -71,13 +71,13 @@ export class ConfigDelivery {
     const before = copyOf(template.configs, copy.name);
     if (before === undefined || template.oneOff !== undefined) return undefined;
     const requestId = sha256Hex(`configs ${copy.name} ${copy.setMs} ${freshness.index}`);
-    const answer = await this.#ports.deployments.change(
+    const response = await this.#ports.deployments.change(
       view,
       { requestId, ...byField(by) },
       { kind: "configs", copies: [copy] },
     );
-    if (!answer.ok) return { name, effect: "untold" };
-    const { templateHash, epoch, index, changed } = answer.value;
+    if (!response.ok) return { name, effect: "untold" };
+    const { templateHash, epoch, index, changed } = response.value;
     const taken = { templateHash, epoch, index };
     if (templateHash !== view.templateHash) return { name, effect: "update", taken };
     if (!changed || isSameContent(before, copy)) return { name, effect: "none", taken };

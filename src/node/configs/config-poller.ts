@@ -81,8 +81,8 @@ export class ConfigPoller {
     const copies = newerCopiesFor(spec.template, newest.value.map(copyFrom));
     if (copies.length === 0) return undefined;
     const requestId = sha256Hex(`look ${index} ${copies.map(({ setMs }) => setMs).join()}`);
-    const answer = await group.change(requestId, { kind: "configs", copies }, undefined);
-    return answer.ok ? undefined : answer.error.message;
+    const response = await group.change(requestId, { kind: "configs", copies }, undefined);
+    return response.ok ? undefined : response.error.message;
   }
 }
 

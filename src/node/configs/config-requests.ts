@@ -70,9 +70,9 @@ export class ConfigRequests implements ConfigsApi {
   }
 
   async list(kind: ConfigKind, namespace: string): ConfigResult<readonly ConfigView[]> {
-    const { repository: store, deployments } = this.#ports;
+    const { repository, deployments } = this.#ports;
     const [newest, views] = await Promise.all([
-      store.newest(namespace, undefined, true),
+      repository.newest(namespace, undefined, true),
       deployments.list(namespace),
     ]);
     if (!newest.ok) return newest;
@@ -178,7 +178,7 @@ export class ConfigRequests implements ConfigsApi {
     again: boolean,
     options: ConfigWriteOptions,
   ): ConfigResult<ConfigWriteResponse> {
-    const { repository: store, clock, deployments, delivery, fleet } = this.#ports;
+    const { repository, clock, deployments, delivery, fleet } = this.#ports;
     const behind = outdatedNodeNames(fleetOf(fleet()), protocolOfCopies([given]));
     if (behind.length > 0) {
       const problem = behindProblem(behind);
@@ -191,7 +191,7 @@ export class ConfigRequests implements ConfigsApi {
       delivery.deliver(key.namespace, { copy: copyFrom(version), by: options.by });
     const views = await deployments.listAwaitingLeaders(key.namespace);
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
-      const versions = await store.versions(key, 1, false);
+      const versions = await repository.versions(key, 1, false);
       if (!versions.ok) return versions;
       const [before] = versions.value;
       if (before !== undefined && kindOf(before) !== key.kind) return refused(otherKindProblem(key, before));
@@ -212,7 +212,7 @@ export class ConfigRequests implements ConfigsApi {
           ? undefined
           : await replacementProblem(this.#ports.promisesOn, views, next, formatKey(key));
       if (loss !== undefined) return refused(loss);
-      const added = await store.add(key.namespace, next);
+      const added = await repository.add(key.namespace, next);
       if (!added.ok) return added;
       if (added.value) return ok({ version: next.version, changed: true, users: await deliver(next) });
     }

@@ -23,7 +23,7 @@ export interface FirstCopiesPorts {
 }
 
 export async function withFirstCopies(
-  { repository: store }: FirstCopiesPorts,
+  { repository }: FirstCopiesPorts,
   deployments: Pick<DeploymentsApi, "inspect">,
   spec: DeploymentSpec,
 ): Promise<Outcome<DeploymentSpec, Problem>> {
@@ -38,7 +38,7 @@ export async function withFirstCopies(
     });
   const source = template.oneOff?.from;
   const [read, held] = await Promise.all([
-    store.newest(namespace, names, true),
+    repository.newest(namespace, names, true),
     deployments.inspect({ namespace, name: source ?? spec.name }),
   ]);
   if (source !== undefined && !held.ok) return held;

@@ -33,8 +33,8 @@ afterAll(() => node.close());
 function failing(runtime: ContainerRuntime): ContainerRuntime {
   const { attach, copyOut, exec } = runtime;
   const orFail =
-    <Asked extends unknown[], Answer>(act: (...asked: Asked) => Promise<Answer>) =>
-    async (...asked: Asked): Promise<Answer> => {
+    <Sent extends unknown[], Reply>(act: (...asked: Sent) => Promise<Reply>) =>
+    async (...asked: Sent): Promise<Reply> => {
       if (failure !== undefined) throw failure;
       return act(...asked);
     };

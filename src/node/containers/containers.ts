@@ -7,7 +7,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../../model/container/exec.ts";
 import type { Confinement } from "../../model/permissions/confinement.ts";
-import { askedRestartCause } from "../../model/cohort/promise.ts";
+import { requestedRestartCause } from "../../model/cohort/promise.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -78,10 +78,10 @@ export class Containers implements ContainersApi {
     this.outputSweep = new OutputSweep(ports);
     this.past = new PastUsage(ports, () => this.#ownUsage());
     ports.peers.handle(methods.restart, (_from, { promise, container }) => ({
-      isHeld: ports.promiseTable.restart(promise, container, askedRestartCause),
+      isHeld: ports.promiseTable.restart(promise, container, requestedRestartCause),
     }));
-    ports.peers.handle(methods.lastWords, (_from, question) =>
-      ports.promiseTable.crashOutput.answer(question, ports.promiseTable.entries()),
+    ports.peers.handle(methods.lastWords, (_from, request) =>
+      ports.promiseTable.crashOutput.respond(request, ports.promiseTable.entries()),
     );
     ports.peers.handle(methods.usage, async () => ({ json: JSON.stringify(await this.#ownUsage()) }));
   }
@@ -190,8 +190,8 @@ export class Containers implements ContainersApi {
             ...advise`${{ kind: "restart", deployment: name }} replaces all replicas`,
           });
         const request = { promise, ...omitUndefined({ container }) };
-        const answer = await this.#ports.peers.call(node, methods.restart, request, restartTimeoutMs);
-        if (!answer.isHeld) throw new ProblemError(replicaMovedProblem(nodeName));
+        const response = await this.#ports.peers.call(node, methods.restart, request, restartTimeoutMs);
+        if (!response.isHeld) throw new ProblemError(replicaMovedProblem(nodeName));
       },
     );
   }

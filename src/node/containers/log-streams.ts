@@ -76,13 +76,13 @@ export class LogStreams {
   }
 
   /**
-   * Streams lines as they arrive, in order for each replica. `look` fetches the current state of the
+   * Streams lines as they arrive, in order for each replica. `fetchDeployment` fetches the current state of the
    * deployment.
    */
   logs(
     view: DeploymentView,
     query: LogQuery,
-    look: FetchDeployment,
+    fetchDeployment: FetchDeployment,
   ): Outcome<AsyncIterable<ReplicaLogLine>, Problem> {
     const unknown = unknownContainer(view, query.container);
     if (unknown !== undefined) return refused(unknown);
@@ -92,7 +92,7 @@ export class LogStreams {
     const channel = new Channel<ReplicaLogLine>(linesInFlightMax, weigh);
     query.signal.addEventListener("abort", () => channel.end(), { once: true });
     const work = query.follow
-      ? this.#follow(view, query, { channel, look })
+      ? this.#follow(view, query, { channel, fetchDeployment })
       : this.#copyAll(wanted, query, channel);
     void work.then(
       () => channel.end(),
@@ -114,7 +114,10 @@ export class LogStreams {
   async #follow(
     first: DeploymentView,
     query: LogQuery,
-    { channel, look }: { readonly channel: Channel<ReplicaLogLine>; readonly look: FetchDeployment },
+    {
+      channel,
+      fetchDeployment,
+    }: { readonly channel: Channel<ReplicaLogLine>; readonly fetchDeployment: FetchDeployment },
   ): Promise<void> {
     const readers = new Map<PromiseId, Reader>();
     const inFlight = new Set<Promise<void>>();
@@ -144,7 +147,7 @@ export class LogStreams {
     while (!query.signal.aborted) {
       pauseMs = readers.size === 0 ? Math.min(2 * pauseMs, pollIntervalMs) : pollIntervalMs;
       await pause(this.#ports.clock, pauseMs, query.signal);
-      const seen = await look();
+      const seen = await fetchDeployment();
       // The lookup may succeed at the next poll, and running readers continue meanwhile.
       if (!seen.ok && seen.error.code !== "not-found") continue;
       if (!seen.ok || seen.value.status === "deleted") break;

@@ -66,10 +66,10 @@ export class PastUsage {
     const members = membership.members().filter(({ id }) => query.scope !== "node" || id === peers.self);
     const machines = members.filter(({ status }) => status !== "left" && status !== "dead").length;
     const request = requestOf(query, within, Math.max(1, machines));
-    const { answers, unreachable } = await queryMembers(
+    const { responses, unreachable } = await queryMembers(
       members,
       async ({ id, name }): Promise<NodePastView> => {
-        const askedAtMs = clock.wallMs();
+        const requestedAtMs = clock.wallMs();
         const { ageMs, ...past } =
           id === peers.self
             ? this.#own(request)
@@ -77,14 +77,14 @@ export class PastUsage {
         return {
           node: id,
           nodeName: name,
-          untilMs: Math.round(askedAtMs - ageMs),
+          untilMs: Math.round(requestedAtMs - ageMs),
           stepMs: pastStepMs,
           ...past,
         };
       },
     );
     return {
-      nodes: answers.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)),
+      nodes: responses.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)),
       unreachable,
       lacking: [],
     };

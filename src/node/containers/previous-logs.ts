@@ -26,15 +26,15 @@ export async function previousLogs(
     const advised = advise`${briefly({ kind: "list-versions", deployment: name })} ${name} lists the retained versions`;
     return refused({ code: "not-found", message: `${name} has no version ${version}`, ...advised });
   }
-  const question = {
+  const request = {
     deployment: view.id,
     epoch: view.epoch,
     ...omitUndefined({ templateHash, replica, container }),
   };
-  const { answers, unreachable } = await queryMembers(members, ({ id }) =>
-    peers.call(id, methods.lastWords, question, queryTimeoutMs),
+  const { responses, unreachable } = await queryMembers(members, ({ id }) =>
+    peers.call(id, methods.lastWords, request, queryTimeoutMs),
   );
-  const [newest] = answers.flatMap(({ words }) => words ?? []).toSorted((a, b) => b.atMs - a.atMs);
+  const [newest] = responses.flatMap(({ words }) => words ?? []).toSorted((a, b) => b.atMs - a.atMs);
   if (newest === undefined) {
     const whose = `${version === undefined ? "" : `version ${version} of `}${name}${replica === undefined ? "" : `/${replica}`}`;
     const silent = unreachable.length === 0 ? "" : `; no response from ${unreachable.join(", ")}`;

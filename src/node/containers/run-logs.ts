@@ -167,14 +167,14 @@ export class RunLogs {
     const key = { deployment: view.id, number: run.number, dueMs: run.dueMs };
     const silent: string[] = [];
     const machines = new Map(run.nodes.map((node, at) => [node, run.nodeNames[at] ?? node]));
-    const asked = [...machines].map(async ([node, nodeName]): Promise<readonly Try[]> => {
-      const answer = await this.#ports.peers
+    const pending = [...machines].map(async ([node, nodeName]): Promise<readonly Try[]> => {
+      const response = await this.#ports.peers
         .call(node, methods.runTries, key, queryTimeoutMs)
         .catch(() => undefined);
-      if (answer === undefined) silent.push(nodeName);
-      return (answer?.tries ?? []).map((one) => ({ ...one, node, nodeName }));
+      if (response === undefined) silent.push(nodeName);
+      return (response?.tries ?? []).map((one) => ({ ...one, node, nodeName }));
     });
-    const tries = (await Promise.all(asked)).flat();
+    const tries = (await Promise.all(pending)).flat();
     return { tries: tries.toSorted((a, b) => a.completion - b.completion || a.try - b.try), silent };
   }
 }

@@ -23,8 +23,8 @@ function harness() {
       const machine = { cpuMicros: step * 5e6, cpuCount: 2, memoryBytes: 8_192, memoryTotalBytes: 16_384 };
       rings.record(step, { atMs: step * 10_000, machine, containers });
     },
-    read: (until: number, question: Partial<PastUsageRequest> = {}) =>
-      rings.read(until, { steps: pastSteps, containersMax: 10_000, ...question }),
+    read: (until: number, request: Partial<PastUsageRequest> = {}) =>
+      rings.read(until, { steps: pastSteps, containersMax: 10_000, ...request }),
   };
 }
 

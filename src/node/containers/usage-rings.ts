@@ -123,8 +123,8 @@ export class UsageRings {
       else if (run !== undefined) added.set(key, placeOf(run));
     }
     for (const [key, { ring }] of this.#rings) {
-      const hasRoom = this.#rings.size + added.size <= ringsMax;
-      if (running.has(key) || (hasRoom && ring.last > step - pastSteps)) break;
+      const fits = this.#rings.size + added.size <= ringsMax;
+      if (running.has(key) || (fits && ring.last > step - pastSteps)) break;
       this.#rings.delete(key);
     }
     const untracked: ContainerKey[] = [];

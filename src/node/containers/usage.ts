@@ -57,10 +57,10 @@ export async function gatherUsage(
   members: readonly MemberRecord[],
   own: () => Promise<NodeUsageView>,
 ): Promise<UsageView> {
-  const { answers, unreachable } = await queryMembers(members, async ({ id, name }) => {
+  const { responses, unreachable } = await queryMembers(members, async ({ id, name }) => {
     if (id === peers.self) return { ...(await own()), nodeName: name };
     const { json } = await peers.call(id, methods.usage, {}, queryTimeoutMs);
     return { ...jsonAs(nodeUsageViewSchema, json), nodeName: name };
   });
-  return { nodes: answers.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), unreachable };
+  return { nodes: responses.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), unreachable };
 }

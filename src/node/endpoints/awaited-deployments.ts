@@ -78,7 +78,7 @@ function notify({ group, names }: Waiting, followed: Followed): void {
   const other = { kind: "other", deployment, standing: standingOf(followed) } as const;
   if (followed.endpoints === undefined) return group.feed(other);
   const { epoch, index, version } = followed.endpoints;
-  group.feed({ ...other, heard: { epoch, index, ...omitUndefined({ version }) } });
+  group.feed({ ...other, reported: { epoch, index, ...omitUndefined({ version }) } });
 }
 
 /** Returns the dependencies that a first start or a held update is waiting for. */

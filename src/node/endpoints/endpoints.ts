@@ -176,7 +176,7 @@ export class Following {
     this.#dirty.clear();
     const listings = states.map((state) => ({
       ...listingOf(state),
-      isFounded: state.stewardTerm === bootstrapTerm,
+      isNewlyCreated: state.stewardTerm === bootstrapTerm,
     }));
     return { kind: "leading", listings };
   }

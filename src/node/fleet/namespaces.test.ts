@@ -48,7 +48,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
     membership: { isSettled: true },
     groups: { allCreated: async () => state.cohorts.map((charter) => ({ charter })) },
     directory: {
-      get: async (ref) => ({ entries: entries(ref), isWhole: state.index !== undefined, heard: [] }),
+      get: async (ref) => ({ entries: entries(ref), isComplete: state.index !== undefined, respondents: [] }),
       heldEntries: entries,
       listen: (_key, listener) => void listeners.push(listener),
       directoryNodesOf: () => [self],
@@ -141,16 +141,16 @@ test("a namespace is in use while the directory has names of it", async () => {
 
 test("a local cohort is counted before the directory lists it, and not after the directory has its tombstone", async () => {
   const { namespaces, state } = fleet(new Map([["shop", 0]]));
-  const founded = (epoch: number): Charter => ({
+  const created = (epoch: number): Charter => ({
     ...{ deployment: self, namespace: "shop", name: "web", group: groupIdOf(self, epoch, "0aaaaaaa") },
     ...{ epoch, version: 1, founder: self, voters: [self], deleted: false },
   });
   const count = async () => (await namespaces.list())[0]?.deployments;
   state.shop = [];
-  state.cohorts = [founded(1)];
+  state.cohorts = [created(1)];
   expect(await count()).toBe(1);
-  state.shop = [indexEntryOf({ ...founded(1), version: 2, deleted: true })];
+  state.shop = [indexEntryOf({ ...created(1), version: 2, deleted: true })];
   expect(await count()).toBe(0);
-  state.cohorts = [founded(1), founded(2)];
+  state.cohorts = [created(1), created(2)];
   expect(await count()).toBe(1);
 });

@@ -66,7 +66,7 @@ export class Namespaces implements NamespacesApi {
   #readAt = -Infinity;
   #reading: Promise<void> | undefined;
   /** Cached `isInUse` results, for known namespaces only. */
-  readonly #uses = new Map<string, { readonly answer: Promise<boolean>; until: number }>();
+  readonly #uses = new Map<string, { readonly response: Promise<boolean>; until: number }>();
   readonly #listeners: (() => void)[] = [];
   #cancel = (): void => {};
   #isClosed = false;
@@ -132,17 +132,17 @@ export class Namespaces implements NamespacesApi {
     const { clock, directory } = this.#ports;
     if (!(await this.has(namespace))) return false;
     const kept = this.#uses.get(namespace);
-    if (kept !== undefined && clock.now() < kept.until) return kept.answer;
-    const answer = directory.get(indexRefOf(namespace)).then(
-      ({ entries, isWhole }) => {
+    if (kept !== undefined && clock.now() < kept.until) return kept.response;
+    const response = directory.get(indexRefOf(namespace)).then(
+      ({ entries, isComplete }) => {
         use.until = clock.now() + (entries.length > 0 ? inUseMs : negativeCacheMs);
-        return entries.length > 0 || !isWhole;
+        return entries.length > 0 || !isComplete;
       },
       () => true,
     );
-    const use = { answer, until: clock.now() + negativeCacheMs };
+    const use = { response, until: clock.now() + negativeCacheMs };
     this.#uses.set(namespace, use);
-    return answer;
+    return response;
   }
 
   /** The sorted names of the open namespaces, or undefined if the record has not been received. */
@@ -197,8 +197,8 @@ export class Namespaces implements NamespacesApi {
       if (entry === undefined) return refused(await this.#unknown(namespace));
       if (entry.isOpen === isOpen) {
         const colliding = isOpen ? [] : this.#colliding(namespace);
-        const answer = { name: namespace, isOpen, changed: attempt > 0, withinMs: propagationMs };
-        return ok(colliding.length === 0 ? answer : { ...answer, alike: colliding });
+        const response = { name: namespace, isOpen, changed: attempt > 0, withinMs: propagationMs };
+        return ok(colliding.length === 0 ? response : { ...response, alike: colliding });
       }
       // A concurrent change may win, so the next iteration checks the result.
       await this.#publish(toggled(entry));
@@ -245,8 +245,8 @@ export class Namespaces implements NamespacesApi {
   #read(): Promise<void> {
     this.#reading ??= this.#ports.directory
       .get(namespacesRef)
-      .then(({ entries, isWhole }) => {
-        if (entries.length > 0 || isWhole) this.#learn(entries);
+      .then(({ entries, isComplete }) => {
+        if (entries.length > 0 || isComplete) this.#learn(entries);
       })
       .finally(() => {
         this.#readAt = this.#ports.clock.now();
@@ -326,8 +326,8 @@ export class Namespaces implements NamespacesApi {
   ): Promise<readonly NamespaceEntry[] | "none" | undefined> {
     if (directoryNode === undefined) return undefined;
     const { peers } = this.#ports;
-    const question = { digest: digestOfNamespaces(known.all) };
-    return peers.call(directoryNode, methods.namespaces, question, requestTimeoutMs).then(
+    const request = { digest: digestOfNamespaces(known.all) };
+    return peers.call(directoryNode, methods.namespaces, request, requestTimeoutMs).then(
       ({ versions }) => (versions === undefined ? "none" : namespacesIn(versions)),
       () => undefined,
     );

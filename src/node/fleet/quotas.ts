@@ -96,14 +96,15 @@ export class Quotas {
   }
 
   /**
-   * Restores quotas from a backup, except for namespaces that already have one. The namespaces in `founded`
+   * Restores quotas from a backup, except for namespaces that already have one. The namespaces in `createdNamespaces`
    * are not registered here: their restored deployments, whose records may still be in flight, decide whether
    * they are open.
    */
-  async restore(saved: readonly NamedQuota[], founded: ReadonlySet<string>): Promise<void> {
+  async restore(saved: readonly NamedQuota[], createdNamespaces: ReadonlySet<string>): Promise<void> {
     const atMs = Math.floor(this.#ports.clock.wallMs());
     const unknown = saved.filter(({ name }) => this.#record.get(name) === undefined);
-    for (const { name } of unknown) if (!founded.has(name)) await this.#ports.namespaces.admit(name);
+    for (const { name } of unknown)
+      if (!createdNamespaces.has(name)) await this.#ports.namespaces.admit(name);
     await this.#record.broadcast(unknown.map((one) => ({ ...one, atMs })));
   }
 

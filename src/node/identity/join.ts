@@ -130,10 +130,10 @@ export async function joinFleet(ports: { readonly dial: JoinDial }, options: Joi
   const addresses = [...new Set(options.addresses.length > 0 ? options.addresses : invite.addresses)];
   const { fingerprint } = invite;
   const kin = known === undefined ? {} : { kin: fingerprintOf(known.chain.founding.rootPem) };
-  const { address, answer } = await requestWithRetries(addresses, (asked) =>
-    ports.dial(asked, { fingerprint, ...kin, request, timeoutMs: dialTimeoutMs }),
+  const { address, response } = await requestWithRetries(addresses, (target) =>
+    ports.dial(target, { fingerprint, ...kin, request, timeoutMs: dialTimeoutMs }),
   );
-  return completeJoin(options.dataDirectory, { keyPem, answer, address, fingerprint, known });
+  return completeJoin(options.dataDirectory, { keyPem, response, address, fingerprint, known });
 }
 
 interface Failure {
@@ -145,7 +145,7 @@ interface Failure {
 async function requestWithRetries(
   addresses: readonly Address[],
   send: (address: Address) => Promise<Uint8Array>,
-): Promise<{ readonly address: Address; readonly answer: Uint8Array }> {
+): Promise<{ readonly address: Address; readonly response: Uint8Array }> {
   const until = performance.now() + retryWindowMs;
   for (;;) {
     try {
@@ -166,14 +166,14 @@ async function requestWithRetries(
 async function firstUnopposedResponse(
   addresses: readonly Address[],
   send: (address: Address) => Promise<Uint8Array>,
-): Promise<{ readonly address: Address; readonly answer: Uint8Array }> {
-  const answers: { readonly address: Address; readonly answer: Uint8Array }[] = [];
+): Promise<{ readonly address: Address; readonly response: Uint8Array }> {
+  const responses: { readonly address: Address; readonly response: Uint8Array }[] = [];
   const failures: Failure[] = [];
   let isOpposed = false;
   const enough = Promise.withResolvers<void>();
-  const asked = addresses.map(async (address) => {
+  const target = addresses.map(async (address) => {
     try {
-      answers.push({ address, answer: await send(address) });
+      responses.push({ address, response: await send(address) });
       setTimeout(enough.resolve, objectionMs).unref();
     } catch (error) {
       const reason = errorMessage(error);
@@ -182,8 +182,8 @@ async function firstUnopposedResponse(
       if (isOpposed) enough.resolve();
     }
   });
-  await Promise.race([Promise.all(asked), enough.promise]);
-  const [first] = answers;
+  await Promise.race([Promise.all(target), enough.promise]);
+  const [first] = responses;
   if (first === undefined || isOpposed) throw joinFailure(failures);
   return first;
 }
@@ -212,35 +212,35 @@ async function completeJoin(
   dataDirectory: string,
   joined: {
     readonly keyPem: string;
-    readonly answer: Uint8Array;
+    readonly response: Uint8Array;
     readonly address: Address;
     readonly fingerprint: string;
     readonly known: Identity | undefined;
   },
 ): Promise<Joined> {
-  let answer: v.InferOutput<typeof responseSchema>;
+  let response: v.InferOutput<typeof responseSchema>;
   try {
-    const parsed: unknown = JSON.parse(new TextDecoder().decode(joined.answer));
-    answer = v.parse(responseSchema, parsed);
+    const parsed: unknown = JSON.parse(new TextDecoder().decode(joined.response));
+    response = v.parse(responseSchema, parsed);
   } catch (cause) {
     throw new IdentityError("refused", `${joined.address} sent an invalid response`, { cause });
   }
-  if (fingerprintOf(answer.rootPem) !== joined.fingerprint)
+  if (fingerprintOf(response.rootPem) !== joined.fingerprint)
     throw new IdentityError("wrong-fleet", `${joined.address} sent the root certificate of another fleet`);
   const identity =
     joined.known === undefined
       ? saveIdentity(dataDirectory, {
           keyPem: joined.keyPem,
-          certificatePem: answer.certificatePem,
-          rootPem: answer.rootPem,
-          issuingKeyPem: answer.issuingKeyPem,
-          datagramKey: new Uint8Array(Buffer.from(answer.datagramKey, "hex")),
-          ...omitUndefined({ chain: answer.chain }),
+          certificatePem: response.certificatePem,
+          rootPem: response.rootPem,
+          issuingKeyPem: response.issuingKeyPem,
+          datagramKey: new Uint8Array(Buffer.from(response.datagramKey, "hex")),
+          ...omitUndefined({ chain: response.chain }),
         })
-      : await rejoin(dataDirectory, joined.known, answer);
+      : await rejoin(dataDirectory, joined.known, response);
   // The first member is the one that responded, so the dialled address is known to reach it.
-  const [first, ...others] = answer.members;
-  const admittedBy = { address: joined.address, ...omitUndefined({ name: answer.name }) };
+  const [first, ...others] = response.members;
+  const admittedBy = { address: joined.address, ...omitUndefined({ name: response.name }) };
   if (first === undefined) return { identity, members: [], admittedBy };
   const addresses = [...new Set([joined.address, ...first.addresses])];
   return { identity, members: [{ id: first.id, addresses }, ...others], admittedBy };
@@ -315,7 +315,7 @@ export class JoinService {
     if (await this.#ports.isTakenBack(invite.id))
       throw invalidInviteError("refused", "the invite was revoked");
     if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
-    const answer: v.InferOutput<typeof responseSchema> = {
+    const response: v.InferOutput<typeof responseSchema> = {
       certificatePem: await issueNodeCertificate({
         id: nodeIdOf(raw),
         publicKey: raw,
@@ -332,7 +332,7 @@ export class JoinService {
     };
     if (this.#ports.chain() !== chain)
       throw invalidInviteError("refused", "the fleet's keys changed during the join");
-    return new TextEncoder().encode(JSON.stringify(answer));
+    return new TextEncoder().encode(JSON.stringify(response));
   }
 
   /** Uses up a single-use invite. Rejects if another node created it or another machine has used it. */

@@ -95,7 +95,7 @@ function reservations(promiseTable: PromiseTableSummary): readonly MetricFamily[
 }
 
 function cohorts(all: readonly Cohort[]): readonly MetricFamily[] {
-  const led = all.filter(({ isSteward }) => isSteward).length;
+  const leaderCount = all.filter(({ isSteward }) => isSteward).length;
   const each = (value: (status: GroupStatus) => number): readonly MetricSample[] =>
     all.map((cohort) => ({
       labels: { namespace: cohort.charter.namespace, deployment: cohort.charter.name },
@@ -107,8 +107,8 @@ function cohorts(all: readonly Cohort[]): readonly MetricFamily[] {
       name: "muster_cohorts",
       help: "Cohorts that this node is a member of, by its role.",
       samples: [
-        { labels: { role: "steward" }, value: led },
-        { labels: { role: "follower" }, value: all.length - led },
+        { labels: { role: "steward" }, value: leaderCount },
+        { labels: { role: "follower" }, value: all.length - leaderCount },
       ],
     },
     {

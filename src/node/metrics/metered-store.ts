@@ -38,8 +38,8 @@ export class MeteredStore implements Store {
     return this.#store.readLog(group);
   }
 
-  hasRoom(): boolean {
-    return this.#store.hasRoom();
+  hasFreeSpace(): boolean {
+    return this.#store.hasFreeSpace();
   }
 
   close(): Promise<void> {

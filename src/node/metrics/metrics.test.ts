@@ -87,7 +87,7 @@ const store = (commit: Store["commit"]): Store => ({
   get: async () => undefined,
   scan: async () => [],
   readLog: async () => [],
-  hasRoom: () => true,
+  hasFreeSpace: () => true,
   close: async () => {},
 });
 

@@ -6,11 +6,11 @@ const unstarted: MemberMeta = { freeCpuMillis: 0, freeMemoryBytes: 0, protocolVe
 
 function member(
   number: number,
-  told: Partial<MemberMeta> = {},
+  reported: Partial<MemberMeta> = {},
   status: MemberStatus = "alive",
 ): MemberRecord {
   const addresses = [`[fd00::${number}]:7440`, `10.0.0.${number}:7440`];
-  const meta = { ...unstarted, life: 1, ...told };
+  const meta = { ...unstarted, life: 1, ...reported };
   return { id: `${number}`, name: `n${number}`, addresses, incarnation: 1, status, meta };
 }
 
@@ -36,8 +36,8 @@ test("agents on the same machine list each other's loopback addresses", () => {
 });
 
 test("dead members are listed, but not those that left or have no metrics listener", () => {
-  const told = { metricsListen: "0.0.0.0:9" };
-  const others = [member(2, told, "dead"), member(3, told, "left"), member(4)];
+  const reported = { metricsListen: "0.0.0.0:9" };
+  const others = [member(2, reported, "dead"), member(3, reported, "left"), member(4)];
   expect(listed("0.0.0.0:1", ...others)).toEqual(["10.0.0.1:1", "10.0.0.2:9"]);
 });
 

@@ -15,7 +15,7 @@ import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { mounts, unfinished } from "./fence.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
-import { askTimeoutMs } from "./targets.ts";
+import { offerTimeoutMs } from "./targets.ts";
 import { notifyCohorts, type NotifyCohortsPorts } from "./notify-cohorts.ts";
 
 export interface ArrivalsPorts extends NotifyCohortsPorts {
@@ -74,10 +74,10 @@ export class Arrivals {
       return `runs replica ${user.replica} of ${user.name} on a volume with the same name`;
     if (duplicate !== undefined)
       return `already has a volume ${formatVolumeName(duplicate)}; run ${removeVolumeCommand(duplicate.owner, duplicate.volume)} on that node to remove it`;
-    const [room, needed] = [await copier.freeBytes(), Math.ceil(bytes * headroomFactor)];
-    return room >= needed
+    const [freeBytes, needed] = [await copier.freeBytes(), Math.ceil(bytes * headroomFactor)];
+    return freeBytes >= needed
       ? undefined
-      : `has ${formatMemory(room)} of free disk space, but the data needs ${formatMemory(needed)}`;
+      : `has ${formatMemory(freeBytes)} of free disk space, but the data needs ${formatMemory(needed)}`;
   }
 
   /**
@@ -86,11 +86,11 @@ export class Arrivals {
    */
   async take(move: Move): Promise<string | undefined> {
     const { ledger, copier, clock } = this.#ports;
-    const whole = (await copier.incoming())
+    const complete = (await copier.incoming())
       .filter((copy) => copy.move === move.id && copy.isWhole)
       .map(volumeKey);
-    const isWhole = move.cargo.volumes.every((volume) => whole.includes(volumeKey(volume)));
-    await ledger.take(isWhole ? { kind: "take", move } : { kind: "drop", id: move.id });
+    const isComplete = move.cargo.volumes.every((volume) => complete.includes(volumeKey(volume)));
+    await ledger.take(isComplete ? { kind: "take", move } : { kind: "drop", id: move.id });
     // The source keeps its copy in place until this node has installed its own.
     for (const until = clock.now() + installWaitMs; clock.now() < until; await pause(clock, pollIntervalMs)) {
       const step = await ledger.seen(({ arrivals }) => arrivals.get(move.id)?.step);
@@ -105,7 +105,7 @@ export class Arrivals {
     switch (step) {
       case "expect":
       case "outlast": {
-        const { moves } = await peers.call(move.from, methods.moves, {}, askTimeoutMs);
+        const { moves } = await peers.call(move.from, methods.moves, {}, offerTimeoutMs);
         const isActive = moves.some((one) => one.id === move.id && !isOver(one));
         return isActive ? { kind: "wait", reason: "the source node is still working on the move" } : done;
       }

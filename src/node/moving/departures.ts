@@ -16,7 +16,7 @@ import type { Transfer, VolumeCopies } from "../containers/volume-copies.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import { mounts, movedReason, unfinished } from "./fence.ts";
 import { planMove, reasonToWait, type Plan, type PlanningPorts } from "./planning.ts";
-import { askTimeoutMs, pullImages, offersOf, type TargetPorts } from "./targets.ts";
+import { offerTimeoutMs, pullImages, offersOf, type TargetPorts } from "./targets.ts";
 import { notifyCohorts, type NotifyCohortsPorts } from "./notify-cohorts.ts";
 
 export interface DeparturesPorts extends PlanningPorts, TargetPorts, NotifyCohortsPorts {
@@ -156,7 +156,7 @@ export class Departures {
     const target = nodeNameOf(view, move.to);
     this.undertakings.get(move.id)?.transfer?.close();
     try {
-      const { refusal } = await peers.call(move.to, methods.takeMove, { move }, askTimeoutMs);
+      const { refusal } = await peers.call(move.to, methods.takeMove, { move }, offerTimeoutMs);
       return refusal === undefined ? done : { kind: "refused", reason: `${target}: ${refusal}` };
     } catch (error) {
       return {
@@ -198,14 +198,14 @@ export class Departures {
     const contextOf = this.undertakings.get(move.id);
     logger.info("volume move abandoned", { move: move.id, reason });
     contextOf?.transfer?.close();
-    void peers.call(move.to, methods.dropMove, { id: move.id }, askTimeoutMs).catch(() => undefined);
+    void peers.call(move.to, methods.dropMove, { id: move.id }, offerTimeoutMs).catch(() => undefined);
     if (contextOf !== undefined && contextOf.isAnnounced !== true) return done;
     for (let attempt = 1; attempt <= notifyAttemptsMax && !signal.aborted; attempt++)
       try {
         await notifyCohorts(this.#ports, move, "stayed", reason);
         break;
       } catch {
-        await pause(clock, askTimeoutMs, signal);
+        await pause(clock, offerTimeoutMs, signal);
       }
     return done;
   }

@@ -29,7 +29,7 @@ import { queryMembers } from "../peers/query-members.ts";
 import type { Departures } from "./departures.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
 import { planMove, type Plan, type PlanningPorts } from "./planning.ts";
-import { askTimeoutMs, compareOffers, offersOf, type TargetPorts } from "./targets.ts";
+import { offerTimeoutMs, compareOffers, offersOf, type TargetPorts } from "./targets.ts";
 
 export interface MoveRequestsPorts extends PlanningPorts, TargetPorts {
   readonly ledger: LedgerLane;
@@ -76,17 +76,17 @@ export class MoveRequests implements MovesApi {
   ): Promise<Outcome<MoveView, Problem>> {
     if (this.#ports.view.member(from) === undefined) return refused(noMove(id));
     return this.#callSource(from, (node) =>
-      this.#ports.peers.call(node, methods.cancelMove, { id, ...byField(by) }, askTimeoutMs),
+      this.#ports.peers.call(node, methods.cancelMove, { id, ...byField(by) }, offerTimeoutMs),
     );
   }
 
   async list(from?: NodeId): Promise<MovesView> {
     const { peers, membership } = this.#ports;
     const members = membership.allKnownMembers().filter(({ id }) => id === (from ?? id));
-    const { answers, unreachable } = await queryMembers(members, ({ id }) =>
-      peers.call(id, methods.moves, {}, askTimeoutMs),
+    const { responses, unreachable } = await queryMembers(members, ({ id }) =>
+      peers.call(id, methods.moves, {}, offerTimeoutMs),
     );
-    return { moves: answers.flatMap(({ moves }) => moves), unreachable };
+    return { moves: responses.flatMap(({ moves }) => moves), unreachable };
   }
 
   async #callSource(
@@ -226,17 +226,19 @@ export class MoveRequests implements MovesApi {
     const responses = await Promise.all(
       (wanted === undefined ? open.slice(0, candidatesMax) : [wanted]).map(async ({ id, name }) => ({
         ...{ id, name },
-        answer: await offersOf(this.#ports, id, plan),
+        response: await offersOf(this.#ports, id, plan),
       })),
     );
-    const reasons = responses.flatMap(({ name, answer }) => (answer.ok ? [] : `${name}: ${answer.error}`));
-    const fitting = responses.flatMap(({ answer, ...node }) =>
-      answer.ok ? { ...node, offers: answer.value } : [],
+    const reasons = responses.flatMap(({ name, response }) =>
+      response.ok ? [] : `${name}: ${response.error}`,
+    );
+    const fitting = responses.flatMap(({ response, ...node }) =>
+      response.ok ? { ...node, offers: response.value } : [],
     );
     for (const { id, name } of fitting.toSorted((a, b) => compareOffers(a.offers, b.offers))) {
       const move = { ...begun, to: id };
       const { refusal } = await peers
-        .call(id, methods.expectMove, { move, ...omitUndefined({ bytes }) }, askTimeoutMs)
+        .call(id, methods.expectMove, { move, ...omitUndefined({ bytes }) }, offerTimeoutMs)
         .catch((error: unknown) => ({ refusal: errorMessage(error) }));
       if (refusal === undefined) return move;
       reasons.push(`${name}: ${refusal}`);

@@ -19,7 +19,7 @@ export interface TargetPorts {
   readonly clock: Clock;
 }
 
-export const askTimeoutMs = 3_000;
+export const offerTimeoutMs = 3_000;
 const pullPollIntervalMs = 500;
 
 /**
@@ -39,13 +39,13 @@ export async function offersOf(
       ({ replica, phase }) => slots.includes(replica) && phase !== "completed",
     );
     const request = { ...needsAmong(view, plan), deployment: view.id, count: Math.max(1, running.length) };
-    const response = await peers.call(node, methods.call, request, askTimeoutMs).catch(errorMessage);
+    const response = await peers.call(node, methods.call, request, offerTimeoutMs).catch(errorMessage);
     const whose = plan.views.length === 1 ? "" : `for ${view.name}: `;
     if (typeof response === "string") return refused(response);
     if (response.kind === "refusal") return refused(`${whose}${response.refusal.detail}`);
-    const { slots: room, free } = response.offer;
-    if (room < request.count)
-      return refused(`${whose}has capacity for only ${room} of ${request.count} replicas`);
+    const { slots: freeSlots, free } = response.offer;
+    if (freeSlots < request.count)
+      return refused(`${whose}has capacity for only ${freeSlots} of ${request.count} replicas`);
     needed.cpuMillis += request.resources.cpuMillis * running.length;
     needed.memoryBytes += request.resources.memoryBytes * running.length;
     if (needed.cpuMillis > free.cpuMillis) return refused("has too little free CPU for all the replicas");
@@ -99,7 +99,7 @@ export async function pullImages(
       ...omitUndefined({ name, place }),
     };
     while (!signal.aborted) {
-      const response = await peers.call(node, methods.prepare, request, askTimeoutMs);
+      const response = await peers.call(node, methods.prepare, request, offerTimeoutMs);
       if (response.kind === "ready") break;
       if (response.kind === "refusal") return response.refusal.detail;
       if (response.kind === "fault")

@@ -84,14 +84,14 @@ const extension: OptAnswer = {
   options: [],
 };
 
-interface Asked {
+interface Sent {
   readonly of?: readonly NamedDeployment[];
   readonly from?: string;
   readonly isStream?: boolean;
   readonly additionals?: Packet["additionals"];
 }
 
-async function sendQuery(name: string, type: RecordType | "ANY", asked: Asked = {}) {
+async function sendQuery(name: string, type: RecordType | "ANY", asked: Sent = {}) {
   const { of = [web, db], from = "10.208.4.10", isStream = false, additionals = [] } = asked;
   const questions = [{ name, type: type as RecordType }];
   const packet = encode({ type: "query", id: 4_711, flags: 256, questions, additionals });
@@ -106,7 +106,7 @@ async function sendQuery(name: string, type: RecordType | "ANY", asked: Asked = 
 async function resolveRecords(
   name: string,
   type: RecordType | "ANY",
-  asked?: Asked,
+  asked?: Sent,
 ): Promise<readonly string[] | string> {
   const answer = await sendQuery(name, type, asked);
   if (typeof answer === "string") return answer;

@@ -105,9 +105,9 @@ function readAliased({ labels, zone }: Place): readonly NameCandidate[] {
   const namespace = others.at(-1);
   const [first = "", ...more] = others.slice(0, -1);
   if (!namespace || first === "") return [];
-  const whole = { namespace, name: [first, ...more].join("."), part: "service", ...port, zone } as const;
+  const fullName = { namespace, name: [first, ...more].join("."), part: "service", ...port, zone } as const;
   const part = more.length === 0 ? undefined : partOf(first, more.join("."));
-  return part === undefined ? [whole] : [whole, { ...whole, name: more.join("."), part }];
+  return part === undefined ? [fullName] : [fullName, { ...fullName, name: more.join("."), part }];
 }
 
 function splitPortLabels(

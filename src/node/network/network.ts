@@ -195,7 +195,7 @@ export class Network {
       resolversAt: (address) => this.#replicas.resolversAt(address),
       openNamespaces: () => ports.namespaces.open ?? [],
       beginning: () => (this.#hasBegun ? undefined : this.#beginning.promise),
-      told: () => this.#passes.changed(),
+      untilApplied: () => this.#passes.changed(),
     });
     this.#nameService = new NameService({ ...ports, directory: this.names });
   }
@@ -313,8 +313,8 @@ export class Network {
     return this.#ports.overlay.measure();
   }
 
-  trace(question: PacketTraceRequest): Promise<readonly PacketStep[]> {
-    return this.#ports.overlay.trace(question);
+  trace(request: PacketTraceRequest): Promise<readonly PacketStep[]> {
+    return this.#ports.overlay.trace(request);
   }
 
   machineAddresses(): readonly string[] {
@@ -346,8 +346,10 @@ export class Network {
   }
 
   async #pathsChanged(): Promise<void> {
-    const { ways = [] } = await this.#ports.overlay.view();
-    const unresponsive = new Set(ways.flatMap((way) => (way.roundTripMs === undefined ? [way.node] : [])));
+    const { paths = [] } = await this.#ports.overlay.view();
+    const unresponsive = new Set(
+      paths.flatMap((path) => (path.roundTripMs === undefined ? [path.node] : [])),
+    );
     this.#services.markNodes(unresponsive.symmetricDifference(this.#unresponsive));
     this.#unresponsive = unresponsive;
     await this.#passes.changed();
@@ -429,7 +431,10 @@ export class Network {
     update();
     const { block } = this.#own;
     if (hasMet)
-      this.#own.evaluate({ others: this.#peers.claims, room: this.#surroundings.blockConstraints(members) });
+      this.#own.evaluate({
+        others: this.#peers.claims,
+        constraints: this.#surroundings.blockConstraints(members),
+      });
     if (this.#own.block !== block) update();
     this.#surroundings.gossipOverlaps(this.#peers.claims);
     const otherBlocks = this.#surroundings.otherBlocks(this.#peers.claims);

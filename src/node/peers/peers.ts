@@ -120,8 +120,8 @@ export class Peers {
       return checkedAs(method.response, await this.#callSelf(method.name, request.body, timeoutMs));
     const { transport, fleet } = this.#ports;
     const callOptions = { timeoutMs: timeoutMs + fleet.leewayMs(to) };
-    const answer = await transport.call(this.#locate(to), method.name, request.payload(), callOptions);
-    return decodeAs(method.response, answer);
+    const response = await transport.call(this.#locate(to), method.name, request.payload(), callOptions);
+    return decodeAs(method.response, response);
   }
 
   /** Local calls have a timeout too, so that a stalled disk cannot block the caller forever. */

@@ -13,7 +13,7 @@ export const queryTimeoutMs = 1_000;
 export async function queryMembers<T>(
   members: readonly MemberRecord[],
   query: (member: MemberRecord) => Promise<T>,
-): Promise<{ readonly answers: readonly T[]; readonly unreachable: readonly string[] }> {
+): Promise<{ readonly responses: readonly T[]; readonly unreachable: readonly string[] }> {
   const unreachable: string[] = [];
   const one = async (member: MemberRecord): Promise<readonly T[]> => {
     if (member.status === "left") return [];
@@ -25,6 +25,6 @@ export async function queryMembers<T>(
       return [];
     }
   };
-  const answers = (await Promise.all(members.map(one))).flat();
-  return { answers, unreachable: unreachable.toSorted() };
+  const responses = (await Promise.all(members.map(one))).flat();
+  return { responses, unreachable: unreachable.toSorted() };
 }

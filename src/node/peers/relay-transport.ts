@@ -90,9 +90,9 @@ export class RelayTransport implements Transport {
     const relay = through(to.id);
     if (relay === undefined) return transport.call(to, method, payload, options);
     const request = encode({ to, name: method, payload, timeoutMs: Math.ceil(options.timeoutMs) });
-    const answer = decodeAs(relayResponseSchema, await transport.call(relay, relayName, request, options));
-    if (answer.kind === "answer") return answer.payload;
-    const { code, detail } = answer;
+    const response = decodeAs(relayResponseSchema, await transport.call(relay, relayName, request, options));
+    if (response.kind === "answer") return response.payload;
+    const { code, detail } = response;
     throw new TransportError(detail, { code, peer: to.id, detail });
   }
 
@@ -140,8 +140,8 @@ export class RelayTransport implements Transport {
     const { to, name, payload, timeoutMs } = decodeAs(relayRequestSchema, encoded);
     const passed = encode({ from, name, payload });
     try {
-      const answer = await this.#ports.transport.call(to, relayedName, passed, { timeoutMs });
-      return encode({ kind: "answer", payload: answer });
+      const response = await this.#ports.transport.call(to, relayedName, passed, { timeoutMs });
+      return encode({ kind: "answer", payload: response });
     } catch (error) {
       if (!(error instanceof TransportError)) throw error;
       const isRemote = error.info.code === "remote";

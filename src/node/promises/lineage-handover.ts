@@ -31,10 +31,10 @@ export async function heirOf(
       .map(({ terms, cohort: own }) => [terms.group, own.voters]),
   );
   if (held.size === 0) return alone;
-  const led = await Promise.all(
+  const withLeader = await Promise.all(
     [...held].map(async ([group, voters]) => ((await hasLeader(peers, group, voters)) ? [group] : [])),
   );
-  const living = new Set(led.flat());
+  const living = new Set(withLeader.flat());
   return { ...alone, groupsBefore: [...held.keys()].filter((group) => !living.has(group)) };
 }
 

@@ -23,11 +23,11 @@ export async function gatherPromises(
   members: readonly MemberRecord[],
   timeoutMs: number = promisesTimeoutMs,
 ): Promise<{ readonly promises: readonly PromiseView[]; readonly unreachable: readonly string[] }> {
-  const { answers, unreachable } = await queryMembers(members, async ({ id, name }) => {
+  const { responses, unreachable } = await queryMembers(members, async ({ id, name }) => {
     const { json } = await peers.call(id, methods.promises, {}, timeoutMs);
     return jsonAs(promiseViewsSchema, json).map((promise) => ({ ...promise, nodeName: name }));
   });
-  return { promises: answers.flat().toSorted((a, b) => (a.promise < b.promise ? -1 : 1)), unreachable };
+  return { promises: responses.flat().toSorted((a, b) => (a.promise < b.promise ? -1 : 1)), unreachable };
 }
 
 export interface LivePromisesPorts {

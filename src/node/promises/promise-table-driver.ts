@@ -91,8 +91,8 @@ export class PromiseTableDriver {
       options.awaitsEdge === true,
     );
     this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets: this.sockets }, options);
-    this.#leases = new InstanceLeases(ports, (promise, askedAt) =>
-      feed({ kind: "leased", promise, askedAt }),
+    this.#leases = new InstanceLeases(ports, (promise, requestedAt) =>
+      feed({ kind: "leased", promise, requestedAt }),
     );
     this.#lane = new MachineLane(ports, {
       machine: this.#machine,
@@ -107,7 +107,7 @@ export class PromiseTableDriver {
     });
     this.awards = new Awards(ports, {
       node: options.node,
-      rooms: this.#reservations,
+      reservations: this.#reservations,
       has: (promise) => this.get(promise) !== undefined,
       summary: (taken) => this.summary(taken),
       feedWith: (make) => this.#lane.feedWith(make),
@@ -156,7 +156,7 @@ export class PromiseTableDriver {
 
   summary(takenPorts: readonly TakenPort[] = []): PromiseTableSummary {
     const { node, name, zone, architecture, capacity, policy } = this.#options;
-    const { marks } = this.#ports;
+    const { labelsAndTaints } = this.#ports;
     const entries = this.#machine.summary();
     const lines = entries.map(({ group: _group, replica: _replica, ...held }): PromiseRow => ({
       ...held,
@@ -164,16 +164,16 @@ export class PromiseTableDriver {
     }));
     return {
       node,
-      site: { name, marks: marks(), ...omitUndefined({ zone }), architecture },
+      site: { name, labelsAndTaints: labelsAndTaints(), ...omitUndefined({ zone }), architecture },
       ...omitUndefined({ policy }),
       capacity,
       lines,
       kept: this.#reservations.all,
-      madeRoom: this.#reservations.preemptedBy(lines),
+      preemptedFor: this.#reservations.preemptedBy(lines),
       takenPorts,
       sharesPorts: this.#ports.sharesPorts(),
       isClosed: this.#ports.isClosed(),
-      hasDisk: this.#ports.store.hasRoom(),
+      hasDisk: this.#ports.store.hasFreeSpace(),
       unable: this.#failed.reasons(this.#ports.clock.now()),
       isStopping: this.#isStopping,
       released: this.#machine.released(),
@@ -367,7 +367,7 @@ export class PromiseTableDriver {
         void this.#probe(effect);
         return;
       case "ask-lease":
-        return this.#leases.ask(effect);
+        return this.#leases.request(effect);
       case "sweep":
         void this.#inventory.sweep(effect.target);
         return;
@@ -447,7 +447,7 @@ export class PromiseTableDriver {
 
   async #probe(effect: ProbeEffect): Promise<void> {
     const { promise, container, containerId, purpose } = effect;
-    const answer = await this.#probes.probe(effect.action, effect);
-    this.#lane.feed({ kind: "probed", promise, container, containerId, purpose, ...answer });
+    const result = await this.#probes.probe(effect.action, effect);
+    this.#lane.feed({ kind: "probed", promise, container, containerId, purpose, ...result });
   }
 }

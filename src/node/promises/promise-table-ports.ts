@@ -1,7 +1,7 @@
 /** The dependencies and options of `PromiseTableDriver`. */
 import type { SupervisorOptions } from "../../core/supervisor/options.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { NodeMarks } from "../../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaints } from "../../model/fleet/labels-and-taints.ts";
 import type { NodePolicy } from "../../model/fleet/node-policy.ts";
 import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
 import type { Resources } from "../../model/deployment/spec.ts";
@@ -31,7 +31,7 @@ export interface PromiseTableDriverPorts
   /** Returns whether the node is cordoned. */
   readonly isClosed: () => boolean;
   /** Returns the node's labels and taints. */
-  readonly marks: () => NodeMarks;
+  readonly labelsAndTaints: () => LabelsAndTaints;
   /** Sends a report to the cohort's leader. */
   readonly report: (report: InstanceReport, cohort: CohortRef) => void;
   /** Called when the promises or the free capacity have changed. */

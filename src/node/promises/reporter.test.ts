@@ -32,7 +32,7 @@ const report = (seq: number, ordinal = 1): InstanceReport => ({
   sinceMs: 0,
 });
 
-type Answer =
+type Reply =
   | { readonly kind: "taken" }
   | { readonly kind: "not-steward"; readonly steward?: NodeId }
   | { readonly kind: "unknown-group" };
@@ -45,7 +45,7 @@ class Rig {
   charter: Charter | undefined;
   readonly reporter: Reporter;
 
-  constructor(answer: (node: NodeId) => Answer | Promise<Answer>) {
+  constructor(response: (node: NodeId) => Reply | Promise<Reply>) {
     const nodes = new Map<NodeId, Peers>();
     const transport: Transport = {
       start: async () => {},
@@ -67,7 +67,7 @@ class Rig {
       const peers = new Peers({ transport, clock, fleet: { peer: locate, leewayMs: () => 0 } }, { self: id });
       peers.handle(methods.report, async (_from, { reports }) => {
         this.asked.push({ node: id, seqs: reports.map(({ seq }) => seq) });
-        return answer(id);
+        return response(id);
       });
       nodes.set(id, peers);
     }

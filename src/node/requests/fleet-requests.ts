@@ -56,7 +56,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly down: FleetApi["down"];
   readonly keyring: Keyring;
   readonly availability: OwnAvailability;
-  readonly marks: OwnLabels;
+  readonly labelsAndTaints: OwnLabels;
   readonly deployments: {
     giveUpNode: ForgottenNodesPorts["giveUp"];
   } & ScrapedDeploymentsPorts["deployments"];
@@ -68,7 +68,7 @@ export class FleetRequests implements FleetApi {
   readonly #startedAt: number;
   readonly invites: FleetInvites;
   readonly availabilities: NodeAvailabilities;
-  readonly marks: NodeLabelRequests;
+  readonly labelsAndTaints: NodeLabelRequests;
   readonly down: FleetApi["down"];
   readonly #forgottenNodes: ForgottenNodes;
   readonly #scraped: ScrapedDeployments;
@@ -80,7 +80,7 @@ export class FleetRequests implements FleetApi {
     this.#startedAt = ports.clock.now();
     this.invites = new FleetInvites({ ...ports, inviteStore: ports.invites.inviteStore });
     this.availabilities = new NodeAvailabilities(ports);
-    this.marks = new NodeLabelRequests(ports);
+    this.labelsAndTaints = new NodeLabelRequests(ports);
     this.down = ports.down;
     const giveUp: ForgottenNodesPorts["giveUp"] = (...of) => ports.deployments.giveUpNode(...of);
     this.#forgottenNodes = new ForgottenNodes({ ...ports, giveUp });
@@ -151,12 +151,12 @@ export class FleetRequests implements FleetApi {
 
   nodes(): readonly NodeView[] {
     const { id } = this.#options;
-    const { marks, membership } = this.#ports;
+    const { labelsAndTaints, membership } = this.#ports;
     return this.#members()
       .map((member) => {
         const { condition, hasFirewall } = member.meta;
         const view = {
-          ...nodeView(withEffectiveStatus(member, id), id, marks.current),
+          ...nodeView(withEffectiveStatus(member, id), id, labelsAndTaints.current),
           ...(hasFirewall && { hasFirewall }),
           ...membership.deaths.of(member.id),
         };

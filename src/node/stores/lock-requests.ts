@@ -125,22 +125,22 @@ export class LockRequests {
         }
         const result = await this.#claim(charter, claim, isWaiting, signal);
         if (signal.aborted) return;
-        const answer = result?.answer;
+        const response = result?.response;
         const isFirst = !isWaiting && until === -Infinity;
-        isWaiting = answer?.kind === "waiting";
-        if (answer?.kind === "full") throw new ProblemError(fullProblem(store, answer.of));
-        if (answer?.kind === "over") return yield { held: false, afterMs: afterMs() };
-        if (result !== undefined && answer?.kind === "held") {
-          until = result.askedAt + leaseMs;
+        isWaiting = response?.kind === "waiting";
+        if (response?.kind === "full") throw new ProblemError(fullProblem(store, response.of));
+        if (response?.kind === "over") return yield { held: false, afterMs: afterMs() };
+        if (result !== undefined && response?.kind === "held") {
+          until = result.requestedAt + leaseMs;
           if (confirm && !this.#confirmedAt.has(key)) this.#confirmedAt.set(key, clock.now());
           const after = afterMs();
           const forMs = Math.floor(until - openedAt) - after;
-          if (forMs > 0) yield { held: true, fence: answer.fence, forMs, afterMs: after, ...holder };
-          await pause(clock, Math.max(0, result.askedAt + lockBeatMs - clock.now()), signal);
-        } else if (answer?.kind === "waiting") {
+          if (forMs > 0) yield { held: true, fence: response.fence, forMs, afterMs: after, ...holder };
+          await pause(clock, Math.max(0, result.requestedAt + lockBeatMs - clock.now()), signal);
+        } else if (response?.kind === "waiting") {
           this.#confirmedAt.delete(key);
           // Without `by`, the lock is free and about to be granted to this client.
-          if (answer.by !== undefined) yield { held: false, by: answer.by, afterMs: afterMs() };
+          if (response.by !== undefined) yield { held: false, by: response.by, afterMs: afterMs() };
           else if (!isFirst) yield { held: false, afterMs: afterMs() };
         } else {
           if (clock.now() >= until) yield { held: false, afterMs: afterMs() };
@@ -163,22 +163,22 @@ export class LockRequests {
   async #claim(charter: Charter, claim: Claim, isWaiting: boolean, signal: AbortSignal) {
     const { clock, peers } = this.#ports;
     const waitMs = isWaiting ? lockBeatMs : 0;
-    type ClaimResult = { readonly answer: ClaimResponse; readonly askedAt: number };
+    type ClaimResult = { readonly response: ClaimResponse; readonly requestedAt: number };
     const call = async (node: NodeId, timeoutMs: number): Promise<StewardResponse<ClaimResult>> => {
-      const askedAt = clock.now();
-      if (signal.aborted) return { kind: "done", value: { answer: { kind: "over" }, askedAt } };
+      const requestedAt = clock.now();
+      if (signal.aborted) return { kind: "done", value: { response: { kind: "over" }, requestedAt } };
       const request = { group: charter.group, claim, isWaiting };
-      const answer = await peers.call(node, methods.claimLock, request, timeoutMs + waitMs);
-      if (answer.kind === "not-steward" || answer.kind === "unknown-group") return answer;
-      return { kind: "done", value: { answer, askedAt } };
+      const response = await peers.call(node, methods.claimLock, request, timeoutMs + waitMs);
+      if (response.kind === "not-steward" || response.kind === "unknown-group") return response;
+      return { kind: "done", value: { response, requestedAt } };
     };
-    const asked = callSteward(this.#ports, charter, clock.now() + roundMs + waitMs, (node, timeoutMs) =>
+    const pending = callSteward(this.#ports, charter, clock.now() + roundMs + waitMs, (node, timeoutMs) =>
       call(node, timeoutMs).catch(failedCall),
     );
     const left = Promise.withResolvers<undefined>();
     const leave = (): void => left.resolve(undefined);
     signal.addEventListener("abort", leave);
-    const result = await Promise.race([asked, left.promise]);
+    const result = await Promise.race([pending, left.promise]);
     signal.removeEventListener("abort", leave);
     return result?.ok === true ? result.value : undefined;
   }
@@ -186,8 +186,13 @@ export class LockRequests {
   async #leave(charter: Charter, leaving: Leaving): Promise<boolean> {
     const { clock, peers } = this.#ports;
     const call = async (node: NodeId, timeoutMs: number): Promise<StewardResponse<true>> => {
-      const answer = await peers.call(node, methods.leaveLock, { group: charter.group, leaving }, timeoutMs);
-      return answer.kind === "left" ? { kind: "done", value: true } : answer;
+      const response = await peers.call(
+        node,
+        methods.leaveLock,
+        { group: charter.group, leaving },
+        timeoutMs,
+      );
+      return response.kind === "left" ? { kind: "done", value: true } : response;
     };
     const deadline = clock.now() + roundMs;
     return (await callSteward(this.#ports, charter, deadline, (node, ms) => call(node, ms).catch(failedCall)))

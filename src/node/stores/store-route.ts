@@ -81,10 +81,10 @@ export class StoreRoute {
    * recent list of voters.
    */
   async #lookUp(id: DeploymentId): Promise<LookedUp> {
-    const { charter, heard } = await lookUp(this.#ports, id);
+    const { charter, respondents } = await lookUp(this.#ports, id);
     const state = charter?.deleted === false ? this.#ports.groups.get(charter.group)?.state : undefined;
     const own = state?.status === "active" ? charterWithDeclaration(state) : undefined;
-    return { charter: own && charter && own.version > charter.version ? own : charter, heard };
+    return { charter: own && charter && own.version > charter.version ? own : charter, respondents };
   }
 
   /** Returns `not-found` only if that is certain, because programs interpret it as their first start. */
@@ -93,7 +93,7 @@ export class StoreRoute {
     // Just after a recovery, this node has the old cohort and may still be creating its member of the new
     // one.
     const own = (await this.#ports.groups.createdOf(id))?.charter;
-    const { charter: published, heard } = await this.#lookUp(id);
+    const { charter: published, respondents } = await this.#lookUp(id);
     // The directory nodes may not have the new cohort's record yet.
     const isNewer =
       own !== undefined &&
@@ -102,7 +102,7 @@ export class StoreRoute {
       compareCharters(own, published) > 0;
     const charter = isNewer ? own : published;
     if (charter !== undefined) return charter.deleted ? refused(noStore(store)) : ok(charter);
-    const silent = missingDirectoryNodes(this.#ports.membership, id, heard);
+    const silent = missingDirectoryNodes(this.#ports.membership, id, respondents);
     return refused(silent.length === 0 ? noStore(store) : unknownStore(store, silent));
   }
 
@@ -188,25 +188,25 @@ export class StoreRoute {
       node: NodeId,
       timeoutMs: number,
     ): Promise<StewardResponse<Outcome<ValueWritten, Problem>>> => {
-      const answer = await peers
+      const response = await peers
         .call(node, methods.writeStore, { group: charter.group, ...request }, timeoutMs)
         .catch(failedCall);
-      if (answer.kind === "written")
-        return { kind: "done", value: ok({ version: answer.version, changed: answer.changed }) };
-      if (answer.kind === "problem") return { kind: "done", value: refused(answer.problem) };
+      if (response.kind === "written")
+        return { kind: "done", value: ok({ version: response.version, changed: response.changed }) };
+      if (response.kind === "problem") return { kind: "done", value: refused(response.problem) };
       // A leader that lost its quorum with the entry in its log only responds that it is not the leader, so
       // the write may still commit.
-      mayBeDone ||= answer.kind === "uncopied" || answer.kind === "not-steward";
-      return answer.kind === "uncopied"
+      mayBeDone ||= response.kind === "uncopied" || response.kind === "not-steward";
+      return response.kind === "uncopied"
         ? { kind: "failed", reason: "the second machine has no copy" }
-        : answer;
+        : response;
     };
-    const answer = await callStewardForUser(this.#ports, charter, sendWrite);
-    if (answer.ok) return answer.value;
-    mayBeDone ||= answer.error.mayBeDone;
+    const response = await callStewardForUser(this.#ports, charter, sendWrite);
+    if (response.ok) return response.value;
+    mayBeDone ||= response.error.mayBeDone;
     // Do not retry if the write may have been applied: the store's next cohort may not know the request, and
     // would apply it twice.
-    if (answer.error.isStale && !mayBeDone)
+    if (response.error.isStale && !mayBeDone)
       return refused({
         code: "conflict",
         message: "the store's cohort changed during the request",
@@ -218,25 +218,25 @@ export class StoreRoute {
   async read(charter: Charter, selection: Selection, isStale: boolean): Promise<Outcome<Found, Problem>> {
     const { peers, clock, view } = this.#ports;
     const sendWrite = async (node: NodeId, timeoutMs: number, ofMember = false) => {
-      const question = { group: charter.group, ...selection, isStale: ofMember };
-      const answer = await peers.call(node, methods.readStore, question, timeoutMs).catch(failedCall);
-      if (answer.kind !== "read") return answer;
+      const request = { group: charter.group, ...selection, isStale: ofMember };
+      const response = await peers.call(node, methods.readStore, request, timeoutMs).catch(failedCall);
+      if (response.kind !== "read") return response;
       const freshness = { source: ofMember ? "member" : "steward", node: nodeNameOf(view, node) } as const;
-      return { kind: "done", value: { ...answer, freshness } } as const;
+      return { kind: "done", value: { ...response, freshness } } as const;
     };
     const toOutcome = ({ isDeleted, state, freshness }: Found & { readonly isDeleted: boolean }) =>
       isDeleted ? refused(noStore(storeKeyOf(charter))) : ok({ state, freshness });
     if (!isStale || hasMajority(charter, view)) {
-      const answer = isStale
+      const response = isStale
         ? await callSteward(this.#ports, charter, clock.now() + staleMs, sendWrite)
         : await callStewardForUser(this.#ports, charter, sendWrite);
-      if (answer.ok) return toOutcome(answer.value);
+      if (response.ok) return toOutcome(response.value);
     }
-    const asked = isStale
+    const pending = isStale
       ? this.#members(charter).map(async (node) => sendWrite(node, staleMs + peers.leewayMs, true))
       : [];
-    const [newest] = (await Promise.all(asked))
-      .flatMap((answer) => (answer.kind === "done" ? [answer.value] : []))
+    const [newest] = (await Promise.all(pending))
+      .flatMap((response) => (response.kind === "done" ? [response.value] : []))
       .sort((a, b) => Number(b.isDeleted) - Number(a.isDeleted) || b.state.version - a.state.version);
     return newest === undefined ? refused(noResponseProblem(charter, view, "read")) : toOutcome(newest);
   }

@@ -44,7 +44,7 @@ export class Stores implements StoresApi {
 
   readonly lock: StoresApi["lock"] = async (store, request) => this.#locks.lock(store, request);
 
-  readonly confirmLock: StoresApi["confirmLock"] = async (...asked) => this.#locks.confirm(...asked);
+  readonly confirmLock: StoresApi["confirmLock"] = async (...args) => this.#locks.confirm(...args);
 
   readonly unlock: StoresApi["unlock"] = async (store, holding) => this.#locks.unlock(store, holding);
 
@@ -87,11 +87,12 @@ export class Stores implements StoresApi {
     const charter = await this.route.charterOf(store);
     if (!charter.ok) return charter;
     const request = { group: charter.value.group, requestId, change: { kind: "delete" } } as const;
-    const answer = await callStewardForUser(this.#ports, charter.value, (node, timeoutMs) =>
+    const response = await callStewardForUser(this.#ports, charter.value, (node, timeoutMs) =>
       requestChange(peers, node, request, timeoutMs),
     );
-    if (!answer.ok) return refused(noResponseProblem(charter.value, view, "write", answer.error.mayBeDone));
-    return answer.value.ok ? ok({ changed: answer.value.value.changed }) : answer.value;
+    if (!response.ok)
+      return refused(noResponseProblem(charter.value, view, "write", response.error.mayBeDone));
+    return response.value.ok ? ok({ changed: response.value.value.changed }) : response.value;
   };
 
   readonly recover: StoresApi["recover"] = async (store, { lostAreOff = false, evenEmpty = false }) => {
@@ -101,10 +102,10 @@ export class Stores implements StoresApi {
     // surviving copy.
     if (!evenEmpty && !(await this.route.read(lost.value, { withContents: false }, true)).ok)
       return refused(noCopy(lost.value, this.#ports.view));
-    const founded = await this.route.creations.run(lost.value.deployment, async () =>
+    const created = await this.route.creations.run(lost.value.deployment, async () =>
       this.#ports.recovery.recoverManually(lost.value, lostAreOff),
     );
-    const charter = founded.ok ? await this.route.charterOf(store) : founded;
+    const charter = created.ok ? await this.route.charterOf(store) : created;
     return charter.ok ? ok(await this.#viewOf(charter.value)) : charter;
   };
 

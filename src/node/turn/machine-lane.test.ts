@@ -19,7 +19,7 @@ const store: Store = {
   get: async () => undefined,
   scan: async () => [],
   readLog: async () => [],
-  hasRoom: () => true,
+  hasFreeSpace: () => true,
   close: async () => {},
 };
 
@@ -152,11 +152,11 @@ test("a read of the machine's state resolves only after that state is durable", 
     { machine, timeout: "timeout", work: () => ({ kind: "write", writes }) },
   );
   lane.feed(1);
-  let isTold = false;
-  const told = lane.readDurable(() => machine.seen.length).finally(() => (isTold = true));
+  let isAcknowledged = false;
+  const reported = lane.readDurable(() => machine.seen.length).finally(() => (isAcknowledged = true));
   await committing.promise;
   expect(machine.seen).toEqual(["1@0"]);
-  expect(isTold).toBe(false);
+  expect(isAcknowledged).toBe(false);
   disk.resolve();
-  expect(await told).toBe(1);
+  expect(await reported).toBe(1);
 });

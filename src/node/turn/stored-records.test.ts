@@ -22,7 +22,7 @@ function rig(commit: (writes: readonly StoreWrite[]) => Promise<void>) {
     get: async () => undefined,
     scan: async () => records,
     readLog: async () => [],
-    hasRoom: () => true,
+    hasFreeSpace: () => true,
     close: async () => {},
   };
   return { ports: { store, logger }, said };

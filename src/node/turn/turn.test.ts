@@ -42,7 +42,7 @@ class FakeStore implements Store {
     return [];
   }
 
-  hasRoom(): boolean {
+  hasFreeSpace(): boolean {
     return this.refusals <= 0;
   }
 

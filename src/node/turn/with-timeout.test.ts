@@ -24,16 +24,16 @@ test("a result or error before the timeout is passed on, and the timer is cancel
 test("a result that arrived while the process was paused is accepted, although the timer fires first", async () => {
   const clock = new HandClock();
   const { promise, resolve } = Promise.withResolvers<number>();
-  const answer = withTimeout(clock, 10, promise, () => new Error("late"));
+  const response = withTimeout(clock, 10, promise, () => new Error("late"));
   clock.nowMs = 60_000;
   for (const fire of [...clock.waiting]) fire();
   resolve(7);
-  expect(await answer).toBe(7);
+  expect(await response).toBe(7);
 });
 
 test("the call rejects if there is no result before the timeout", async () => {
   const clock = new HandClock();
-  const answer = withTimeout(clock, 10, new Promise(() => undefined), () => new Error("late"));
+  const response = withTimeout(clock, 10, new Promise(() => undefined), () => new Error("late"));
   for (const fire of clock.waiting) fire();
-  await expect(answer).rejects.toThrow("late");
+  await expect(response).rejects.toThrow("late");
 });

@@ -23,8 +23,8 @@ export function statusUpdateOf(
 ): StatusUpdate {
   const { group, index, historyCount } = state;
   const source = isSteward ? "steward" : "member";
-  const whole = deploymentView(state, fleet, isSteward ? node : undefined, { source, node, index });
-  const { spec, epoch: _epoch, freshness: _freshness, ...view } = whole;
+  const fullView = deploymentView(state, fleet, isSteward ? node : undefined, { source, node, index });
+  const { spec, epoch: _epoch, freshness: _freshness, ...view } = fullView;
   const { containers, labels } = withoutRestart(spec).template;
   const is: WatchedDeployment = {
     ...view,

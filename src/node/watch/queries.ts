@@ -46,15 +46,18 @@ export class WatchQueries {
     const { directory, membership } = this.#ports;
     const namespace = namespaceIn(name);
     const id = deploymentIdOf(namespace, name.slice(namespace.length + 1));
-    const { charter, heard } = await directory.lookUp(id).catch(() => ({ charter: undefined, heard: [] }));
-    const isMajority = membership.isSettled && missingDirectoryNodes(membership, id, heard).length === 0;
+    const { charter, respondents } = await directory
+      .lookUp(id)
+      .catch(() => ({ charter: undefined, respondents: [] }));
+    const isMajority =
+      membership.isSettled && missingDirectoryNodes(membership, id, respondents).length === 0;
     const origin = charter && { ...originOf(charter, charter.ancestry?.first), isDeleted: charter.deleted };
     return { charter: origin, isMajority };
   }
 
   /** Fetches part of a deployment's history, or returns undefined if the call fails. Never rejects. */
   async read({
-    sighting: { node, bulletin: statusUpdate },
+    sighting: { node, statusUpdate },
     bookmark,
     tail,
   }: HistoryRead): Promise<Excerpt | undefined> {

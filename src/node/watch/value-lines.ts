@@ -90,8 +90,8 @@ export class ValueLines {
     const scopes = new Set(
       readers.flatMap(({ namespaces }): readonly (string | undefined)[] => namespaces ?? [undefined]),
     );
-    const asked = scopes.has(undefined) ? [undefined] : [...scopes];
-    const listed = (await Promise.all(asked.map((one) => this.#ports.stores.charters(one)))).flat();
+    const queriedScopes = scopes.has(undefined) ? [undefined] : [...scopes];
+    const listed = (await Promise.all(queriedScopes.map((one) => this.#ports.stores.charters(one)))).flat();
     // The list may miss a store whose directory nodes are unresponsive, so also query each store that a
     // reader has by name.
     const charters = new Map(listed.map((one) => [storeName(storeKeyOf(one)), one]));

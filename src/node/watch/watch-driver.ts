@@ -215,7 +215,10 @@ export class WatchDriver {
 function listingOf<View extends { readonly name: string }>(
   views: readonly View[],
   viewer: string,
-  isWhole: boolean,
+  isComplete: boolean,
 ): Listing<View> {
-  return { items: new Map(views.map((is) => [is.name, { version: digestOf({ viewer, is }), is }])), isWhole };
+  return {
+    items: new Map(views.map((is) => [is.name, { version: digestOf({ viewer, is }), is }])),
+    isComplete,
+  };
 }

@@ -16,7 +16,7 @@ export const accessEndpoints = [
     needs: "operate",
     summary: "List users who have access, and those whose access was revoked",
     takes: noInput,
-    answer: json("access"),
+    response: json("access"),
     handle: async ({ api }) => ({ access: await api.access.list(), takenBack: api.access.revokedNames() }),
   }),
   endpoint({
@@ -34,7 +34,7 @@ export const accessEndpoints = [
         ttlMs: v.exactOptional(integerInRange(tokenTtlMsMin, tokenTtlMsMax)),
       }),
     ),
-    answer: json("accessChange", { status: 201 }),
+    response: json("accessChange", { status: 201 }),
     handle: async ({ api, caller, given }) => valueOf(await api.access.add(given, { by: caller.name })),
   }),
   endpoint({
@@ -43,7 +43,7 @@ export const accessEndpoints = [
     needs: "operate",
     summary: "Revoke all access of a user",
     takes: query(closedObject({ name: text })),
-    answer: json("accessChange"),
+    response: json("accessChange"),
     handle: async ({ api, given }) => valueOf(await api.access.remove(given.name)),
   }),
 ] as const;

@@ -42,7 +42,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       needs: "look",
       summary: `List the ${kind}s of a namespace and the deployments that use them, without contents`,
       takes: noInput,
-      answer: json("configs"),
+      response: json("configs"),
       handle: async ({ api, namespace }) => valueOf(await api.configs.list(kind, namespace)),
     }),
     endpoint({
@@ -51,7 +51,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       needs: "change",
       summary: `Create a new version of a ${kind} and roll it out to the deployments that use it`,
       takes: body(setBody),
-      answer: json("configWrite"),
+      response: json("configWrite"),
       async handle({
         api,
         namespace,
@@ -76,7 +76,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       needs: "change",
       summary: `Delete an unused ${kind} with all its versions`,
       takes: query(closedObject(named)),
-      answer: json("empty"),
+      response: json("empty"),
       async handle({ api, namespace, given: { name } }) {
         valueOf(await api.configs.remove({ kind, namespace, name }));
         return {};
@@ -88,7 +88,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       needs: "look",
       summary: `List the retained versions of a ${kind}, newest first, without contents`,
       takes: query(closedObject(named)),
-      answer: json("configHistory"),
+      response: json("configHistory"),
       handle: async ({ api, namespace, given: { name } }) =>
         valueOf(await api.configs.history({ kind, namespace, name })),
     }),
@@ -98,7 +98,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       needs: "change",
       summary: `Create a new version of a ${kind} with the content of an earlier version`,
       takes: body(undoBody),
-      answer: json("configWrite"),
+      response: json("configWrite"),
       handle: async ({ api, namespace, given: { name, to, ...discard }, caller, headers, isGivenUp }) =>
         valueOf(
           await api.configs.undo({ kind, namespace, name }, to, {
@@ -119,7 +119,7 @@ export const configEndpoints = [
     needs: "reveal",
     summary: "Get the content of a config",
     takes: query(contentQuery),
-    answer: json("configContent"),
+    response: json("configContent"),
     handle: async ({ api, namespace, given: { name, version } }) =>
       valueOf(
         await api.configs.content({ namespace, name }, version === undefined ? undefined : Number(version)),

@@ -20,7 +20,7 @@ export const containerEndpoints = [
     needs: "look",
     summary: "Get the logs of a deployment's replicas",
     takes: query(logsQuery),
-    answer: lines("logLine", { isVerbatim: (line) => line.isNote !== true }),
+    response: lines("logLine", { isVerbatim: (line) => line.isNote !== true }),
     async handle({ api, key, given: { since, ...which }, signal }) {
       const from = since === undefined ? {} : { sinceMs: since };
       return valueOf(await api.containers.logs(key, { ...which, ...from, signal }));
@@ -32,7 +32,7 @@ export const containerEndpoints = [
     needs: "enter",
     summary: "Run a command in a replica, over a WebSocket",
     takes: query(choiceQuery),
-    answer: session,
+    response: session,
     handle: ({ api, key, given }) =>
       new ExecSocket((first) => api.containers.exec(key, given, checkedJson(execSchema, first))),
   }),
@@ -42,7 +42,7 @@ export const containerEndpoints = [
     needs: "enter",
     summary: "Attach to a container's main process, over a WebSocket",
     takes: query(choiceQuery),
-    answer: session,
+    response: session,
     handle: ({ api, key, given }) =>
       new ExecSocket(async (first) =>
         api.containers.attach(key, given, checkedJson(attachSchema, first).terminal),
@@ -54,7 +54,7 @@ export const containerEndpoints = [
     needs: "enter",
     summary: "Connect to a port of a replica, over a WebSocket",
     takes: query(forwardQuery),
-    answer: session,
+    response: session,
     handle: ({ api, key, given: { port, ...choice } }) =>
       new ExecSocket(async (first) => {
         checkedJson(forwardSchema, first);
@@ -67,7 +67,7 @@ export const containerEndpoints = [
     needs: "enter",
     summary: "Download a file or directory from a container as a tar archive",
     takes: query(filesQuery),
-    answer: archiveResponse,
+    response: archiveResponse,
     handle: async ({ api, key, given: { path, ...choice } }) =>
       valueOf(await api.containers.copyOut(key, choice, path)),
   }),
@@ -77,7 +77,7 @@ export const containerEndpoints = [
     needs: "enter",
     summary: "Unpack a tar archive into a container",
     takes: archive(filesQuery),
-    answer: json("empty"),
+    response: json("empty"),
     async handle({ api, key, given }) {
       const { path, ...choice } = given.query;
       valueOf(await api.containers.copyIn(key, choice, { path, archive: given.archive }));

@@ -45,7 +45,7 @@ export const deploymentEndpoints = [
     needs: "look",
     summary: "List the deployments of one namespace or all namespaces",
     takes: query(listQuery),
-    answer: json("deployments"),
+    response: json("deployments"),
     async handle({ api, given }) {
       const others = (await api.deployments.list(given.namespace)).map(withPlaceholders);
       return others.map((view) => withProblems(view, { nowMs: Date.now(), others }));
@@ -57,7 +57,7 @@ export const deploymentEndpoints = [
     needs: "look",
     summary: "Get a deployment",
     takes: noInput,
-    answer: json("deployment", { headers: (view) => ({ etag: versionTag(view) }) }),
+    response: json("deployment", { headers: (view) => ({ etag: versionTag(view) }) }),
     handle: async ({ api, key }) =>
       withProblems(withPlaceholders(valueOf(await api.deployments.find(key))), { nowMs: Date.now() }),
   }),
@@ -68,7 +68,7 @@ export const deploymentEndpoints = [
     summary: "Create or update a deployment",
     takes: body(specSchema),
     headers: [idempotent, createOnly, basis, pinsHeader, orderHeader],
-    answer: json("write"),
+    response: json("write"),
     async handle({ api, caller, key, given: spec, headers, isGivenUp }) {
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
@@ -89,7 +89,7 @@ export const deploymentEndpoints = [
     summary:
       "Return the spec as a PUT would store it, with secret files encrypted and omitted contents taken from the current spec. Changes nothing",
     takes: body(specSchema),
-    answer: json("spec"),
+    response: json("spec"),
     async handle({ api, key, given: spec }) {
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
@@ -103,7 +103,7 @@ export const deploymentEndpoints = [
     summary: "Delete a deployment permanently",
     takes: noInput,
     headers: [idempotent],
-    answer: json("write"),
+    response: json("write"),
     handle: async ({ api, caller, key, headers, isGivenUp }) =>
       valueOf(await api.deployments.delete(key, writeOptions({ caller, headers, isGivenUp }))),
   }),
@@ -114,7 +114,7 @@ export const deploymentEndpoints = [
     summary: "Abandon a deployment's data on a permanently lost node, so that its replicas start elsewhere",
     takes: query(nodeQuery),
     headers: [idempotent],
-    answer: json("empty"),
+    response: json("empty"),
     async handle({ api, caller, key, given: { node }, headers, isGivenUp }) {
       valueOf(await api.deployments.forgetData(key, node, writeOptions({ caller, headers, isGivenUp })));
       return {};
@@ -127,7 +127,7 @@ export const deploymentEndpoints = [
     summary: "Replace all replicas one at a time, or restart one replica's containers in place",
     takes: query(restartQuery),
     headers: [idempotent, pinsHeader],
-    answer: json("restart"),
+    response: json("restart"),
     async handle({ api, caller, key, given: { replica, container }, headers, isGivenUp }) {
       if (replica === undefined)
         return valueOf(
@@ -147,7 +147,7 @@ export const deploymentEndpoints = [
     summary: "Roll back to an earlier version, or pause or resume an update",
     takes: body(rolloutSchema),
     headers: [idempotent],
-    answer: json("write"),
+    response: json("write"),
     handle: async ({ api, caller, key, given, headers, isGivenUp }) =>
       valueOf(await api.deployments.steer(key, given, writeOptions({ caller, headers, isGivenUp }))),
   }),
@@ -157,7 +157,7 @@ export const deploymentEndpoints = [
     needs: "change",
     summary: "Recover a deployment after quorum loss; an exclusive deployment requires mayRunTwice",
     takes: body(recoverySchema),
-    answer: json("write"),
+    response: json("write"),
     handle: async ({ api, key, given }) => valueOf(await api.deployments.recover(key, given.mayRunTwice)),
   }),
   endpoint({
@@ -167,7 +167,7 @@ export const deploymentEndpoints = [
     summary: "Change the number of replicas",
     takes: body(scaleSchema),
     headers: [idempotent],
-    answer: json("write"),
+    response: json("write"),
     handle: async ({ api, caller, key, given, headers, isGivenUp }) =>
       valueOf(await api.deployments.scale(key, given.replicas, writeOptions({ caller, headers, isGivenUp }))),
   }),
@@ -177,7 +177,7 @@ export const deploymentEndpoints = [
     needs: "look",
     summary: "List the retained runs of a job, newest first",
     takes: noInput,
-    answer: json("runs"),
+    response: json("runs"),
     handle: async ({ api, key }) => valueOf(await api.deployments.runs(key)),
   }),
   endpoint({
@@ -187,7 +187,7 @@ export const deploymentEndpoints = [
     summary: "Start a run of a job now",
     takes: noInput,
     headers: [idempotent],
-    answer: json("write"),
+    response: json("write"),
     handle: async ({ api, caller, key, headers, isGivenUp }) =>
       valueOf(
         await api.deployments.steerRun(
@@ -204,7 +204,7 @@ export const deploymentEndpoints = [
     summary: "Stop the active run of a job",
     takes: noInput,
     headers: [idempotent],
-    answer: json("write"),
+    response: json("write"),
     handle: async ({ api, caller, key, headers, isGivenUp }) =>
       valueOf(
         await api.deployments.steerRun(
@@ -220,7 +220,7 @@ export const deploymentEndpoints = [
     needs: "look",
     summary: "Get a deployment's cohort: its nodes, and how many failures it tolerates",
     takes: noInput,
-    answer: json("cohort"),
+    response: json("cohort"),
     handle: async ({ api, key }) => valueOf(await api.deployments.cohort(key)),
   }),
   endpoint({
@@ -232,7 +232,7 @@ export const deploymentEndpoints = [
     headers: [resume],
     // A log entry may hold several events, so a client that resumes at this id gets all events of that entry
     // again.
-    answer: events("event", ({ index }) => `${index}`),
+    response: events("event", ({ index }) => `${index}`),
     async handle({ api, key, given: { follow, since, tail }, headers, signal }) {
       // A reconnecting client repeats its original URL, and sends its position in the header.
       const last = lastEventId(headers);

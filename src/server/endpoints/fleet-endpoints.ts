@@ -7,7 +7,7 @@ import {
   forgetQuery,
   inviteQuery,
   inviteSchema,
-  marksBody,
+  labelsAndTaintsBody,
   pastUsageQuery,
   scopeQuery,
 } from "../requests/request-schemas.ts";
@@ -24,7 +24,7 @@ const metricsEndpoint = endpoint({
   needs: "look",
   summary: "Get metrics in the Prometheus text format",
   takes: noInput,
-  answer: text(metricsContentType),
+  response: text(metricsContentType),
   handle: async ({ api, meter }) => metricsText([...(await api.fleet.metrics()), ...meter.families()]),
 });
 
@@ -37,7 +37,7 @@ export const scrapeEndpoints = [
     needs: "look",
     summary: "List machines and replicas to scrape, for Prometheus http_sd_configs",
     takes: noInput,
-    answer: text("application/json"),
+    response: text("application/json"),
     handle: async ({ api }) => JSON.stringify(await api.fleet.targets()),
   }),
 ] as const;
@@ -50,7 +50,7 @@ export const fleetEndpoints = [
     needs: "look",
     summary: "Get this OpenAPI document",
     takes: noInput,
-    answer: text("application/json"),
+    response: text("application/json"),
     handle: ({ api, endpoints }) => JSON.stringify(openApiDocument(endpoints, api.fleet.status().version)),
   }),
   endpoint({
@@ -59,7 +59,7 @@ export const fleetEndpoints = [
     needs: "look",
     summary: "Get the status of the responding node",
     takes: noInput,
-    answer: json("status"),
+    response: json("status"),
     handle: ({ api }) => api.fleet.status(),
   }),
   endpoint({
@@ -68,7 +68,7 @@ export const fleetEndpoints = [
     needs: "look",
     summary: "Get the caller's identity and permissions",
     takes: noInput,
-    answer: json("self"),
+    response: json("self"),
     handle: ({ api, caller: { name, role, namespaces, program } }) => ({
       caller: name,
       role,
@@ -83,7 +83,7 @@ export const fleetEndpoints = [
     needs: "look",
     summary: "List the nodes of the fleet",
     takes: noInput,
-    answer: json("nodes"),
+    response: json("nodes"),
     handle: ({ api }) => api.fleet.nodes(),
   }),
   endpoint({
@@ -92,7 +92,7 @@ export const fleetEndpoints = [
     needs: "operate",
     summary: "Set a node's availability: cordon, drain or reopen it",
     takes: body(availabilityBody),
-    answer: json("nodeAvailability"),
+    response: json("nodeAvailability"),
     handle: async ({ api, given }) =>
       valueOf(await api.fleet.availabilities.set(given.node, given.availability)),
   }),
@@ -103,7 +103,7 @@ export const fleetEndpoints = [
     summary: "Remove a permanently lost node, rotate the fleet's keys, and abandon the node's data",
     takes: query(forgetQuery),
     headers: [idempotent],
-    answer: json("nodeForgotten"),
+    response: json("nodeForgotten"),
     handle: async ({ api, caller, given: { node, force }, headers, isGivenUp }) =>
       valueOf(await api.fleet.forget(node, { force, ...writeOptions({ caller, headers, isGivenUp }) })),
   }),
@@ -112,10 +112,10 @@ export const fleetEndpoints = [
     path: "/v1/nodes/labels",
     needs: "operate",
     summary: "Change the labels and taints of a node; null removes a label, and false removes a taint",
-    takes: body(marksBody),
-    answer: json("markedNode"),
+    takes: body(labelsAndTaintsBody),
+    response: json("markedNode"),
     handle: async ({ api, given: { node, labels, taints } }) =>
-      valueOf(await api.fleet.marks.change(node, { labels, taints })),
+      valueOf(await api.fleet.labelsAndTaints.change(node, { labels, taints })),
   }),
   endpoint({
     method: "POST",
@@ -123,7 +123,7 @@ export const fleetEndpoints = [
     needs: "operate",
     summary: "Create a join token, valid for at most 30 days",
     takes: body(inviteSchema),
-    answer: json("invite", { status: 201 }),
+    response: json("invite", { status: 201 }),
     handle: ({ api, given: { ttlMs, once } }) => api.fleet.invite({ ttlMs, isSingle: once === true }),
   }),
   endpoint({
@@ -132,7 +132,7 @@ export const fleetEndpoints = [
     needs: "operate",
     summary: "List the valid invites of all responding nodes",
     takes: noInput,
-    answer: json("invites"),
+    response: json("invites"),
     handle: ({ api }) => api.fleet.invites.list(),
   }),
   endpoint({
@@ -141,7 +141,7 @@ export const fleetEndpoints = [
     needs: "operate",
     summary: "Revoke an invite",
     takes: query(inviteQuery),
-    answer: json("inviteTakenBack"),
+    response: json("inviteTakenBack"),
     handle: ({ api, given }) => api.fleet.invites.revoke(given.invite),
   }),
   endpoint({
@@ -150,7 +150,7 @@ export const fleetEndpoints = [
     needs: "look",
     summary: "List the promises of all reachable nodes, or of this node",
     takes: query(scopeQuery),
-    answer: json("promises"),
+    response: json("promises"),
     handle: ({ api, given }) => api.fleet.promises(given.scope),
   }),
   endpoint({
@@ -159,7 +159,7 @@ export const fleetEndpoints = [
     needs: "look",
     summary: "Get the current resource usage of machines and containers",
     takes: query(scopeQuery),
-    answer: json("usage"),
+    response: json("usage"),
     handle: ({ api, given }) => api.containers.usage(given.scope),
   }),
   endpoint({
@@ -168,7 +168,7 @@ export const fleetEndpoints = [
     needs: "look",
     summary: "Get CPU and memory usage of machines and containers over the last hour; null means unknown",
     takes: query(pastUsageQuery),
-    answer: json("pastUsage"),
+    response: json("pastUsage"),
     handle: ({ api, given }) =>
       api.containers.pastUsage(given.name === undefined ? given : { namespace: "default", ...given }),
   }),
@@ -179,7 +179,7 @@ export const fleetEndpoints = [
     summary:
       "Leave the fleet; keep stops only the agent; halt also stops the containers, and the node stays a member",
     takes: body(downSchema),
-    answer: json("empty"),
+    response: json("empty"),
     async handle({ api, given }) {
       if (given.keep && given.halt === true)
         throw new ProblemError({ code: "invalid-request", message: "keep and halt are mutually exclusive" });

@@ -27,7 +27,7 @@ export const lockEndpoints = [
     needs: "change",
     summary: "Wait for a lock, and hold it while the response stream is being read",
     takes: query(closedObject({ keep: v.exactOptional(queryFlag), confirm: v.exactOptional(queryFlag) })),
-    answer: lines("lockLine"),
+    response: lines("lockLine"),
     async handle({ api, key, params, given, caller, signal }) {
       const { keep = false, confirm = false } = given;
       const request = { lock: lockOf(params), by: caller.name, keep, confirm, signal };
@@ -40,7 +40,7 @@ export const lockEndpoints = [
     needs: "change",
     summary: "Confirm that the holder of a lock is still running",
     takes: query(closedObject({ holder })),
-    answer: json("lockConfirmed"),
+    response: json("lockConfirmed"),
     handle: async ({ api, key, params, given }) =>
       valueOf(await api.stores.confirmLock(key, lockOf(params), given.holder)),
   }),
@@ -50,7 +50,7 @@ export const lockEndpoints = [
     needs: "change",
     summary: "Release the lock that is held with this fencing token",
     takes: query(closedObject({ fence })),
-    answer: json("unlocked"),
+    response: json("unlocked"),
     handle: async ({ api, key, params, given }) =>
       valueOf(await api.stores.unlock(key, { lock: lockOf(params), fence: given.fence })),
   }),

@@ -45,7 +45,7 @@ export const moveEndpoints = [
     needs: "change",
     summary: "Start moving a deployment's data, or a shared volume, to another machine",
     takes: body(moveBody),
-    answer: json("move"),
+    response: json("move"),
     handle: async ({ api, caller, given }) => valueOf(await api.moves.begin(given, requesterOf(caller))),
   }),
   endpoint({
@@ -54,7 +54,7 @@ export const moveEndpoints = [
     needs: "look",
     summary: "List active and recently finished moves",
     takes: query(closedObject({ from: v.exactOptional(nodeId) })),
-    answer: json("moves"),
+    response: json("moves"),
     handle: ({ api, given }) => api.moves.list(given.from),
   }),
   endpoint({
@@ -68,7 +68,7 @@ export const moveEndpoints = [
         id: v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/, "expected a move's id")),
       }),
     ),
-    answer: json("move"),
+    response: json("move"),
     handle: async ({ api, caller, given }) => valueOf(await api.moves.cancel(given, requesterOf(caller))),
   }),
 ] as const;

@@ -16,7 +16,7 @@ export const networkEndpoints = [
     needs: "look",
     summary: "Get the state of each node in the overlay network",
     takes: query(scopeQuery),
-    answer: json("network"),
+    response: json("network"),
     handle: ({ api, given }) => api.network.view(given.scope),
   }),
   endpoint({
@@ -25,7 +25,7 @@ export const networkEndpoints = [
     needs: "look",
     summary: "List namespaces with their network isolation, quotas and quota usage",
     takes: noInput,
-    answer: json("namespaces"),
+    response: json("namespaces"),
     handle: ({ api }) => api.quotas.namespaces(),
   }),
   endpoint({
@@ -34,7 +34,7 @@ export const networkEndpoints = [
     needs: "operate",
     summary: "Open a namespace to other open namespaces, close it, or replace its quota",
     takes: body(namespaceSchema),
-    answer: json("namespaceChange"),
+    response: json("namespaceChange"),
     handle: async ({ api, given: { name, isOpen, quota = {} } }) =>
       valueOf(await (isOpen === undefined ? api.quotas.set(name, quota) : api.namespaces.set(name, isOpen))),
   }),
@@ -44,7 +44,7 @@ export const networkEndpoints = [
     needs: "look",
     summary: "Check whether the quota allows a set of changes, and in which order. Changes nothing",
     takes: body(intentSchema),
-    answer: json("quotaOrder"),
+    response: json("quotaOrder"),
     handle: async ({ api, namespace, given }) => valueOf(await api.quotas.plan(namespace, given)),
   }),
   endpoint({
@@ -53,7 +53,7 @@ export const networkEndpoints = [
     needs: "look",
     summary: "Resolve a DNS name as a replica in the given namespace would",
     takes: query(nameQuery),
-    answer: json("name"),
+    response: json("name"),
     handle: async ({ api, given }) => valueOf(await api.network.resolve(given.name, given.namespace)),
   }),
   endpoint({
@@ -62,7 +62,7 @@ export const networkEndpoints = [
     needs: "look",
     summary: "Trace a packet from one replica or node to another, and report what blocks it",
     takes: query(traceQuery),
-    answer: json("trace"),
+    response: json("trace"),
     handle: async ({ api, given: { port: number, protocol, ...ends } }) =>
       valueOf(await api.network.trace(number === undefined ? ends : { ...ends, port: { number, protocol } })),
   }),

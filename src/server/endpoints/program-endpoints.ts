@@ -108,7 +108,7 @@ export const programEndpoints = [
     needs: "look",
     summary: "Replace the problems that the calling replica reports about itself",
     takes: body(problemsBody),
-    answer: json("problemReceipt"),
+    response: json("problemReceipt"),
     handle: ({ api, caller, given: { problems, ttlMs = problemTtlMs.default } }) => {
       const program = replicaOf(caller, "problems");
       const lines = problems.map(({ id, message, next }) => ({
@@ -129,7 +129,7 @@ export const programEndpoints = [
     needs: "look",
     summary: "Replace the calling replica's gauges in its agent's metrics",
     takes: body(gaugesBody),
-    answer: json("gaugeReceipt"),
+    response: json("gaugeReceipt"),
     handle({ api, caller, given }) {
       api.gauges.report(replicaOf(caller, "gauges"), given.gauges);
       return {};

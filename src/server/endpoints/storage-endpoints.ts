@@ -24,7 +24,7 @@ export const storageEndpoints = [
     needs: "look",
     summary: "List the images on this node",
     takes: noInput,
-    answer: json("images"),
+    response: json("images"),
     handle: ({ api }) => api.images.list(),
   }),
   endpoint({
@@ -33,7 +33,7 @@ export const storageEndpoints = [
     needs: "operate",
     summary: "Untag an image, and delete it if that was its last name",
     takes: query(referenceQuery),
-    answer: json("prune"),
+    response: json("prune"),
     handle: ({ api, given }) => api.images.remove(given.reference),
   }),
   endpoint({
@@ -43,7 +43,7 @@ export const storageEndpoints = [
     summary:
       "Get the ports that an image exposes, from its registry if it is not on this node. Pulls no layers",
     takes: query(referenceQuery),
-    answer: json("imagePorts"),
+    response: json("imagePorts"),
     handle: async ({ api, given }) => ({ exposedPorts: await api.images.exposedPorts(given.reference) }),
   }),
   endpoint({
@@ -52,7 +52,7 @@ export const storageEndpoints = [
     needs: "look",
     summary: "Get the details of an image",
     takes: query(referenceQuery),
-    answer: json("image"),
+    response: json("image"),
     handle: ({ api, given }) => api.images.inspect(given.reference),
   }),
   endpoint({
@@ -61,7 +61,7 @@ export const storageEndpoints = [
     needs: "operate",
     summary: "Pull an image from its registry",
     takes: body(pullSchema),
-    answer: lines("imageEvent"),
+    response: lines("imageEvent"),
     handle: ({ api, given: { reference, pull } }) => api.images.pull(reference, { pull }),
   }),
   endpoint({
@@ -70,7 +70,7 @@ export const storageEndpoints = [
     needs: "change",
     summary: "Resolve tags to digests at their registries, within two seconds. Pulls nothing",
     takes: body(tagsSchema),
-    answer: json("tags"),
+    response: json("tags"),
     handle: async ({ api, given }) => valueOf(await api.deployments.tags(given.references)),
   }),
   endpoint({
@@ -79,7 +79,7 @@ export const storageEndpoints = [
     needs: "operate",
     summary: "Load images from an archive on this machine",
     takes: body(loadSchema),
-    answer: lines("imageEvent"),
+    response: lines("imageEvent"),
     handle: ({ api, given: { path, ...options } }) => api.images.load(path, options),
   }),
   endpoint({
@@ -88,7 +88,7 @@ export const storageEndpoints = [
     needs: "operate",
     summary: "Load images from the archive in the request body",
     takes: archive(uploadQuery),
-    answer: lines("imageEvent"),
+    response: lines("imageEvent"),
     async handle({ api, given }) {
       const spooled = await spool(given.archive, "the uploaded archive");
       return (async function* () {
@@ -103,7 +103,7 @@ export const storageEndpoints = [
     needs: "operate",
     summary: "Export images as an archive",
     takes: body(saveSchema),
-    answer: archiveResponse,
+    response: archiveResponse,
     handle: ({ api, given }) => api.images.save(given.references),
   }),
   endpoint({
@@ -112,7 +112,7 @@ export const storageEndpoints = [
     needs: "operate",
     summary: "Push an image to a registry",
     takes: body(pushSchema),
-    answer: lines("imageEvent"),
+    response: lines("imageEvent"),
     handle: ({ api, given: { reference, destination = reference } }) =>
       api.images.push(reference, destination),
   }),
@@ -122,7 +122,7 @@ export const storageEndpoints = [
     needs: "operate",
     summary: "Delete untagged images; with all, delete every unused image",
     takes: body(pruneSchema),
-    answer: json("prune"),
+    response: json("prune"),
     handle: ({ api, given }) => api.images.prune(given),
   }),
   endpoint({
@@ -131,7 +131,7 @@ export const storageEndpoints = [
     needs: "look",
     summary: "List the volumes on this node, including those of deleted deployments",
     takes: noInput,
-    answer: json("volumes"),
+    response: json("volumes"),
     handle: ({ api }) => api.volumes.list(),
   }),
   endpoint({
@@ -140,7 +140,7 @@ export const storageEndpoints = [
     needs: "look",
     summary: "List the volumes of all responding nodes",
     takes: noInput,
-    answer: json("allVolumes"),
+    response: json("allVolumes"),
     handle: ({ api }) => api.volumes.listAll(),
   }),
   endpoint({
@@ -149,7 +149,7 @@ export const storageEndpoints = [
     needs: "change",
     summary: "Delete a volume and its data",
     takes: query(volumeQuery),
-    answer: json("empty"),
+    response: json("empty"),
     async handle({ api, given: { volume, ...key } }) {
       await api.volumes.remove(key, volume);
       return {};
@@ -163,7 +163,7 @@ export const storageEndpoints = [
     needs: "change",
     summary: "Delete the old copies of a volume that moves have left on this node",
     takes: query(volumeQuery),
-    answer: json("empty"),
+    response: json("empty"),
     async handle({ api, given: { volume, ...key } }) {
       await api.volumes.removeOld(key, volume);
       return {};

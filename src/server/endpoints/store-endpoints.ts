@@ -111,7 +111,7 @@ export const storeEndpoints = [
     needs: "look",
     summary: "List the stores of one namespace or all namespaces",
     takes: query(closedObject({ namespace: v.exactOptional(nameSchema) })),
-    answer: json("stores"),
+    response: json("stores"),
     handle: async ({ api, given }) => ({ stores: await api.stores.list(given.namespace) }),
   }),
   endpoint({
@@ -121,7 +121,7 @@ export const storeEndpoints = [
     summary: "Delete a store and all its data",
     takes: noInput,
     headers: [idempotent],
-    answer: json("storeDeleted"),
+    response: json("storeDeleted"),
     handle: async (call) => valueOf(await call.api.stores.delete(call.key, writeOptions(call))),
   }),
   endpoint({
@@ -130,7 +130,7 @@ export const storeEndpoints = [
     needs: "operate",
     summary: "Get a consistent snapshot of a store's values, with secret values encrypted",
     takes: query(closedObject({ stale })),
-    answer: json("savedStore"),
+    response: json("savedStore"),
     handle: async ({ api, key, given }) => valueOf(await api.stores.saved(key, given)),
   }),
   endpoint({
@@ -144,7 +144,7 @@ export const storeEndpoints = [
         evenEmpty: v.exactOptional(v.boolean(expected("true or false"))),
       }),
     ),
-    answer: json("store"),
+    response: json("store"),
     handle: async ({ api, key, given }) => valueOf(await api.stores.recover(key, given)),
   }),
   endpoint({
@@ -153,7 +153,7 @@ export const storeEndpoints = [
     needs: "look",
     summary: "List the keys, versions and sizes of a store's values",
     takes: query(closedObject({ prefix: v.exactOptional(prefixSchema), stale })),
-    answer: json("values"),
+    response: json("values"),
     handle: async ({ api, key, given }) => valueOf(await api.stores.values(key, given)),
   }),
   endpoint({
@@ -162,7 +162,7 @@ export const storeEndpoints = [
     needs: "reveal",
     summary: "Get the bytes of a value; the ETag is its version",
     takes: query(closedObject({ stale })),
-    answer: valueResponse,
+    response: valueResponse,
     handle: async (call) => valueOf(await call.api.stores.get(call.key, keyIn(call), call.given)),
   }),
   endpoint({
@@ -172,7 +172,7 @@ export const storeEndpoints = [
     summary: "Set a value; the first write creates the store",
     takes: content,
     headers: writeHeaders,
-    answer: json("valueWritten", { headers: ({ version }: ValueWritten) => ({ etag: `"${version}"` }) }),
+    response: json("valueWritten", { headers: ({ version }: ValueWritten) => ({ etag: `"${version}"` }) }),
     async handle(call) {
       const { api, key, given, headers } = call;
       const value = { key: keyIn(call), bytes: given.content, secret: given.query.secret === true };
@@ -186,7 +186,7 @@ export const storeEndpoints = [
     summary: "Delete a value",
     takes: noInput,
     headers: writeHeaders,
-    answer: json("valueWritten"),
+    response: json("valueWritten"),
     handle: async (call) =>
       valueOf(
         await call.api.stores.remove(call.key, keyIn(call), conditionsOf(call.headers), writeOptions(call)),

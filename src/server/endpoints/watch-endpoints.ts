@@ -114,7 +114,7 @@ export const watchEndpoints = [
     needs: "look",
     summary: "Stream the current state, then every change",
     takes: query(watchQuery),
-    answer: watchLines,
+    response: watchLines,
     handle: watch,
   }),
   endpoint({
@@ -125,7 +125,7 @@ export const watchEndpoints = [
     // A namespace or a machine may be named `constructor`. That key is dropped, so the client receives the
     // item again.
     takes: body(watchBody, { bytesMax: haveBytesMax, valuesMax: haveValuesMax, dropsReserved: true }),
-    answer: watchLines,
+    response: watchLines,
     handle: watch,
   }),
   ackEndpoint("/v1/watch/ack", "Acknowledge that this route line and all earlier ones are applied"),
@@ -140,7 +140,7 @@ function ackEndpoint<const Path extends string>(path: Path, summary: string) {
     needs: "look",
     summary,
     takes: body(closedObject({ n: integerInRange(0, Number.MAX_SAFE_INTEGER) })),
-    answer: json("took"),
+    response: json("took"),
     handle: ({ api, caller, given: { n } }) => {
       if (hasRole(caller, "operator")) return { isKnown: api.watch.ack(n, undefined) };
       return { isKnown: caller.program !== undefined && api.watch.ack(n, caller.program.deployment) };

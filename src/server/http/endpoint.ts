@@ -229,7 +229,7 @@ interface Description<M extends Method, Path extends string, Kind extends string
   readonly summary: string;
   readonly takes: RequestInput<Kind, Given>;
   readonly headers?: readonly HeaderDoc[];
-  readonly answer: Responder<Result>;
+  readonly response: Responder<Result>;
 }
 
 export interface HeaderDoc {
@@ -263,8 +263,8 @@ export function endpoint<
 }: Description<M, Path, Kind, Given, Result> & {
   readonly handle: (call: Call<Given>) => Promise<Result> | Result;
 }): Endpoint<M, Path, Kind, Given, Result> {
-  const { takes, answer } = description;
-  const isStreaming = ["lines", "events", "bytes"].includes(answer.doc.kind);
+  const { takes, response } = description;
+  const isStreaming = ["lines", "events", "bytes"].includes(response.doc.kind);
   const isLong = takes.kind === "archive" || isStreaming;
   return {
     ...description,
@@ -303,7 +303,7 @@ export function endpoint<
       const redactResponse = description.needs === "reveal" ? <T>(value: T): T => value : redact;
       try {
         const connection = { request, server, abort, witness: parts.witness, redact: redactResponse };
-        return await answer.respond(await handle(call), connection);
+        return await response.respond(await handle(call), connection);
       } catch (error) {
         abort.abort();
         withdrawn?.throwIfAborted();

@@ -29,10 +29,10 @@ afterAll(() => node.close());
 
 describe("the OpenAPI document", () => {
   test("lists each endpoint exactly once", () => {
-    const told = Object.entries(document.paths).flatMap(([path, methods]) =>
+    const reported = Object.entries(document.paths).flatMap(([path, methods]) =>
       Object.entries(methods).map(([method, { summary }]) => `${method.toUpperCase()} ${path}: ${summary}`),
     );
-    expect(told.toSorted()).toEqual(
+    expect(reported.toSorted()).toEqual(
       endpoints
         .map(({ method, path, summary }) => `${method} ${path.replace(/:(\w+)/g, "{$1}")}: ${summary}`)
         .toSorted(),
@@ -42,8 +42,8 @@ describe("the OpenAPI document", () => {
   test("covers routes that all reject an unknown query parameter", async () => {
     for (const { method, path } of endpoints) {
       const url = `http://muster${path.replace(":namespace", "default").replace(":name", "web")}?nonsense=1`;
-      const answer = await fetch(url, { unix, method, ...(method === "GET" ? {} : { body: "{}" }) });
-      expect([path, answer.status, await answer.text()]).toEqual([
+      const response = await fetch(url, { unix, method, ...(method === "GET" ? {} : { body: "{}" }) });
+      expect([path, response.status, await response.text()]).toEqual([
         path,
         400,
         expect.stringContaining("nonsense"),

@@ -81,7 +81,7 @@ export function openApiDocument(endpoints: readonly Endpoint[], version: string)
 }
 
 function operation(
-  { method, path, needs, summary, takes, headers = [], answer }: Endpoint,
+  { method, path, needs, summary, takes, headers = [], response }: Endpoint,
   schemas: Converted,
 ): Operation {
   const parameters: readonly Parameter[] = [
@@ -107,7 +107,7 @@ function operation(
       ? {}
       : { requestBody: { required: true, content: bodyContent(takes.body, schemas) } }),
     responses: {
-      ...success(answer.doc, schemas),
+      ...success(response.doc, schemas),
       default: {
         description:
           "The error, its location, and a suggested next step. Nothing was changed, unless the message says that the change may still take effect.",
@@ -125,13 +125,13 @@ function bodyContent(body: GenericSchema | string, schemas: Converted): Content 
   return typeof body === "string" ? { [body]: {} } : { "application/json": { schema: schemas.of(body) } };
 }
 
-function success(answer: ResponseDoc, schemas: Converted): Operation["responses"] {
-  switch (answer.kind) {
+function success(response: ResponseDoc, schemas: Converted): Operation["responses"] {
+  switch (response.kind) {
     case "json":
       return {
-        [answer.status]: {
+        [response.status]: {
           description: "Done.",
-          content: { "application/json": { schema: schemas.of(responses[answer.schema]) } },
+          content: { "application/json": { schema: schemas.of(responses[response.schema]) } },
         },
       };
     case "lines":
@@ -139,7 +139,7 @@ function success(answer: ResponseDoc, schemas: Converted): Operation["responses"
         200: {
           description:
             'One JSON value of this schema per line. If the stream fails, the last line is {"problem"}.',
-          content: { "application/x-ndjson": { schema: schemas.of(responses[answer.schema]) } },
+          content: { "application/x-ndjson": { schema: schemas.of(responses[response.schema]) } },
         },
       };
     case "events":
@@ -147,12 +147,12 @@ function success(answer: ResponseDoc, schemas: Converted): Operation["responses"
         200: {
           description:
             "Server-sent events whose data has this schema. If the stream fails, the last event is named problem.",
-          content: { "text/event-stream": { schema: schemas.of(responses[answer.schema]) } },
+          content: { "text/event-stream": { schema: schemas.of(responses[response.schema]) } },
         },
       };
     case "text":
     case "bytes":
-      return { 200: { description: "Done.", content: { [answer.type]: {} } } };
+      return { 200: { description: "Done.", content: { [response.type]: {} } } };
     case "websocket":
       return { 101: { description: "A WebSocket. docs/reference/api.md describes its frames." } };
   }

@@ -66,9 +66,9 @@ function schedulingReason(
     images: [],
     ...need,
   };
-  const answer = quote(promiseTable, request, true);
-  if (answer.kind === "offer") throw new Error("the node made an offer");
-  return explain([answer.refusal], request).lines.join("; ");
+  const response = quote(promiseTable, request, true);
+  if (response.kind === "offer") throw new Error("the node made an offer");
+  return explain([response.refusal], request).lines.join("; ");
 }
 
 test.each([
@@ -83,7 +83,7 @@ test.each([
   ],
   [
     `made room for ${otherDeployment}`,
-    () => schedulingReason({}, { resources }, { madeRoom: new Map([["d", "bank/vault"]]) }),
+    () => schedulingReason({}, { resources }, { preemptedFor: new Map([["d", "bank/vault"]]) }),
   ],
   [
     `is taken by ${otherDeployment}`,
@@ -138,7 +138,7 @@ test.each([
     replicaOf([containerOf("app", { probes: { readiness: probeOf({ failureThreshold: 1 }) } })]),
   ).settle();
   const containerId = harness.observed("app", "running").id;
-  const answer = await probes.probe(
+  const response = await probes.probe(
     { kind: "exec", command: ["check"] },
     { containerId, endpointId: "e", timeoutMs: 1 },
   );
@@ -148,7 +148,7 @@ test.each([
     container: "app",
     containerId,
     purpose: "readiness",
-    ...answer,
+    ...response,
   });
   expect(harness.report.message).toContain("hunter2");
   expect(shown(harness.report.message)).toBe(`readiness probe failed: ${expected}`);

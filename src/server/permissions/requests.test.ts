@@ -323,8 +323,8 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))(
       const isUnbounded = isOwn && route === "PUT …/scale" && api !== "fleet";
       const isAllowed = (isListed || (api !== "self" && hasRole(caller, row.least))) && !isUnbounded;
       const { status, text } = await ask(program, "shop");
-      const told = `${deployment} with api: ${api}: ${text}`;
-      expect(status, told).toBe(isAllowed ? roots.status : 403);
+      const reported = `${deployment} with api: ${api}: ${text}`;
+      expect(status, reported).toBe(isAllowed ? roots.status : 403);
       if (!isAllowed) expect(JSON.parse(text).problem.next).toStartWith("an operator can ");
       if ((api === "self" || api === "read") && deployment !== "shop/web")
         expect(text).not.toContain(password);
@@ -332,7 +332,7 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))(
       if (api === "self" || api === "namespace") expect(text).not.toContain("bank");
       if (!row.namespaces.includes("own")) continue;
       const mayThere = api === "fleet" || (api === "read" && row.least === "viewer");
-      expect((await ask(program, "bank")).status !== 403, told).toBe(mayThere);
+      expect((await ask(program, "bank")).status !== 403, reported).toBe(mayThere);
     }
   },
 );

@@ -235,7 +235,7 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
     invite: refuse,
     invites: { list: refuse, revoke: refuse },
     availabilities: { set: refuse },
-    marks: { change: refuse },
+    labelsAndTaints: { change: refuse },
     forget: refuse,
     down: refuse,
   };

@@ -360,8 +360,8 @@ test("a body with very many errors reports only the first", async () => {
   const places = async (count: number): Promise<unknown> => {
     const body = JSON.stringify({ declared: Array<object>(count).fill({}) });
     const address = "http://muster/v1/namespaces/shop/quota-plan";
-    const answer = await fetch(address, { unix: viewer.socketPath, method: "POST", body });
-    return JSON.parse(await answer.text()).problem.places.length;
+    const response = await fetch(address, { unix: viewer.socketPath, method: "POST", body });
+    return JSON.parse(await response.text()).problem.places.length;
   };
   expect([await places(2), await places(20_000)]).toEqual([6, 1]);
 });
@@ -371,11 +371,11 @@ test("an editor cannot remove a volume while its deployment's spec is unavailabl
   await run(spec);
   const { volumes } = apiFor(node.agent, editor.caller);
   const inspect = spyOn(node.agent.deployments, "inspect");
-  for (const answer of [
+  for (const response of [
     refused(unknownProblem(spec)),
     refused({ code: "no-quorum", message: "nobody answers" } as const),
   ]) {
-    inspect.mockResolvedValueOnce(answer);
+    inspect.mockResolvedValueOnce(response);
     expect(await refusalOf(volumes.remove(spec, "data"))).toContain("cannot determine whether shop/silent");
   }
   inspect.mockRestore();

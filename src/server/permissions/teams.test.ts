@@ -21,15 +21,15 @@ afterAll(async () => {
 const manifest = (name: string, more: object = {}): string =>
   JSON.stringify({ name, namespace: "shop", image: "web", ...more });
 
-async function succeeds(user: User, words: string, input?: string): Promise<void> {
-  const { code, errors } = await user.muster(words, input);
-  expect(code, `${words}: ${errors}`).toBe(0);
+async function succeeds(user: User, text: string, input?: string): Promise<void> {
+  const { code, errors } = await user.muster(text, input);
+  expect(code, `${text}: ${errors}`).toBe(0);
 }
 
 /** Returns the error output of a command that must be refused. */
-async function refusalOf(user: User, words: string, input?: string): Promise<string> {
-  const { code, errors } = await user.muster(words, input);
-  expect(code, `${words}: ${errors}`).toBe(1);
+async function refusalOf(user: User, text: string, input?: string): Promise<string> {
+  const { code, errors } = await user.muster(text, input);
+  expect(code, `${text}: ${errors}`).toBe(1);
   return errors;
 }
 
@@ -56,10 +56,10 @@ describe("published ports", () => {
     await publishInBlog("newer", 8081);
     for (const replicas of [1, 0]) {
       const file = manifest("older", { replicas, ports: ["8081:80"] });
-      for (const words of ["plan -f -", "apply -f -"])
-        expect(await refusalOf(editor, words, file)).toContain(taken(8081));
-      for (const words of ["plan -f -", "apply -f -"])
-        expect(await refusalOf(root, words, file)).toContain("taken by blog/newer");
+      for (const text of ["plan -f -", "apply -f -"])
+        expect(await refusalOf(editor, text, file)).toContain(taken(8081));
+      for (const text of ["plan -f -", "apply -f -"])
+        expect(await refusalOf(root, text, file)).toContain("taken by blog/newer");
     }
     expect(
       await refusalOf(editor, "apply -f -", manifest("idle", { replicas: 0, ports: ["8081:80"] })),
@@ -103,8 +103,8 @@ describe("published ports", () => {
           .code === 0,
     );
     await waitFor("the port has its new owner", () => ownersOf(8083).every((name) => name === "blog/heir"));
-    for (const words of ["rollout undo shop/former", "rollout undo shop/former --to 1"])
-      expect(await refusalOf(editor, words)).toContain(taken(8083));
+    for (const text of ["rollout undo shop/former", "rollout undo shop/former --to 1"])
+      expect(await refusalOf(editor, text)).toContain(taken(8083));
   });
 
   test("a stopped successor cannot start while its predecessor has the port", async () => {
@@ -167,8 +167,8 @@ describe("a raised priority", () => {
       larger,
       { replicas: undefined, scale: { min: 1, max: 5, cpu: "70%" } },
     ])
-      for (const words of ["plan -f -", "apply -f -"])
-        expect(await refusalOf(editor, words, important(more))).toContain(evicts);
+      for (const text of ["plan -f -", "apply -f -"])
+        expect(await refusalOf(editor, text, important(more))).toContain(evicts);
     expect(await refusalOf(editor, "scale shop/important 3")).toContain("a quota of replicas");
     await succeeds(editor, apply, important({ resources: { cpu: "100m", memory: "16Mi" } }));
     expect(await refusalOf(editor, "rollout undo shop/important --to 1")).toContain(evicts);

@@ -25,7 +25,7 @@ const lookUp = async (names: readonly string[]) =>
 const node = await createMemoryNode({
   listen: {
     programs: { directory, logger },
-    people: { directory: users, logger, accounts: { lookUp, pauseMs: 10 } },
+    users: { directory: users, logger, accounts: { lookUp, pauseMs: 10 } },
     loopback: { hostname: "127.0.0.1", port: 0, token: "roots" },
   },
 });
@@ -34,8 +34,8 @@ afterAll(async () => {
   for (const one of [directory, users]) rmSync(one, { recursive: true, force: true });
 });
 
-async function must(words: string): Promise<string> {
-  const { code, out, errors } = await node.muster(words);
+async function must(text: string): Promise<string> {
+  const { code, out, errors } = await node.muster(text);
   expect(code, errors).toBe(0);
   return out;
 }
@@ -79,14 +79,14 @@ test("repeating access add keeps or replaces the token, and reports which", asyn
   expect(errors).toContain("the previous token is revoked");
   expect([(await ask(first)).status, (await ask(out.trim())).status]).toEqual([401, 200]);
   await must("access add ann --role viewer");
-  for (const words of [`access rm ${first}`, `ps ${first} ${first}`, `--host ${first} ps`])
-    expect((await node.muster(words)).errors).not.toContain(first.slice(10, 30));
-  for (const [words, reason] of [
+  for (const text of [`access rm ${first}`, `ps ${first} ${first}`, `--host ${first} ps`])
+    expect((await node.muster(text)).errors).not.toContain(first.slice(10, 30));
+  for (const [text, reason] of [
     ["ann --role viewer --token", "already has access as an account"],
     ["ann --role viewer --expires 1h", "only tokens can expire"],
     ["new --role viewer --token --expires 0", "is not between 1s"],
   ] as const)
-    expect(await node.muster(`access add ${words}`)).toMatchObject({
+    expect(await node.muster(`access add ${text}`)).toMatchObject({
       out: "",
       errors: expect.stringContaining(reason),
     });

@@ -93,17 +93,17 @@ export class Impersonation {
       throw new ProblemError({ code: "invalid-request", message: `${asHeader} must name exactly one user` });
     const grant = this.#access.current().find((one) => one.name === name);
     if (grant !== undefined && grant.token === undefined) return grant;
-    const asks = `${formatCaller(this.#program)} and acts for ${name}`;
+    const subject = `${formatCaller(this.#program)} and acts for ${name}`;
     throw new ProblemError(
       grant === undefined
         ? {
             code: "forbidden",
-            message: `${asks}, who has no access`,
+            message: `${subject}, who has no access`,
             ...advise`an operator can run: ${{ kind: "grant-access", name, role: "viewer" }}`,
           }
         : {
             code: "forbidden",
-            message: `${asks}, who has access only by a token`,
+            message: `${subject}, who has access only by a token`,
             next: `send it as ${tokenHeader}`,
           },
     );

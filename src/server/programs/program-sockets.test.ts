@@ -23,8 +23,8 @@ const logger: Logger = { debug: quiet, info: quiet, warn: quiet, error: quiet, c
 const programs = { directory, logger };
 const node = await createMemoryNode({ listen: { programs } });
 
-async function must(words: string, input?: string): Promise<string> {
-  const { code, out, errors } = await node.muster(words, input);
+async function must(text: string, input?: string): Promise<string> {
+  const { code, out, errors } = await node.muster(text, input);
   expect(code, errors).toBe(0);
   return out;
 }
@@ -34,8 +34,8 @@ function socketOf(name: string): string {
   const found = readdirSync(directory).find((one) => one.startsWith(`${name}-0-`));
   return join(directory, defined(found, `the directory of ${name}`), "muster.sock");
 }
-const as = (name: string, words: string, input?: string) =>
-  runAgainst(socketOf(name), ["-n", "shop", ...words.split(" ")], input);
+const as = (name: string, text: string, input?: string) =>
+  runAgainst(socketOf(name), ["-n", "shop", ...text.split(" ")], input);
 const ask = (unix: string, path: string, init: RequestInit = {}) =>
   fetch(`http://muster${path}`, { ...init, unix });
 const ended = (response: Response): Promise<unknown> => response.text().catch(quiet);
@@ -63,8 +63,8 @@ test("a replica with api gets a socket that identifies it, inside a root-only di
 
 test.each(["ps", "inspect self", "logs self", "events self", "cohort show self", "rollout status self"])(
   "api: self runs muster %s",
-  async (words) => {
-    const { code, out, errors } = await as("self", words);
+  async (text) => {
+    const { code, out, errors } = await as("self", text);
     expect(code, errors).toBe(0);
     expect(out).not.toContain("plain");
   },
@@ -74,8 +74,8 @@ test.each([
   ["mounts: [data:/run/muster]\napi: self", "is reserved for the API socket"],
   ["files: [{path: /run/muster/muster.sock, content: x}]\napi: self", "is reserved for the API socket"],
   ["api: true", "self, namespace, read"],
-])("a manifest with %j is refused", async (fields, words) => {
-  expect((await node.muster("apply -f -", `name: wrong\nimage: web\n${fields}`)).errors).toContain(words);
+])("a manifest with %j is refused", async (fields, text) => {
+  expect((await node.muster("apply -f -", `name: wrong\nimage: web\n${fields}`)).errors).toContain(text);
 });
 
 test.each(["self", "read"])(
@@ -98,7 +98,7 @@ test("editors of the namespace can only read the non-secret values of a program'
   const put = { method: "PUT", body: "abc" };
   await ask(socketOf("read"), `${store}/values/commit`, put);
   await ask(socketOf("read"), `${store}/values/token?secret=true`, put);
-  const asked: readonly (readonly [string, RequestInit])[] = [
+  const requests: readonly (readonly [string, RequestInit])[] = [
     ["/values/token", {}],
     ["/values/commit", put],
     ["/values/commit", { method: "DELETE" }],
@@ -107,10 +107,10 @@ test("editors of the namespace can only read the non-secret values of a program'
     ["/recovery", { method: "POST", body: "{}" }],
     ["", { method: "DELETE" }],
   ];
-  for (const [path, init] of asked) {
-    const answer = await ask(socketOf("namespace"), `${store}${path}`, init);
-    expect(answer.status, path).toBe(403);
-    expect(await answer.text()).toContain("belongs to the program shop/read");
+  for (const [path, init] of requests) {
+    const response = await ask(socketOf("namespace"), `${store}${path}`, init);
+    expect(response.status, path).toBe(403);
+    expect(await response.text()).toContain("belongs to the program shop/read");
   }
   expect(await (await ask(socketOf("namespace"), `${store}/values/commit`)).text()).toBe("abc");
   expect((await ask(socketOf("fleet"), `${store}/values/token`)).status).toBe(200);
@@ -151,8 +151,8 @@ test.each([
   "exec fleet -- exit 0",
   "exec namespace -- exit 0",
   "run --rm --from fleet -- exit 0",
-])("api: namespace may not run muster %s", async (words) => {
-  const { code, errors } = await as("namespace", words);
+])("api: namespace may not run muster %s", async (text) => {
+  const { code, errors } = await as("namespace", text);
   expect(code).not.toBe(0);
   expect(errors).toContain("shop/namespace/0 has api: namespace");
   expect(errors).toContain("(the field api), so only an operator may");
@@ -252,8 +252,8 @@ test("a restarted API server reuses the socket directories and removes stale one
 });
 
 test("a machine may refuse api", () => {
-  const asked = { ...needsOf({ ...singleContainer({ image: "web" }), api: "self" }), namespace: "shop" };
+  const requests = { ...needsOf({ ...singleContainer({ image: "web" }), api: "self" }), namespace: "shop" };
   const policy = { refuseImages: [], refuseNamespaces: [] };
-  expect(policyRefusal({ ...policy, refuseAccess: ["api"] }, asked)).toBe("takes no replica with api");
-  expect(policyRefusal({ ...policy, refuseAccess: ["privileged", "paths"] }, asked)).toBeUndefined();
+  expect(policyRefusal({ ...policy, refuseAccess: ["api"] }, requests)).toBe("takes no replica with api");
+  expect(policyRefusal({ ...policy, refuseAccess: ["privileged", "paths"] }, requests)).toBeUndefined();
 });

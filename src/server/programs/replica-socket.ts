@@ -142,10 +142,10 @@ export class ReplicaSocket {
         throw new ProblemError(this.#tooMany(`${who} ${max} watches at this agent`));
   }
 
-  #tooMany(words: string): Problem {
+  #tooMany(message: string): Problem {
     const problem: Problem = {
       code: "too-many-requests",
-      message: `${words}, which is the limit`,
+      message: `${message}, which is the limit`,
       next: "close some of them, then retry",
     };
     this.#log.refused(problem);

@@ -14,8 +14,8 @@ import { closedObject } from "../../manifest/validation/check.ts";
 import { formatPath } from "../../manifest/field-path.ts";
 import {
   jobConflicts,
-  jobSpanMsMax,
-  jobSpanMsMin,
+  jobDurationMsMax,
+  jobDurationMsMin,
   parseScheduleText,
   parseTimeZone,
 } from "../../manifest/schemas/job-schema.ts";
@@ -27,9 +27,9 @@ export const jobSchema = closedObject({
   schedule: v.exactOptional(parsed(parseScheduleText)),
   timeZone: v.optional(parsed(parseTimeZone), jobDefaults.timeZone),
   tries: v.optional(integerInRange(1, triesMax), jobDefaults.tries),
-  timeLimitMs: v.exactOptional(integerInRange(jobSpanMsMin, jobSpanMsMax)),
+  timeLimitMs: v.exactOptional(integerInRange(jobDurationMsMin, jobDurationMsMax)),
   overlap: v.optional(choice(overlaps), jobDefaults.overlap),
-  startWithinMs: v.exactOptional(integerInRange(jobSpanMsMin, jobSpanMsMax)),
+  startWithinMs: v.exactOptional(integerInRange(jobDurationMsMin, jobDurationMsMax)),
   completions: v.optional(integerInRange(1, completionsMax), jobDefaults.completions),
   parallel: v.optional(integerInRange(1, parallelMax), jobDefaults.parallel),
 } satisfies FieldsOf<JobSpec>);

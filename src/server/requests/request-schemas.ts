@@ -17,7 +17,7 @@ import { closedObject } from "../../manifest/validation/check.ts";
 import { checkDocument } from "../../manifest/validation/errors.ts";
 import { limitFieldsOf, quotaFieldsOf } from "../../wire/schemas/quota.ts";
 import type { Checked, FieldsOf } from "../../wire/schemas/template.ts";
-import { namePattern, spanMsMax, specBytesMax } from "../../manifest/values/fields.ts";
+import { namePattern, durationMsMax, specBytesMax } from "../../manifest/values/fields.ts";
 import { fullNamePattern } from "../../manifest/schemas/after-schema.ts";
 import { parseConstraint, parseTaint } from "../../manifest/schemas/place-schema.ts";
 import { parseAlias, parseCaller } from "../../manifest/values/alias-and-allow.ts";
@@ -74,8 +74,8 @@ export const prerequisitesSchema: Checked<Prerequisites> = v.pipe(
 
 const updateSchema = closedObject({
   parallel: v.exactOptional(integerInRange(1, replicasMax)),
-  watchMs: v.exactOptional(integerInRange(0, spanMsMax)),
-  readyWithinMs: v.exactOptional(integerInRange(0, spanMsMax)),
+  watchMs: v.exactOptional(integerInRange(0, durationMsMax)),
+  readyWithinMs: v.exactOptional(integerInRange(0, durationMsMax)),
   order: v.exactOptional(choiceOf(updateOrders)),
   onFailure: v.exactOptional(choiceOf(failureActions)),
 });
@@ -208,7 +208,7 @@ export const availabilityBody = closedObject({
 });
 const taintText = v.pipe(v.string(), v.regex(taintPattern, expected("a word such as gpu")));
 /** Labels and taints that the body does not mention are left unchanged. */
-export const marksBody = closedObject({
+export const labelsAndTaintsBody = closedObject({
   node: nodeText,
   labels: v.optional(
     v.record(

@@ -139,8 +139,8 @@ const rules: TemplateRules = {
   mode: integerInRange(0, 0o7777),
   logBytes: integerInRange(logBytesMin, Number.MAX_SAFE_INTEGER),
   logFiles: integerInRange(1, fields.logFilesMax),
-  delay: integerInRange(0, fields.spanMsMax),
-  span: integerInRange(1, fields.spanMsMax),
+  delay: integerInRange(0, fields.durationMsMax),
+  duration: integerInRange(1, fields.durationMsMax),
   threshold: integerInRange(1, 1_000),
   stopTimeout: integerInRange(0, fields.stopTimeoutMsMax),
 };

@@ -5,7 +5,7 @@ import { roles } from "../../model/permissions/caller.ts";
 import { countSchema as count } from "../../wire/schemas/scalars.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
 
-const names = (words: string) => v.pipe(v.array(v.string()), v.description(words));
+const names = (description: string) => v.pipe(v.array(v.string()), v.description(description));
 
 const grant = v.strictObject({
   name: v.string(),

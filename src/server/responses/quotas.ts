@@ -5,7 +5,7 @@ import { limitFieldsOf, quotaFieldsOf } from "../../wire/schemas/quota.ts";
 import { countSchema as count } from "../../wire/schemas/scalars.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
 
-const names = (words: string) => v.pipe(v.array(v.string()), v.description(words));
+const names = (description: string) => v.pipe(v.array(v.string()), v.description(description));
 
 /** The fields of a namespace that has a quota. */
 export const quotaAndUse = {

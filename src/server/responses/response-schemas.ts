@@ -62,8 +62,8 @@ function of<T>(schema: Checked<T>): Checked<T> {
 const count = pipe(number(), safeInteger(), minValue(0));
 const texts = array(string());
 const resources = strictObject({ cpuMillis: count, memoryBytes: count });
-const described = <Schema extends GenericSchema>(schema: Schema, words: string) =>
-  pipe(schema, description(words));
+const described = <Schema extends GenericSchema>(schema: Schema, text: string) =>
+  pipe(schema, description(text));
 
 const advice = described(
   adviceOf(strictObject),

@@ -51,8 +51,8 @@ export class ResponseValidator {
     const operation = operationOf(this.#document, method, pathname);
     const type = response.headers.get("content-type") ?? "";
     if (operation === undefined || !type.startsWith("application/json")) return;
-    const answer = operation.responses[response.status] ?? operation.responses["default"];
-    const schema = answer?.content?.["application/json"]?.schema ?? true;
+    const documented = operation.responses[response.status] ?? operation.responses["default"];
+    const schema = documented?.content?.["application/json"]?.schema ?? true;
     const value: unknown = JSON.parse(await response.clone().text());
     this.seen.add(`${operation.operationId} ${response.status}`);
     this.faults.push(

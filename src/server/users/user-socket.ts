@@ -106,13 +106,13 @@ export class UserSocket {
   revoke({ keepsAccess }: { readonly keepsAccess: boolean }): Promise<void> {
     const { name } = this.caller;
     const closed = this.close(responseFlushMs);
-    const words = keepsAccess
+    const message = keepsAccess
       ? {
           message: `the access of ${name} has changed, and the agent has ended this request`,
           next: "run the command again",
         }
       : { message: `${name} has no access on this machine any more`, next: "ask an operator for access" };
-    this.#revocation.abort(new ProblemError({ code: "forbidden", ...words }));
+    this.#revocation.abort(new ProblemError({ code: "forbidden", ...message }));
     return closed;
   }
 
@@ -149,10 +149,10 @@ export class UserSocket {
     };
   };
 
-  #tooMany(words: string): Problem {
+  #tooMany(message: string): Problem {
     const problem: Problem = {
       code: "too-many-requests",
-      message: `${this.caller.name} has ${words} this agent, which is the limit per user`,
+      message: `${this.caller.name} has ${message} this agent, which is the limit per user`,
       next: "stop some of the running commands, then retry",
     };
     this.#log.refused(problem);

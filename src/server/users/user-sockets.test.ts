@@ -62,7 +62,7 @@ const usersIn = (path: string) => ({
 });
 
 const socketOf = (name: string): string => join(directory, `${name}.sock`);
-const as = (name: string, words: string) => runAgainst(socketOf(name), words.split(" "));
+const as = (name: string, text: string) => runAgainst(socketOf(name), text.split(" "));
 const holds = (what: string, isSo: () => boolean) => waitFor(what, async () => isSo() || undefined);
 const web = { namespace: "shop", name: "web" };
 
@@ -102,7 +102,7 @@ async function follow(
 }
 
 beforeAll(async () => {
-  node = await createMemoryNode({ nodes: 3, listen: { people: usersIn(directory) } });
+  node = await createMemoryNode({ nodes: 3, listen: { users: usersIn(directory) } });
   expect((await node.muster("run web --name web -n shop --wait")).code).toBe(0);
 });
 afterAll(async () => {
@@ -214,16 +214,16 @@ test("an operator who revokes their own access still gets the response", async (
 describe("auditing", () => {
   test("the history names the caller, and shows root as user", async () => {
     await grant({ name: "bob", role: "editor", namespaces: ["shop"] });
-    for (const [name, words] of [
+    for (const [name, text] of [
       ["bob", "run web --name api -e PASSWORD=hunter2 --wait"],
       ["bob", "scale api 2"],
       ["root", "scale api 1"],
       ["bob", "restart api"],
       ["bob", "rollout undo api --to 1"],
     ] as const)
-      expect(await as(name, `${words} -n shop`)).toMatchObject({ code: 0 });
+      expect(await as(name, `${text} -n shop`)).toMatchObject({ code: 0 });
     const { out } = await as("bob", "events api -n shop");
-    expect(out.match(/(declared|scaled) +(?!to\b)\w+/g)?.map((words) => words.replace(/ +/, " "))).toEqual([
+    expect(out.match(/(declared|scaled) +(?!to\b)\w+/g)?.map((text) => text.replace(/ +/, " "))).toEqual([
       ...["declared bob", "scaled bob", "scaled user", "declared bob", "declared bob"],
     ]);
   });
@@ -284,7 +284,7 @@ test("an editor can confirm a lock while the directory cannot determine whether 
 describe("the socket directory", () => {
   async function refusalOf(path: string): Promise<unknown> {
     const from = lines.length;
-    const api = await createApi(node.agent, { socketPath: join(top, "second"), people: usersIn(path) });
+    const api = await createApi(node.agent, { socketPath: join(top, "second"), users: usersIn(path) });
     await api.close(0);
     return lines.slice(from).find(({ reason }) => reason !== undefined)?.["reason"];
   }

@@ -290,7 +290,7 @@ export const receiptSchema = v.object({
 });
 
 /** The result of a user's write, as kept in the replicated state. */
-export const requestAnswerSchema = v.variant("ok", [
+export const requestOutcomeSchema = v.variant("ok", [
   v.object({ ok: v.literal(true), value: receiptSchema }),
   v.object({ ok: v.literal(false), error: problemSchema }),
 ]);
@@ -343,7 +343,7 @@ export const cohortStateSchema = v.object({
   emptyOtherwise: countSchema,
   promises: v.array(promiseRecordSchema),
   templates: v.array(v.tuple([hashSchema, templateSchema])),
-  requests: v.array(v.tuple([requestIdSchema, requestAnswerSchema])),
+  requests: v.array(v.tuple([requestIdSchema, requestOutcomeSchema])),
   homes: v.exactOptional(v.array(v.tuple([countSchema, idSchema]))),
   closed: v.exactOptional(v.array(countSchema)),
   replacements: v.exactOptional(v.array(v.tuple([countSchema, countSchema]))),

@@ -22,15 +22,15 @@ export const wireguardSchema = v.pipe(v.string(), v.maxLength(64));
 export const availabilitySchema = v.picklist(availabilities);
 
 /** Limit on labels and taints. More than this would not fit in a datagram anyway. */
-const marksMax = 256;
+const labelsAndTaintsMax = 256;
 const markSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(253));
 const labelValueSchema = v.pipe(v.string(), v.maxLength(253));
-export const labelsSchema = v.pipe(v.record(markSchema, labelValueSchema), v.maxEntries(marksMax));
-export const taintsSchema = v.pipe(v.array(markSchema), v.maxLength(marksMax));
+export const labelsSchema = v.pipe(v.record(markSchema, labelValueSchema), v.maxEntries(labelsAndTaintsMax));
+export const taintsSchema = v.pipe(v.array(markSchema), v.maxLength(labelsAndTaintsMax));
 
-export const marksChangeSchema = v.object({
-  labels: v.pipe(v.record(markSchema, v.nullable(labelValueSchema)), v.maxEntries(marksMax)),
-  taints: v.pipe(v.record(markSchema, v.boolean()), v.maxEntries(marksMax)),
+export const labelsAndTaintsChangeSchema = v.object({
+  labels: v.pipe(v.record(markSchema, v.nullable(labelValueSchema)), v.maxEntries(labelsAndTaintsMax)),
+  taints: v.pipe(v.record(markSchema, v.boolean()), v.maxEntries(labelsAndTaintsMax)),
 });
 
 export const memberMetaSchema = v.object({

@@ -1,7 +1,12 @@
 /** Request and response schemas of the RPCs between nodes. */
 import { lockMethods } from "../stores/locks.ts";
 import * as v from "valibot";
-import { availabilitySchema, labelsSchema, marksChangeSchema, taintsSchema } from "../membership/messages.ts";
+import {
+  availabilitySchema,
+  labelsSchema,
+  labelsAndTaintsChangeSchema,
+  taintsSchema,
+} from "../membership/messages.ts";
 import { expiringInviteSchema } from "../membership/invites.ts";
 import {
   heldSchema,
@@ -12,7 +17,7 @@ import {
 } from "../cohort/log-entries.ts";
 import { snapshotSchema } from "../cohort/consensus.ts";
 import {
-  callAnswerSchema,
+  offerResponseSchema,
   charterSchema,
   cohortRefSchema,
   pinsSchema,
@@ -48,7 +53,7 @@ import { storeMethods } from "../stores/methods.ts";
 
 /** A request for offers. */
 const callRequestSchema = placementRequestSchema;
-const callResponseSchema = callAnswerSchema;
+const callResponseSchema = offerResponseSchema;
 
 /**
  * Asks a node to prepare for a replica before the award. The resources of the promise that it replaces count
@@ -238,7 +243,7 @@ const restartResponseSchema = v.object({ isHeld: v.boolean() });
 const availabilityRequestSchema = v.object({ availability: availabilitySchema });
 
 /** The node's labels and taints after the change, or the reason why it was rejected. */
-const marksResponseSchema = v.variant("ok", [
+const labelsAndTaintsResponseSchema = v.variant("ok", [
   v.object({ ok: v.literal(true), value: v.object({ labels: labelsSchema, taints: taintsSchema }) }),
   v.object({ ok: v.literal(false), error: problemSchema }),
 ]);
@@ -312,7 +317,11 @@ export const methods = {
   ...storeMethods,
   invites: { name: "node.invites", request: emptySchema, response: jsonResponseSchema },
   availability: { name: "node.availability", request: availabilityRequestSchema, response: emptySchema },
-  marks: { name: "node.marks", request: marksChangeSchema, response: marksResponseSchema },
+  labelsAndTaints: {
+    name: "node.marks",
+    request: labelsAndTaintsChangeSchema,
+    response: labelsAndTaintsResponseSchema,
+  },
   agreeOnKeys: {
     name: "fleet.agree-on-keys",
     request: agreeOnKeysRequestSchema,

@@ -7,7 +7,7 @@ import { problemSchema } from "./domain.ts";
 test("every kind of suggested command passes the peer schema", () => {
   const whom = { deployment: "shop/web", nodeName: "n2", namespace: "shop", name: "web", image: "web:1" };
   const kinds = Object.keys(adviceCommands);
-  const told = kinds.map((kind) => ({
+  const reported = kinds.map((kind) => ({
     kind,
     ...whom,
     store: "shop/web",
@@ -15,7 +15,7 @@ test("every kind of suggested command passes the peer schema", () => {
     replicas: 2,
     version: 3,
   }));
-  expect<unknown>(v.parse(helpsSchema, told).map(({ kind }) => kind)).toEqual(kinds);
+  expect<unknown>(v.parse(helpsSchema, reported).map(({ kind }) => kind)).toEqual(kinds);
 });
 
 test("an unknown suggested command from a newer release is dropped, and the hint text is kept", () => {

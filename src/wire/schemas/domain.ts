@@ -205,7 +205,7 @@ export const refusalSchema = v.object({
 
 const callRefusalSchema = v.object({ ...refusalSchema.entries, isClosed: v.exactOptional(v.literal(true)) });
 
-export const callAnswerSchema = v.variant("kind", [
+export const offerResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("offer"), offer: offerSchema }),
   v.object({ kind: v.literal("refusal"), refusal: callRefusalSchema }),
 ]);

@@ -61,19 +61,19 @@ const enumValueSchema = v.pipe(v.string(), v.regex(/^[a-z][a-z-]{0,31}$/, "expec
 /**
  * Returns an open enum schema, which accepts the listed values and keeps unknown ones from newer releases.
  */
-export function openEnumSchema<const Words extends readonly string[]>(
-  _words: Words,
-): v.GenericSchema<unknown, OpenEnum<Words[number]>> {
+export function openEnumSchema<const Values extends readonly string[]>(
+  _values: Values,
+): v.GenericSchema<unknown, OpenEnum<Values[number]>> {
   return enumValueSchema;
 }
 
 /** Returns an enum schema that maps unknown values from newer releases to `other`. */
-export function enumWithFallbackSchema<const Words extends readonly string[]>(
-  words: Words,
-  other: Words[number],
+export function enumWithFallbackSchema<const Values extends readonly string[]>(
+  values: Values,
+  other: Values[number],
 ) {
   return v.pipe(
     enumValueSchema,
-    v.transform((word): Words[number] => words.find((known) => known === word) ?? other),
+    v.transform((word): Values[number] => values.find((known) => known === word) ?? other),
   );
 }

@@ -92,7 +92,7 @@ export interface TemplateRules {
   readonly logBytes: Checked<number>;
   readonly logFiles: Checked<number>;
   readonly delay: Checked<number>;
-  readonly span: Checked<number>;
+  readonly duration: Checked<number>;
   readonly threshold: Checked<number>;
   readonly stopTimeout: Checked<number>;
 }
@@ -153,8 +153,8 @@ function probeOf(is: TemplateRules): Checked<Probe> {
   return is.object({
     action: is.kinds("an action of kind exec, http, tcp or grpc", [exec, http, tcp, grpc]),
     initialDelayMs: is.delay,
-    periodMs: is.span,
-    timeoutMs: is.span,
+    periodMs: is.duration,
+    timeoutMs: is.duration,
     successThreshold: is.threshold,
     failureThreshold: is.threshold,
   } satisfies FieldsOf<Probe>);
@@ -332,7 +332,7 @@ export const peerRules: TemplateRules = {
   logBytes: countSchema,
   logFiles: countSchema,
   delay: countSchema,
-  span: countSchema,
+  duration: countSchema,
   threshold: countSchema,
   stopTimeout: countSchema,
 };

@@ -39,7 +39,7 @@ import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } fr
 
 export interface ViewRules {
   readonly object: TemplateRules["object"];
-  word<const Words extends readonly string[]>(words: Words): Checked<OpenEnum<Words[number]>>;
+  word<const Values extends readonly string[]>(values: Values): Checked<OpenEnum<Values[number]>>;
   /** A non-negative count. */
   readonly count: Checked<number>;
   readonly spec: Checked<DeploymentSpec>;
@@ -54,8 +54,8 @@ const texts = v.array(text);
 const number = v.number();
 const flag = v.boolean();
 
-function described<T>(schema: Checked<T>, words: string): Checked<T> {
-  return v.pipe(schema, v.description(words));
+function described<T>(schema: Checked<T>, description: string): Checked<T> {
+  return v.pipe(schema, v.description(description));
 }
 
 export function freshnessOf(is: ViewRules): Checked<Freshness> {

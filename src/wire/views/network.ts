@@ -15,8 +15,8 @@ import { peerViewRules, type ViewRules } from "./deployments.ts";
 
 const text = v.string();
 
-function described<T>(schema: Checked<T>, words: string): Checked<T> {
-  return v.pipe(schema, v.description(words));
+function described<T>(schema: Checked<T>, description: string): Checked<T> {
+  return v.pipe(schema, v.description(description));
 }
 
 export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {

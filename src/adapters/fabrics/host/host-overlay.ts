@@ -185,7 +185,7 @@ export class HostOverlay implements Overlay {
     return {
       ...omitUndefined({ problem: this.#problem }),
       problems: state?.problems ?? [],
-      ways: state?.ways ?? [],
+      paths: state?.paths ?? [],
       encryption: state?.encryption ?? "none",
       plain: state?.plain ?? [],
       ...(state?.key === undefined ? {} : { key: state.key }),
@@ -204,12 +204,12 @@ export class HostOverlay implements Overlay {
     await this.#parts?.tunnel.measure();
   }
 
-  async trace(question: PacketTraceRequest): Promise<readonly PacketStep[]> {
+  async trace(request: PacketTraceRequest): Promise<readonly PacketStep[]> {
     const { clock, fabric } = this.#ports;
     const { tunnel, balancer } = this.#joined();
     const { node } = defined(this.#place, "the node's overlay configuration");
     const ports = { clock, node, kernel: fabric.kernel(), tunnel, balancer, problem: this.#problem };
-    return new PacketTrace(ports).follow(question);
+    return new PacketTrace(ports).follow(request);
   }
 
   within<T>(open: () => T): T {

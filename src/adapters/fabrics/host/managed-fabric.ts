@@ -176,9 +176,9 @@ export class ManagedFabric {
   async serveDns({ space }: KernelHandles): Promise<void> {
     const { log, names } = this.#ports;
     try {
-      const isAnswered = await names?.serveIn((open) => space.within(open));
+      const isServed = await names?.serveIn((open) => space.within(open));
       const { routing } = space;
-      if (isAnswered !== true || routing === undefined) return;
+      if (isServed !== true || routing === undefined) return;
       addIfMissing(() => addAddress(routing, { address: `${replicaGateway.ipv4}/32`, link: loopback }));
     } catch (error) {
       log.warn("could not start the DNS server for replicas", { detail: errorMessage(error) });

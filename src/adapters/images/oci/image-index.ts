@@ -64,8 +64,8 @@ export class ImageIndex {
 
   /** Loads the index from disk, and drops images that have a missing layer. */
   async open(hasLayer: (name: string) => boolean): Promise<void> {
-    const whole = (await this.#read()).filter((record) => record.layers.every(hasLayer));
-    this.#records = new Map(whole.map((record) => [record.canonical, record]));
+    const complete = (await this.#read()).filter((record) => record.layers.every(hasLayer));
+    this.#records = new Map(complete.map((record) => [record.canonical, record]));
   }
 
   get(canonical: string): ImageRecord | undefined {

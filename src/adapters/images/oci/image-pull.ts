@@ -42,7 +42,7 @@ export interface ImagePullPorts {
   readonly holds: Holds;
   readonly disk: DiskSpace;
   /** Removes unused images until `bytes` fit or none are left. */
-  readonly makeRoom: (bytes: number) => Promise<void>;
+  readonly freeUpSpace: (bytes: number) => Promise<void>;
   readonly wallMs: () => number;
   readonly log: Logger;
 }
@@ -193,11 +193,11 @@ export class ImagePull {
 
   /** Reserves twice the size of the missing blobs, since each is stored both as a blob and unpacked. */
   async #requireSpace(blobs: readonly Descriptor[]): Promise<void> {
-    const { disk, makeRoom } = this.#ports;
+    const { disk, freeUpSpace } = this.#ports;
     const isHere = await Promise.all(blobs.map((blob) => this.#ports.blobs.has(blob)));
     const bytes = blobs.reduce((sum, blob, at) => sum + (isHere[at] === true ? 0 : blob.size), 0) * 2;
     if (!(await disk.wouldOverflow(bytes))) return;
-    await makeRoom(bytes);
+    await freeUpSpace(bytes);
     if (await disk.wouldOverflow(bytes)) throw await disk.diskFullError(bytes);
   }
 

@@ -53,7 +53,7 @@ export class ImageSweep {
   /**
    * Removes unused images one at a time until `bytes` fit: oldest first, and those matching `isKept` last.
    */
-  async makeRoom(
+  async freeUpSpace(
     bytes: number,
     isUnused: (record: ImageRecord) => boolean,
     isKept: (record: ImageRecord) => boolean,

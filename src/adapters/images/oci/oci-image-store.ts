@@ -142,9 +142,9 @@ export class OciImageStore implements ImageStore, ImageExchange {
     this.#registries = new RegistryProcess(ports, options.registryCommand, registryOptionsOf(options));
     const stores = { index: this.#index, blobs: this.#blobs, layers: this.#layers, holds, disk, log };
     this.#sweeper = new ImageSweep(stores);
-    const makeRoom = (bytes: number) =>
-      this.#sweeper.makeRoom(bytes, this.#unused("needed"), negated(this.#unused()));
-    this.#puller = new ImagePull({ ...stores, makeRoom, wallMs: () => ports.clock.wallMs() }, options);
+    const freeUpSpace = (bytes: number) =>
+      this.#sweeper.freeUpSpace(bytes, this.#unused("needed"), negated(this.#unused()));
+    this.#puller = new ImagePull({ ...stores, freeUpSpace, wallMs: () => ports.clock.wallMs() }, options);
     this.#exchange = new OciImageExchange(
       { ...stores, puller: this.#puller, registries: this.#registries },
       { staging, archiveBytesMax: options.layerBytesMax },

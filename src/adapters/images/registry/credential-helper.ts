@@ -12,7 +12,7 @@ export type Login =
 export interface FoundLogin {
   readonly login?: Login;
   /** Explains why no login was found although the config refers to one. */
-  readonly trouble?: string;
+  readonly problem?: string;
 }
 
 const outputSchema = v.object({ Username: v.string(), Secret: v.string() });
@@ -25,7 +25,7 @@ const errorLengthMax = 200;
 /** Runs the helper with the agent's user and environment. "Credentials not found" is not an error. */
 export async function queryHelper(name: string, registry: string, signal: AbortSignal): Promise<FoundLogin> {
   const program = `docker-credential-${name}`;
-  if (!/^[\w.-]+$/.test(name)) return { trouble: `"${program}" is not a valid credential helper name` };
+  if (!/^[\w.-]+$/.test(name)) return { problem: `"${program}" is not a valid credential helper name` };
   try {
     const { exitCode, stdout, stderr } = await runProgram([program, "get"], {
       // Most helpers keep their store under HOME, which is unset in a system service.
@@ -38,11 +38,11 @@ export async function queryHelper(name: string, registry: string, signal: AbortS
     if (exitCode === 0) return { login: parseOutput(stdout) };
     if (/credentials not found/i.test(stdout)) return {};
     const errorText = (stdout.trim() || stderr.trim()).slice(0, errorLengthMax);
-    return { trouble: `the helper ${program} failed: ${errorText || `status ${exitCode}`}` };
+    return { problem: `the helper ${program} failed: ${errorText || `status ${exitCode}`}` };
   } catch (error) {
     const isAbsent = isErrno(error, "ENOENT");
     const detail = isAbsent ? "it is not on the agent's PATH" : "its output cannot be parsed";
-    return { trouble: `the login is stored in the helper ${program}, but ${detail}` };
+    return { problem: `the login is stored in the helper ${program}, but ${detail}` };
   }
 }
 

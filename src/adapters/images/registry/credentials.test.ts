@@ -63,5 +63,5 @@ test("a helper gets HOME even if the agent has none", async () => {
 
 test("a helper's error on stderr is reported", async () => {
   await writeHelper("echo 'gpg: no secret key' >&2; exit 2");
-  expect((await find({ credsStore: "own" }, "reg.example")).trouble).toEndWith("failed: gpg: no secret key");
+  expect((await find({ credsStore: "own" }, "reg.example")).problem).toEndWith("failed: gpg: no secret key");
 });

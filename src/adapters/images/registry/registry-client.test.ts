@@ -21,14 +21,14 @@ afterEach(async () => {
   for (const server of servers.splice(0)) await server.stop(true);
 });
 
-type Answer = (request: Request, path: string) => Response | undefined;
+type Reply = (request: Request, path: string) => Response | undefined;
 
-/** Starts a server and returns its `host:port`. Requests that `answer` does not handle get the manifest. */
-function serve(answer: Answer, hostname = "127.0.0.1"): string {
+/** Starts a server and returns its `host:port`. Requests that `response` does not handle get the manifest. */
+function serve(response: Reply, hostname = "127.0.0.1"): string {
   const server = Bun.serve({
     hostname,
     port: 0,
-    fetch: (request) => answer(request, new URL(request.url).pathname) ?? new Response(manifest),
+    fetch: (request) => response(request, new URL(request.url).pathname) ?? new Response(manifest),
   });
   servers.push(server);
   return `${hostname}:${server.port}`;
@@ -44,14 +44,14 @@ async function refusal(attempt: Promise<unknown>): Promise<ImageError> {
 }
 
 test.each([403, 404, 405, 500])("a tag is resolved with GET when HEAD returns %i", async (status) => {
-  const asked: string[] = [];
+  const requests: string[] = [];
   const host = serve(({ method }) => {
-    asked.push(method);
+    requests.push(method);
     return method === "HEAD" ? new Response(null, { status }) : undefined;
   });
   const found = await openRegistryClient().client.digestOf(parseReference(`${host}/app:1`), signal);
   expect(found).toBe(digest);
-  expect(asked).toEqual(["HEAD", "GET"]);
+  expect(requests).toEqual(["HEAD", "GET"]);
 });
 
 test("a Docker-Content-Digest with another algorithm is ignored", async () => {
@@ -66,10 +66,12 @@ test("the registry's error message reaches the user, also after all retries", as
   const error = await refusal(askFor(serve(() => Response.json(body, { status: 429 }))));
   expect(error.info.code).toBe("rate-limited");
   expect(error.message).toContain(words);
-  const answer = (type: string) => () =>
+  const response = (type: string) => () =>
     new Response("<b>no</b>\n", { status: 400, headers: { "content-type": type } });
-  expect((await refusal(askFor(serve(answer("text/html"))))).message).toEndWith("answered 400");
-  expect((await refusal(askFor(serve(answer("text/plain"))))).message).toEndWith('answered 400: "<b>no</b>"');
+  expect((await refusal(askFor(serve(response("text/html"))))).message).toEndWith("answered 400");
+  expect((await refusal(askFor(serve(response("text/plain"))))).message).toEndWith(
+    'answered 400: "<b>no</b>"',
+  );
 });
 
 test.each([
@@ -103,9 +105,9 @@ test.each([
   [{ token: "", access_token: "right" }],
   [{ token: "right", access_token: "" }],
   [{ token: "right" }],
-])("a token response of %p is accepted", async (answer) => {
+])("a token response of %p is accepted", async (response) => {
   const host = serve((request, path) => {
-    if (path === "/token") return Response.json(answer);
+    if (path === "/token") return Response.json(response);
     if (request.headers.get("authorization") === "Bearer right") return undefined;
     const challenge = `Bearer realm="http://${host}/token"`;
     return new Response(null, { status: 401, headers: { "www-authenticate": challenge } });

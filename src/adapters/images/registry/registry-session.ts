@@ -101,7 +101,7 @@ export class RegistrySession {
     const second = await send(authorization, orChallenge);
     if (!(second instanceof UnauthorizedResponse)) return second;
     this.#authorizations.delete(scope);
-    throw unauthorized(reference, found, second.words);
+    throw unauthorized(reference, found, second.text);
   }
 
   #originOf({ registry }: ImageReference): string {
@@ -126,10 +126,10 @@ export class RegistrySession {
   /** Returns the Authorization header that the challenge demands: Basic or Bearer. */
   async #authorize(
     reference: ImageReference,
-    { header, words }: UnauthorizedResponse,
+    { header, text }: UnauthorizedResponse,
     attempt: LoginAttempt,
   ): Promise<string> {
-    const refused = unauthorized(reference, attempt.found, words);
+    const refused = unauthorized(reference, attempt.found, text);
     const challenge = chooseChallenge(header);
     const { login } = attempt.found;
     const basic = login?.kind === "password" ? basicOf(login) : undefined;
@@ -169,10 +169,10 @@ export class RegistrySession {
 /** A 401 response: its challenge header and error text. */
 class UnauthorizedResponse {
   readonly header: string;
-  readonly words: string;
-  constructor(header: string, words: string) {
+  readonly text: string;
+  constructor(header: string, text: string) {
     this.header = header;
-    this.words = words;
+    this.text = text;
   }
 }
 
@@ -207,11 +207,11 @@ function refreshRequest(token: string, service: string, scopes: readonly string[
   };
 }
 
-/** `words` is the error text from the registry or its token server. */
+/** `text` is the error text from the registry or its token server. */
 function unauthorized(
   { registry, written }: ImageReference,
-  { login, trouble: problem }: FoundLogin,
-  words: string,
+  { login, problem }: FoundLogin,
+  text: string,
 ): ImageError {
   const hint =
     problem ??
@@ -219,13 +219,13 @@ function unauthorized(
       ? `log in with "docker login ${registry}"`
       : "the stored login was refused, or lacks access to it");
   return new ImageError(
-    `the registry ${registry} ${formatDeniedImage(written)}${quotedSuffix(words)}; it may be private or not exist (${hint})`,
+    `the registry ${registry} ${formatDeniedImage(written)}${quotedSuffix(text)}; it may be private or not exist (${hint})`,
     { code: "unauthorized", reference: written },
   );
 }
 
 function parseToken(bytes: Uint8Array): string | undefined {
-  const answer = parseJson(tokenSchema, new TextDecoder().decode(bytes));
+  const response = parseJson(tokenSchema, new TextDecoder().decode(bytes));
   // Either field may be present but empty.
-  return answer?.access_token || answer?.token || undefined;
+  return response?.access_token || response?.token || undefined;
 }

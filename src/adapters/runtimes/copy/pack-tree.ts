@@ -41,11 +41,11 @@ interface Packing {
 }
 
 /**
- * Archives the absolute `path`. `wholeName` is the top-level name if `path` is `/`. Throws PathRefusal before
+ * Archives the absolute `path`. `fullName` is the top-level name if `path` is `/`. Throws PathRefusal before
  * writing anything if `path` does not exist.
  */
 export async function packTree(
-  { path, name: wholeName }: { readonly path: string; readonly name: string },
+  { path, name: fullName }: { readonly path: string; readonly name: string },
   ownerBase: number,
   sink: ArchiveSink,
 ): Promise<void> {
@@ -53,7 +53,7 @@ export async function packTree(
   if (!clean.startsWith("/")) throw new BadPathError(`${path} is not an absolute path`);
   if (lstatSync(clean, { throwIfNoEntry: false }) === undefined)
     throw new BadPathError(`there is no ${path}`);
-  const name = clean === "/" ? wholeName || wholeTreeName : basename(clean);
+  const name = clean === "/" ? fullName || wholeTreeName : basename(clean);
   const packing: Packing = { sink, waitingBytes: 0, ownerBase, firstNames: new Map() };
   await pack(packing, bytesOf(clean), bytesOf(name));
   write(packing, tarEnd);

@@ -137,12 +137,12 @@ function parseResult(line: string): ConmonResult {
     detail: `unexpected response from conmon: ${line}`,
   };
   try {
-    const answer: unknown = JSON.parse(line);
-    if (typeof answer !== "object" || answer === null) return unclear;
-    if ("data" in answer && typeof answer.data === "number" && answer.data > 0)
-      return { ok: true, pid: answer.data };
-    if ("message" in answer && typeof answer.message === "string")
-      return { ok: false, detail: answer.message.trim() };
+    const result: unknown = JSON.parse(line);
+    if (typeof result !== "object" || result === null) return unclear;
+    if ("data" in result && typeof result.data === "number" && result.data > 0)
+      return { ok: true, pid: result.data };
+    if ("message" in result && typeof result.message === "string")
+      return { ok: false, detail: result.message.trim() };
     return unclear;
   } catch {
     return unclear;

@@ -143,7 +143,7 @@ function execProcess(id: string, paths: BundlePaths, request: ExecRequest): obje
   const terminal = request.terminal !== undefined;
   const user = request.user === undefined ? undefined : imageUser(id, paths.merged, request.user);
   return {
-    ...base.whole,
+    ...base.config,
     terminal,
     ...(request.terminal
       ? {
@@ -171,20 +171,20 @@ function imageUser(id: string, root: string, name: string): ImageUser {
 }
 
 interface ConfiguredProcess {
-  readonly whole: object;
+  readonly config: object;
   readonly env: readonly string[];
   /** The container's capability bounding set. */
   readonly capabilities: readonly string[];
 }
 
 function processOf(config: unknown): ConfiguredProcess {
-  const whole = fieldOf(config, "process");
-  if (typeof whole !== "object" || whole === null)
+  const processConfig = fieldOf(config, "process");
+  if (typeof processConfig !== "object" || processConfig === null)
     throw new Error("the container's configuration has no process");
   return {
-    whole,
-    env: textsOf(fieldOf(whole, "env")),
-    capabilities: textsOf(fieldOf(fieldOf(whole, "capabilities"), "bounding")),
+    config: processConfig,
+    env: textsOf(fieldOf(processConfig, "env")),
+    capabilities: textsOf(fieldOf(fieldOf(processConfig, "capabilities"), "bounding")),
   };
 }
 

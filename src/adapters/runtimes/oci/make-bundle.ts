@@ -199,9 +199,9 @@ function rangeFor(spec: ContainerSpec, program: RuntimeProgram, metas: BundleMet
   if (!program.sharesKernel)
     throw badSpec(spec.id, `${program.name} isolates users itself and does not support user namespaces`);
   const shifted = metas.all().filter(({ idBase }) => idBase !== undefined);
-  const peer = shifted.find(({ sandbox }) => sandbox !== undefined && sandbox === spec.sandbox);
+  const sibling = shifted.find(({ sandbox }) => sandbox !== undefined && sandbox === spec.sandbox);
   const used = new Set(shifted.flatMap(({ idBase }) => idBase ?? []));
-  const range = peer?.idBase === undefined ? freeIdRange(used) : idRange(peer.idBase);
+  const range = sibling?.idBase === undefined ? freeIdRange(used) : idRange(sibling.idBase);
   if (range === undefined) throw badSpec(spec.id, "all user ids for containers are in use on this node");
   return range;
 }

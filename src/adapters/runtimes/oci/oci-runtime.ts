@@ -101,7 +101,7 @@ class OciContainers implements ContainerKind {
       appArmor: this.#appArmor,
     };
     const bundle = openBundle(container, ports, program);
-    const [runtimePath, ...runtimeArgs] = this.#commands.words(program);
+    const [runtimePath, ...runtimeArgs] = this.#commands.argv(program);
     const monitor = container.monitor({ runtimePath, runtimeArgs, runtimeEnvironment: program.environment });
     try {
       await fillBundle(container, ports, { ...bundle, program, pidsMax: this.#options.pidsMax });
@@ -133,7 +133,7 @@ class OciContainers implements ContainerKind {
   exec({ id, paths }: MonitoredContainer, request: ExecRequest): Promise<ExecSession> {
     const program = this.#commands.programOf(paths);
     const killInside = (pid: number): readonly [string, ...string[]] => [
-      ...this.#commands.words(program),
+      ...this.#commands.argv(program),
       "kill",
       "--pid",
       `${pid}`,
@@ -141,7 +141,7 @@ class OciContainers implements ContainerKind {
       `${SIGKILL}`,
     ];
     return execInContainer(id, paths, request, {
-      command: this.#commands.words(program),
+      command: this.#commands.argv(program),
       ...(program.hasVisibleProcess ? {} : { killInside }),
     });
   }

@@ -70,12 +70,12 @@ export class RuntimeCommands {
   }
 
   /** Returns the runtime's command line up to the subcommand. */
-  words(program: RuntimeProgram): readonly [string, ...string[]] {
+  argv(program: RuntimeProgram): readonly [string, ...string[]] {
     return [...program.command, `--root=${this.#options.stateDirectory}`];
   }
 
   run(program: RuntimeProgram, args: readonly string[]): Promise<CommandResult> {
-    return runProgram([...this.words(program), ...args], { timeoutMs: commandTimeoutMs });
+    return runProgram([...this.argv(program), ...args], { timeoutMs: commandTimeoutMs });
   }
 
   /** Spawns the FIFO reader during create, ready for the start. */

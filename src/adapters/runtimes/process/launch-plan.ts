@@ -21,7 +21,7 @@ export function refusedField(spec: ContainerSpec): string | undefined {
   const [need] = treeNeedsOf(spec);
   return need === undefined
     ? undefined
-    : `the process runtime runs programs in the machine's own file tree: ${need.words} cannot be given`;
+    : `the process runtime runs programs in the machine's own file tree: ${need.text} cannot be given`;
 }
 
 export function launchRequestOf(

@@ -160,7 +160,7 @@ export class Acceptor {
     this.#refusals.sweep(nowMs);
     for (const { connection, session } of this.#accepted) {
       if (connection === undefined || session === undefined) continue;
-      const quietMs = nowMs - connection.heardAtMs;
+      const quietMs = nowMs - connection.receivedAtMs;
       if (session.hasStreams && quietMs > quietStreamMs) connection.check();
       if (!session.isBusy && quietMs > idleMs) connection.close("idle");
     }

@@ -57,7 +57,7 @@ export class Connection {
    * Monotonic times, in milliseconds, of the last received byte and of the last message other than a
    * keepalive.
    */
-  heardAtMs: number = performance.now();
+  receivedAtMs: number = performance.now();
   usedAtMs: number = performance.now();
 
   constructor(socket: ByteSocket, events: ConnectionEvents, messageBytesMax?: number) {
@@ -87,7 +87,7 @@ export class Connection {
     if (type !== frameTypes.pong && type !== frameTypes.ping) {
       const nowMs = performance.now();
       this.usedAtMs = nowMs;
-      const calmUntilMs = type === frameTypes.post ? this.heardAtMs + postKeepaliveMs : 0;
+      const calmUntilMs = type === frameTypes.post ? this.receivedAtMs + postKeepaliveMs : 0;
       this.#dueAtMs = Math.min(this.#dueAtMs, Math.max(nowMs + tickMs, calmUntilMs));
       this.#watch(this.#dueAtMs);
     }
@@ -110,7 +110,7 @@ export class Connection {
 
   received(bytes: Uint8Array): void {
     if (this.#isClosed) return;
-    this.heardAtMs = performance.now();
+    this.receivedAtMs = performance.now();
     this.#dueAtMs = Infinity;
     this.#receivedSinceSend = true;
     this.#pingSent = false;
@@ -157,7 +157,7 @@ export class Connection {
     if (message.type === frameTypes.ping) {
       this.send("urgent", frameTypes.pong, 0, empty);
     } else if (message.type !== frameTypes.pong) {
-      this.usedAtMs = this.heardAtMs;
+      this.usedAtMs = this.receivedAtMs;
       this.#events.message(message);
     }
   }

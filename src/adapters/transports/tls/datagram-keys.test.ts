@@ -10,14 +10,14 @@ const payload = new Uint8Array([7]);
 test("two members open each other's datagrams throughout a staggered key rotation", () => {
   for (const lateMs of [0, 10, sealsAfterMs / 2, sealsAfterMs - 1]) {
     const [anna, bert] = [member("a"), member("b")];
-    const heard: boolean[] = [];
+    const received: boolean[] = [];
     for (let now = 0; now < 30_000; now += 100) {
       if (now === 1_000) anna.change(second, now);
       if (now === 1_000 + Math.ceil(lateMs / 100) * 100) bert.change(second, now);
-      heard.push(bert.open(anna.seal("payload", payload, now), now) !== undefined);
-      heard.push(anna.open(bert.seal("payload", payload, now), now) !== undefined);
+      received.push(bert.open(anna.seal("payload", payload, now), now) !== undefined);
+      received.push(anna.open(bert.seal("payload", payload, now), now) !== undefined);
     }
-    expect(heard).not.toContain(false);
+    expect(received).not.toContain(false);
   }
 });
 

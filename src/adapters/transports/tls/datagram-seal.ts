@@ -47,7 +47,7 @@ interface Sender {
   highest: number;
   /** Bit n is set if sequence number `highest - n` was seen. */
   seen: bigint;
-  heardAtMs: number;
+  receivedAtMs: number;
 }
 
 function keyOf(fleetKey: Uint8Array, sender: NodeId): Uint8Array {
@@ -118,7 +118,7 @@ export class DatagramOpener {
     const kind = kinds[inner.readUInt8(0)];
     const boot = inner.readUIntBE(1, 6);
     const sequence = inner.readUIntBE(7, 6);
-    const sender = known ?? { key, boot, highest: -1, seen: 0n, heardAtMs: nowMs };
+    const sender = known ?? { key, boot, highest: -1, seen: 0n, receivedAtMs: nowMs };
     if (kind === undefined || !accept(sender, boot, sequence, nowMs)) return undefined;
     this.#senders.delete(id);
     this.#senders.set(id, sender);
@@ -154,7 +154,7 @@ function decrypt(key: Uint8Array, bytes: Buffer): Buffer | undefined {
 
 /** Records the sequence number. Returns false for a replay. */
 function accept(sender: Sender, boot: number, sequence: number, nowMs: number): boolean {
-  const mayRewind = nowMs - sender.heardAtMs > bootForgetMs;
+  const mayRewind = nowMs - sender.receivedAtMs > bootForgetMs;
   if (boot < sender.boot && !mayRewind) return false;
   if (boot !== sender.boot) {
     sender.boot = boot;
@@ -172,6 +172,6 @@ function accept(sender: Sender, boot: number, sequence: number, nowMs: number): 
     sender.seen = ahead >= windowSize ? 1n : BigInt.asUintN(windowSize, sender.seen << BigInt(ahead)) | 1n;
     sender.highest = sequence;
   }
-  sender.heardAtMs = nowMs;
+  sender.receivedAtMs = nowMs;
   return true;
 }

@@ -167,13 +167,13 @@ function copyOf(bytes: Uint8Array): Uint8Array {
 }
 
 function concat(parts: readonly Uint8Array[], total: number): Uint8Array {
-  const whole = new Uint8Array(total);
+  const buffer = new Uint8Array(total);
   let at = 0;
   for (const part of parts) {
-    whole.set(part, at);
+    buffer.set(part, at);
     at += part.byteLength;
   }
-  return whole;
+  return buffer;
 }
 
 const encoder = new TextEncoder();

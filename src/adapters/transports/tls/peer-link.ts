@@ -87,8 +87,8 @@ export class PeerLink {
     payload: Uint8Array,
     timeoutMs: number,
   ): Promise<Uint8Array> {
-    return this.#request<Uint8Array>(addresses, timeoutMs, (session, answer) =>
-      session.call(method, payload, answer),
+    return this.#request<Uint8Array>(addresses, timeoutMs, (session, response) =>
+      session.call(method, payload, response),
     );
   }
 
@@ -98,8 +98,8 @@ export class PeerLink {
     header: Uint8Array,
     timeoutMs: number,
   ): Promise<Duplex> {
-    return this.#request<Duplex>(addresses, timeoutMs, (session, answer) =>
-      session.open(method, header, answer),
+    return this.#request<Duplex>(addresses, timeoutMs, (session, response) =>
+      session.open(method, header, response),
     );
   }
 
@@ -116,7 +116,7 @@ export class PeerLink {
   sweep(nowMs: number): boolean {
     const session = this.#session;
     if (session !== undefined) {
-      if (session.hasStreams && nowMs - session.connection.heardAtMs > quietStreamMs)
+      if (session.hasStreams && nowMs - session.connection.receivedAtMs > quietStreamMs)
         session.connection.check();
       if (!session.isBusy && nowMs - session.connection.usedAtMs > idleMs) session.connection.close("idle");
     }
@@ -148,7 +148,7 @@ export class PeerLink {
   #request<T>(
     addresses: readonly Address[],
     timeoutMs: number,
-    request: (session: ClientSession, answer: PendingResponse<T>) => () => void,
+    request: (session: ClientSession, response: PendingResponse<T>) => () => void,
   ): Promise<T> {
     this.#use(addresses);
     return new Promise<T>((resolve, reject) => {
@@ -164,7 +164,7 @@ export class PeerLink {
           }),
         );
       });
-      const answer: PendingResponse<T> = {
+      const response: PendingResponse<T> = {
         resolve: (value) => {
           cancel();
           resolve(value);
@@ -176,9 +176,9 @@ export class PeerLink {
       };
       const waiter: Waiter = {
         begin: (session) => {
-          forget = request(session, answer);
+          forget = request(session, response);
         },
-        fail: (failure) => answer.reject(this.#errorOf(failure)),
+        fail: (failure) => response.reject(this.#errorOf(failure)),
       };
       if (this.#session !== undefined) {
         waiter.begin(this.#session);

@@ -76,8 +76,8 @@ export class SendingProcess implements VolumeSender {
  * Receives passes until the child has synced and verified the last one, which the caller must acknowledge.
  * The child has always exited when this settles.
  */
-export async function receivePasses(words: readonly string[], stream: Duplex): Promise<void> {
-  const child = Bun.spawn([...words], { stdio: ["pipe", "ignore", "pipe"], env: {} });
+export async function receivePasses(args: readonly string[], stream: Duplex): Promise<void> {
+  const child = Bun.spawn([...args], { stdio: ["pipe", "ignore", "pipe"], env: {} });
   const reports = new JsonLines(child.stderr, receivedSchema);
   const awaitResponse = async (): Promise<void> => {
     for (;;) {

@@ -29,7 +29,8 @@ function ordersOf(lookAt: (second: number) => SelfCheck, seconds: number): numbe
   for (let second = 0; second < seconds; second += 1) {
     const nowMs = second * 1_000;
     const { action } = nextStep(name, { ...all, nowMs });
-    if (action === "look") name = { ...name, looked: afterSelfCheck(name.looked, lookAt(second), nowMs) };
+    if (action === "look")
+      name = { ...name, selfCheck: afterSelfCheck(name.selfCheck, lookAt(second), nowMs) };
     else if (action !== undefined) {
       const failures = orders.push(second);
       name = {
@@ -65,9 +66,9 @@ test("a flapping host has at most five failed validations per hour", () => {
     fc.property(
       fc.array(fc.boolean(), { minLength: 1, maxLength: 40 }),
       fc.integer({ min: 10, max: 600 }),
-      (states, span) => {
+      (states, duration) => {
         const orders = ordersOf(
-          (second) => (states[Math.floor(second / span) % states.length] === true ? good : bad),
+          (second) => (states[Math.floor(second / duration) % states.length] === true ? good : bad),
           10_000,
         );
         expect(orders.filter((second, at) => (orders[at + 5] ?? Infinity) - second < 3_600)).toEqual([]);
@@ -78,9 +79,11 @@ test("a flapping host has at most five failed validations per hour", () => {
 });
 
 test("a certificate is renewed only when it is due or the CA changes", () => {
-  expect(nextStep({ host, ordered, looked }, all)).toEqual({});
-  expect(nextStep({ host, ordered, looked }, { ...all, nowMs: 60 })).toEqual({ action: "order" });
-  expect(nextStep({ host, ordered, looked }, { ...all, authority: "b" })).toEqual({ action: "order" });
+  expect(nextStep({ host, ordered, selfCheck: looked }, all)).toEqual({});
+  expect(nextStep({ host, ordered, selfCheck: looked }, { ...all, nowMs: 60 })).toEqual({ action: "order" });
+  expect(nextStep({ host, ordered, selfCheck: looked }, { ...all, authority: "b" })).toEqual({
+    action: "order",
+  });
 });
 
 test("orders queue at the rate limit, and blind orders use at most half of it", () => {
@@ -91,7 +94,7 @@ test("orders queue at the rate limit, and blind orders use at most half of it", 
   });
   const name = (look: SelfCheck) => ({
     host,
-    looked: { ...afterSelfCheck(undefined, look, 0), atMs: 70_000 },
+    selfCheck: { ...afterSelfCheck(undefined, look, 0), atMs: 70_000 },
   });
   expect(nextStep(name(good), placed(ordersMax - 1)).action).toBe("order");
   expect(nextStep(name(good), placed(ordersMax))).toEqual({
@@ -104,8 +107,10 @@ test("orders queue at the rate limit, and blind orders use at most half of it", 
 
 test("a full store blocks new hosts but not renewals", () => {
   const full = { message: "full" };
-  expect(nextStep({ host, looked }, { ...all, full })).toEqual({ obstacle: full });
-  expect(nextStep({ host, ordered, looked }, { ...all, nowMs: 60, full })).toEqual({ action: "order" });
+  expect(nextStep({ host, selfCheck: looked }, { ...all, full })).toEqual({ obstacle: full });
+  expect(nextStep({ host, ordered, selfCheck: looked }, { ...all, nowMs: 60, full })).toEqual({
+    action: "order",
+  });
 });
 
 test.each([
@@ -125,7 +130,7 @@ test.each([
 });
 
 test("an internal name is ordered from a private CA", () => {
-  expect(nextStep({ host: "wiki.internal", looked }, { ...all, isPublic: false })).toEqual({
+  expect(nextStep({ host: "wiki.internal", selfCheck: looked }, { ...all, isPublic: false })).toEqual({
     action: "order",
   });
 });
@@ -172,24 +177,32 @@ const failedBy = (challenge: string, failures = 1) => ({
 const dead: SelfCheck = { hasAddress: true, deadAddress: { message: "n2 is dead", next: "remove it" } };
 
 test.each<[string, Omit<NameFacts, "host">, string]>([
-  ["passes the check", { looked: seen(good) }, "order"],
-  ["fails the check", { looked: seen(bad) }, "dns"],
-  ["has no address", { looked: seen({ ...bad, hasAddress: false }), attempt: failedBy("dns-01", 0) }, "dns"],
-  ["has a dead machine's address", { looked: seen(dead) }, "dns"],
-  ["has failed HTTP-01", { looked: seen(good), attempt: failedBy("http-01") }, "dns"],
-  ["the hook refuses", { looked: seen(bad), attempt: failedBy("dns-01", 0) }, "blind"],
-  ["was last validated by DNS", { looked: seen(good), ordered: { ...ordered, challenge: "dns-01" } }, "dns"],
+  ["passes the check", { selfCheck: seen(good) }, "order"],
+  ["fails the check", { selfCheck: seen(bad) }, "dns"],
+  [
+    "has no address",
+    { selfCheck: seen({ ...bad, hasAddress: false }), attempt: failedBy("dns-01", 0) },
+    "dns",
+  ],
+  ["has a dead machine's address", { selfCheck: seen(dead) }, "dns"],
+  ["has failed HTTP-01", { selfCheck: seen(good), attempt: failedBy("http-01") }, "dns"],
+  ["the hook refuses", { selfCheck: seen(bad), attempt: failedBy("dns-01", 0) }, "blind"],
+  [
+    "was last validated by DNS",
+    { selfCheck: seen(good), ordered: { ...ordered, challenge: "dns-01" } },
+    "dns",
+  ],
 ])("with a DNS hook, a host that %s is ordered immediately with the right method", (_how, facts, action) => {
   expect<unknown>(nextStep({ host, ...facts }, hooked)).toEqual({ action });
 });
 
 test("a host that got its certificate behind a router is renewed without delay or warning", () => {
-  const name = { host, looked: seen(bad), ordered: { ...ordered, challenge: "http-01", isBlind: true } };
+  const name = { host, selfCheck: seen(bad), ordered: { ...ordered, challenge: "http-01", isBlind: true } };
   expect(nextStep(name, { ...hooked, hasHook: false })).toEqual({ action: "blind" });
 });
 
 test("a failed self-check becomes a problem only after validation fails too, and both causes are reported", () => {
-  const name = { host, looked: seen(bad) };
+  const name = { host, selfCheck: seen(bad) };
   const now = { ...hooked, hasHook: false };
   expect(nextStep(name, now)).toEqual({ obstacle: { message: "wrong" }, isExpected: true });
   expect(nextStep({ ...name, attempt: failedBy("http-01") }, now)).toEqual({
@@ -199,13 +212,15 @@ test("a failed self-check becomes a problem only after validation fails too, and
 
 test("a dead node's address in DNS is reported as the cause, and keeps the backoff short", () => {
   expect(minutes(ordersOf(() => dead, 4_500))).toEqual([0, 1, 6, 26, 46, 66]);
-  expect(nextStep({ host, looked, attempt: failedBy("http-01") }, all).obstacle?.message).toBe("failed");
-  expect(nextStep({ host, looked: seen(dead, 0), attempt: failedBy("http-01") }, all).obstacle).toMatchObject(
-    {
-      message: "n2 is dead; failed",
-      next: "remove it",
-    },
+  expect(nextStep({ host, selfCheck: looked, attempt: failedBy("http-01") }, all).obstacle?.message).toBe(
+    "failed",
   );
+  expect(
+    nextStep({ host, selfCheck: seen(dead, 0), attempt: failedBy("http-01") }, all).obstacle,
+  ).toMatchObject({
+    message: "n2 is dead; failed",
+    next: "remove it",
+  });
 });
 
 test("a wildcard covers its subdomains unless it cannot be ordered or its renewal is overdue", () => {

@@ -53,7 +53,7 @@ export interface NameFacts {
   readonly host: string;
   readonly ordered?: Stored["ordered"] | undefined;
   readonly attempt?: Stored["attempt"] | undefined;
-  readonly looked?: SelfCheckState | undefined;
+  readonly selfCheck?: SelfCheckState | undefined;
 }
 
 export interface OrderContext {
@@ -79,7 +79,7 @@ export interface OrderContext {
 export type Method = "order" | "blind" | "dns";
 
 export interface Step {
-  /** `look` runs the self-check. A method starts an order or resumes the pending one. */
+  /** `check` runs the self-check. A method starts an order or resumes the pending one. */
   readonly action?: "look" | Method;
   readonly obstacle?: CertificateObstacle;
   /** Set if the wait is a normal part of ordering and should not be reported as a problem. */
@@ -87,7 +87,7 @@ export interface Step {
 }
 
 export function nextStep(facts: NameFacts, all: OrderContext): Step {
-  const { host, ordered, looked } = facts;
+  const { host, ordered, selfCheck } = facts;
   const { nowMs } = all;
   if (ordered?.authority === all.authority && nowMs < ordered.renewAtMs) return {};
   const never = whyUnissuable(host, all) ?? (ordered === undefined ? all.full : undefined);
@@ -99,13 +99,13 @@ export function nextStep(facts: NameFacts, all: OrderContext): Step {
   // The self-check is skipped if there is no choice of method: for a wildcard, or for a pending order without
   // a DNS hook.
   if (host.startsWith("*.") || (attempt?.pending !== undefined && !all.hasHook)) return step;
-  if (looked === undefined) return { action: "look" };
+  if (selfCheck === undefined) return { action: "look" };
   // The first checks repeat quickly, because the proxies may not have the account thumbprint yet.
   const everyMs =
-    looked.obstacle === undefined
+    selfCheck.obstacle === undefined
       ? checkIntervalMaxMs
-      : Math.min(checkIntervalMaxMs, Math.max(1_000, (nowMs - looked.sinceMs) / 4));
-  return { ...withCheck(step, name, all), ...(nowMs - looked.atMs >= everyMs ? { action: "look" } : {}) };
+      : Math.min(checkIntervalMaxMs, Math.max(1_000, (nowMs - selfCheck.sinceMs) / 4));
+  return { ...withCheck(step, name, all), ...(nowMs - selfCheck.atMs >= everyMs ? { action: "look" } : {}) };
 }
 
 function orderStep(name: NameFacts, all: OrderContext): Step {
@@ -127,14 +127,14 @@ function orderStep(name: NameFacts, all: OrderContext): Step {
  * Returns the validation method. With a DNS hook, DNS-01 is used if HTTP-01 is unlikely to work. After one
  * challenge type fails, the other is tried.
  */
-function methodOf({ host, ordered, attempt, looked }: NameFacts, { hasHook }: OrderContext): Method {
+function methodOf({ host, ordered, attempt, selfCheck }: NameFacts, { hasHook }: OrderContext): Method {
   if (host.startsWith("*.")) return "dns";
-  const http = looked?.obstacle === undefined ? "order" : "blind";
+  const http = selfCheck?.obstacle === undefined ? "order" : "blind";
   if (!hasHook) return http;
-  if (looked?.hasAddress === false) return "dns";
+  if (selfCheck?.hasAddress === false) return "dns";
   const failed = attempt?.failed?.challenge;
   if (failed !== undefined) return failed === "dns-01" ? http : "dns";
-  if (ordered?.challenge === "dns-01" || looked?.deadAddress !== undefined) return "dns";
+  if (ordered?.challenge === "dns-01" || selfCheck?.deadAddress !== undefined) return "dns";
   return http === "blind" && ordered?.isBlind !== true ? "dns" : http;
 }
 
@@ -142,8 +142,8 @@ function methodOf({ host, ordered, attempt, looked }: NameFacts, { hasHook }: Or
  * Returns whether a failed self-check should be ignored: the host can use DNS-01, or it got its last
  * certificate behind a CDN or router.
  */
-function isCheckIgnored({ ordered, looked }: NameFacts, { hasHook }: OrderContext): boolean {
-  return hasHook || (ordered?.isBlind === true && looked?.hasAddress === true);
+function isCheckIgnored({ ordered, selfCheck }: NameFacts, { hasHook }: OrderContext): boolean {
+  return hasHook || (ordered?.isBlind === true && selfCheck?.hasAddress === true);
 }
 
 /**
@@ -151,7 +151,7 @@ function isCheckIgnored({ ordered, looked }: NameFacts, { hasHook }: OrderContex
  * owner can fix it.
  */
 function withCheck(step: Step, name: NameFacts, all: OrderContext): Step {
-  const { obstacle: checked, deadAddress, hasAddress } = name.looked ?? {};
+  const { obstacle: checked, deadAddress, hasAddress } = name.selfCheck ?? {};
   const hasFailed = name.attempt?.failed?.challenge !== undefined;
   const found = checked ?? (hasFailed ? deadAddress : undefined);
   if (found === undefined) return step;
@@ -178,20 +178,20 @@ function withCheck(step: Step, name: NameFacts, all: OrderContext): Step {
  * behind a router may be unable to reach its own public address.
  */
 function backoffEndMs(name: NameFacts, all: OrderContext): number {
-  const { ordered, attempt, looked } = name;
+  const { ordered, attempt, selfCheck } = name;
   const { failures = 0, failed, isBlind = false } = attempt ?? {};
   const after = (pauses: readonly number[]): number =>
     failures === 0 || failed === undefined
       ? 0
       : failed.atMs + (pauses[Math.min(failures, pauses.length) - 1] ?? 0);
   const isIgnored = isCheckIgnored(name, all);
-  if (looked?.obstacle !== undefined && !isIgnored)
-    return Math.max(looked.sinceMs + (looked.hasAddress ? minuteMs : hourMs), after(blindBackoffMs));
-  if (looked?.obstacle !== undefined && failures === 0 && ordered?.challenge === undefined)
-    return looked.sinceMs + settleMs;
+  if (selfCheck?.obstacle !== undefined && !isIgnored)
+    return Math.max(selfCheck.sinceMs + (selfCheck.hasAddress ? minuteMs : hourMs), after(blindBackoffMs));
+  if (selfCheck?.obstacle !== undefined && failures === 0 && ordered?.challenge === undefined)
+    return selfCheck.sinceMs + settleMs;
   if ((isBlind && !isIgnored) || (all.hasHook && failures === 1 && failed?.challenge === "http-01")) return 0;
-  const hasRecoveredSince = looked?.hasRecovered === true && looked.sinceMs > (failed?.atMs ?? 0);
-  const isByChance = looked?.deadAddress !== undefined && failures <= randomFailuresMax;
+  const hasRecoveredSince = selfCheck?.hasRecovered === true && selfCheck.sinceMs > (failed?.atMs ?? 0);
+  const isByChance = selfCheck?.deadAddress !== undefined && failures <= randomFailuresMax;
   return Math.min(after(backoffMs), hasRecoveredSince || isByChance ? after([20 * minuteMs]) : Infinity);
 }
 
@@ -246,17 +246,17 @@ export function whyUnissuable(
 
 export function afterSelfCheck(
   before: SelfCheckState | undefined,
-  look: SelfCheck,
+  check: SelfCheck,
   atMs: number,
 ): SelfCheckState {
-  const isGood = look.obstacle === undefined;
+  const isGood = check.obstacle === undefined;
   const isSame =
     before !== undefined &&
     (before.obstacle === undefined) === isGood &&
-    (before.deadAddress === undefined) === (look.deadAddress === undefined) &&
-    before.hasAddress === look.hasAddress;
-  if (isSame) return { ...look, atMs, sinceMs: before.sinceMs, hasRecovered: before.hasRecovered };
-  return { ...look, atMs, sinceMs: atMs, hasRecovered: isGood && before !== undefined };
+    (before.deadAddress === undefined) === (check.deadAddress === undefined) &&
+    before.hasAddress === check.hasAddress;
+  if (isSame) return { ...check, atMs, sinceMs: before.sinceMs, hasRecovered: before.hasRecovered };
+  return { ...check, atMs, sinceMs: atMs, hasRecovered: isGood && before !== undefined };
 }
 
 /**

@@ -152,8 +152,8 @@ class CertificateManager {
     const wanted = this.#toOrder(new Set(names), all);
     for (const host of this.#selfChecks.keys()) if (!wanted.has(host)) this.#selfChecks.delete(host);
     // The host that has waited longest goes first.
-    const lastMs = ({ looked, attempt }: NameFacts) =>
-      Math.max(looked?.atMs ?? 0, attempt?.failed?.atMs ?? 0);
+    const lastMs = ({ selfCheck, attempt }: NameFacts) =>
+      Math.max(selfCheck?.atMs ?? 0, attempt?.failed?.atMs ?? 0);
     const facts = [...wanted].map((host) => this.#factsOf(host)).toSorted((a, b) => lastMs(a) - lastMs(b));
     const steps = new Map<string, Step>();
     for (const name of facts) {
@@ -184,7 +184,7 @@ class CertificateManager {
   #factsOf(host: string): NameFacts {
     const { mirror } = this.#ordering;
     const [ordered, attempt] = [mirror.get("ordered", host), mirror.get("attempt", host)];
-    return { host, ordered, attempt, looked: this.#selfChecks.get(host) };
+    return { host, ordered, attempt, selfCheck: this.#selfChecks.get(host) };
   }
 
   /** Returns the hosts that are not covered by an uploaded certificate or an ACME wildcard. */

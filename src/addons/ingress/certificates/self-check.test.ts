@@ -6,8 +6,8 @@ const machines = [
   { name: "n2", addresses: ["192.0.2.2"], isUp: false },
 ];
 
-function words(answers: Record<string, ProbeResult>): string | undefined {
-  const { obstacle } = evaluateProbes("shop.test", new Map(Object.entries(answers)), {
+function words(responses: Record<string, ProbeResult>): string | undefined {
+  const { obstacle } = evaluateProbes("shop.test", new Map(Object.entries(responses)), {
     machines,
     isPublic: true,
   });
@@ -35,8 +35,8 @@ test.each<[Record<string, ProbeResult>, string]>([
   [{ "192.0.2.2": "silent" }, "belongs to the dead node n2"],
   [{ "192.0.2.9": "silent" }, "192.0.2.9:80 does not respond"],
   [{ "10.0.0.1": "unfit" }, "the certificate authority cannot reach the address 10.0.0.1"],
-])("the results %j produce the expected message", (answers, expected) => {
-  expect(words(answers)).toContain(expected);
+])("the results %j produce the expected message", (responses, expected) => {
+  expect(words(responses)).toContain(expected);
 });
 
 test("if one address works, a dead node or an unroutable address family does not delay the order", () => {

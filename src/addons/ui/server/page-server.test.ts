@@ -49,7 +49,7 @@ class Agent {
     this.socketPath = join(directory, "agent.sock");
     const server = Bun.serve({
       unix: this.socketPath,
-      fetch: (request, self) => (self.upgrade(request) ? undefined : this.#answer(request)),
+      fetch: (request, self) => (self.upgrade(request) ? undefined : this.#response(request)),
       websocket: {
         open: () => void this.shells++,
         close: () => void this.shells--,
@@ -75,7 +75,7 @@ class Agent {
     this.watches.clear();
   }
 
-  #answer(request: Request): Response {
+  #response(request: Request): Response {
     const { pathname, search } = new URL(request.url);
     if (pathname === "/v1/self") return Response.json(this.self);
     if (pathname === "/v1/watch") {
@@ -180,8 +180,8 @@ describe("authentication", () => {
   test("the Host header must be a loopback name, with any port", async () => {
     const { request } = await start();
     const hosts = ["localhost:9999", "[::1]:1", "127.0.0.1", "other.example", "localhost.other.example"];
-    const answers = await Promise.all(hosts.map((host) => request("/", { headers: { host } })));
-    expect(answers.map(({ status }) => status)).toEqual([200, 200, 200, 421, 421]);
+    const responses = await Promise.all(hosts.map((host) => request("/", { headers: { host } })));
+    expect(responses.map(({ status }) => status)).toEqual([200, 200, 200, 421, 421]);
   });
 
   test("a cross-origin request is rejected, even with a valid token", async () => {
@@ -198,9 +198,9 @@ describe("authentication", () => {
     const { request, ask } = await start();
     const plain = await request("/", { headers: { "accept-encoding": "identity" } });
     const packed = await request("/");
-    for (const answer of [plain, packed, await request("/none"), await ask("restart", web)]) {
-      expect(answer.headers.toJSON()).toMatchObject(securityHeaders);
-      expect(answer.headers.has("access-control-allow-origin")).toBe(false);
+    for (const response of [plain, packed, await request("/none"), await ask("restart", web)]) {
+      expect(response.headers.toJSON()).toMatchObject(securityHeaders);
+      expect(response.headers.has("access-control-allow-origin")).toBe(false);
     }
     expect([await plain.text(), await packed.text()]).toEqual(["<p>page", "<p>page"]);
   });
@@ -252,10 +252,10 @@ describe("page requests", () => {
       client,
       explained: (one) => ({ ...one, message: "ann has no access" }),
     });
-    const told = { message: "ann has no access" };
-    expect(await (await ask("past", web)).json()).toMatchObject({ problem: told });
-    expect(await open("/watch").next()).toMatchObject({ lost: told });
-    expect(await open("/logs", { first: { ...web, tail: 5 } }).next()).toMatchObject({ problem: told });
+    const reported = { message: "ann has no access" };
+    expect(await (await ask("past", web)).json()).toMatchObject({ problem: reported });
+    expect(await open("/watch").next()).toMatchObject({ lost: reported });
+    expect(await open("/logs", { first: { ...web, tail: 5 } }).next()).toMatchObject({ problem: reported });
   });
 
   test("a read-only page can read logs, but cannot make changes or open a shell", async () => {

@@ -85,7 +85,7 @@ class WatchSession {
         // Try another node next, which may accept the caller.
         const { client } = this.#access;
         await client.connection().then(
-          (way) => client.passOver(way),
+          (connection) => client.passOver(connection),
           () => {},
         );
       }
@@ -147,7 +147,7 @@ class WatchSession {
     const user = this.#user;
     const lines = this.#unsent.splice(0);
     const changes = `{"lines":[${lines.join(",")}]}`;
-    let whole: string | undefined;
+    let snapshot: string | undefined;
     for (const [page, hasAll] of this.#pages) {
       const { isBehind } = page;
       this.#pages.set(page, user !== undefined && !isBehind);
@@ -155,7 +155,7 @@ class WatchSession {
       if (user === undefined) page.sendJson(this.#lost === undefined ? { lines: [] } : { lost: this.#lost });
       else if (!hasAll)
         page.send(
-          (whole ??= `{"whole":[${this.#cache.all().join(",")}],"onlooker":${JSON.stringify(user)}}`),
+          (snapshot ??= `{"whole":[${this.#cache.all().join(",")}],"onlooker":${JSON.stringify(user)}}`),
         );
       else if (lines.length > 0) page.send(changes);
     }

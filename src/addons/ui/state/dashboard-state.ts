@@ -40,7 +40,7 @@ export const eventsKeptMax = 500;
 interface History {
   readonly events: HistoryEvent[];
   hasGap: boolean;
-  story: readonly Incident[] | undefined;
+  timeline: readonly Incident[] | undefined;
 }
 
 export class DashboardState {
@@ -138,7 +138,7 @@ export class DashboardState {
   timeline(deployment: DeploymentName): readonly Incident[] {
     const history = this.#histories.get(deployment);
     if (history === undefined) return [];
-    return (history.story ??= incidentsOf(history.events, this.nodeName).toReversed());
+    return (history.timeline ??= incidentsOf(history.events, this.nodeName).toReversed());
   }
 
   /** Returns whether the timeline lacks events that were missed during a disconnect. */
@@ -159,17 +159,17 @@ export class DashboardState {
     if (self) this.#connectedNode = name;
     if (this.#names.get(id) === name) return;
     this.#names.set(id, name);
-    for (const history of this.#histories.values()) history.story = undefined;
+    for (const history of this.#histories.values()) history.timeline = undefined;
   }
 
   #applyEvent(line: EventLine): void {
     if ("gone" in line) return void this.#histories.delete(line.event);
-    const history = this.#histories.get(line.event) ?? { events: [], hasGap: false, story: undefined };
+    const history = this.#histories.get(line.event) ?? { events: [], hasGap: false, timeline: undefined };
     this.#histories.set(line.event, history);
     if ("missed" in line) history.hasGap = true;
     if (!("is" in line)) return;
     if (history.events.push(line.is) > eventsKeptMax) history.events.shift();
-    history.story = undefined;
+    history.timeline = undefined;
   }
 
   #applyUsage(usage: UsageView): void {

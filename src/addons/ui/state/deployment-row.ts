@@ -56,7 +56,7 @@ export interface DeploymentRow extends ResourceUsage {
   /** The STATUS column of `muster ps`, in simpler wording. */
   readonly status: string;
   /** The first problem of each kind and every reported problem, with the most severe first. */
-  readonly troubles: readonly ProblemRow[];
+  readonly problems: readonly ProblemRow[];
   readonly images: readonly string[];
   /** The PORTS column of `muster ps`. */
   readonly ports: readonly string[];
@@ -169,7 +169,7 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     status: sanitize(
       formatStatus(is ?? { ...key, desired: 0, running: 0 }, problems, context.nowMs, formatPlainSymptom),
     ),
-    troubles: details(problems, formatPlainSymptom).map(({ trouble: problem, what }) => ({
+    problems: details(problems, formatPlainSymptom).map(({ problem, what }) => ({
       ...(problem.kind === "reported" ? { id: problem.id } : {}),
       kind: problem.kind,
       needs: problem.needs,
@@ -301,12 +301,12 @@ function cellOf(
   const cell = { nodeName: sanitize(name), replicas, votes, leads, hasAwaitedData, words: "" };
   // Fast path: nearly all cells of a large fleet are empty.
   if (replicas.length === 0 && !votes && !leads && !hasAwaitedData) return cell;
-  const words = [
+  const parts = [
     ...replicas.map(({ replica, phase }) => `replica ${replica} ${phase}`),
     ...(hasAwaitedData ? ["has the data"] : []),
     ...(leads ? ["leader"] : votes ? ["voter"] : []),
   ];
-  return { ...cell, words: words.join(", ") };
+  return { ...cell, words: parts.join(", ") };
 }
 
 function usageOf(rates: readonly ContainerRate[], { measured }: DashboardState): ResourceUsage {

@@ -19,7 +19,7 @@ import type { DashboardState } from "./dashboard-state.ts";
 export interface IngressViewModel {
   readonly names: readonly NameRow[];
   readonly notes: readonly string[];
-  readonly troubles: readonly IngressProblem[];
+  readonly problems: readonly IngressProblem[];
 }
 
 /** Caches the parsed hosts of each deployment state across redraws. */
@@ -41,7 +41,7 @@ export function ingressViewModel(
   }
   if (declarers.length === 0 && deployments.get(ingressName)?.status !== "active") return undefined;
   const names = nameRows(declarers, ingress);
-  return { names, notes: notesOf(ingress), troubles: ingressProblems(declarers, names, ingress, nowMs) };
+  return { names, notes: notesOf(ingress), problems: ingressProblems(declarers, names, ingress, nowMs) };
 }
 
 /** Problems to skip. A row already reports missing replicas, and knows whether they are only starting. */
@@ -54,18 +54,18 @@ export function withIngress(
   if (ingress === undefined) return rows;
   const names = Map.groupBy(ingress.names, ({ deployment }) => deployment);
   const problems = Map.groupBy(
-    ingress.troubles.filter(({ kind }) => !reportedByRow.has(kind)),
+    ingress.problems.filter(({ kind }) => !reportedByRow.has(kind)),
     ({ deployment }) => deployment,
   );
   return rows.map((row) => {
     const named = { ...row, names: names.get(row.name) ?? [] };
     const more = problemRows(problems.get(row.name) ?? []);
     if (more.length === 0) return named;
-    const words = more.map(({ what }) => what);
+    const parts = more.map(({ what }) => what);
     if (row.needsAttention)
-      return { ...named, troubles: [...row.troubles, ...more], status: [row.status, ...words].join("; ") };
-    const all = [...more, ...row.troubles];
-    return { ...named, needsAttention: true, needs: "attention", troubles: all, status: words.join("; ") };
+      return { ...named, problems: [...row.problems, ...more], status: [row.status, ...parts].join("; ") };
+    const all = [...more, ...row.problems];
+    return { ...named, needsAttention: true, needs: "attention", problems: all, status: parts.join("; ") };
   });
 }
 

@@ -69,7 +69,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     const hurt = await seen(
       "the failover",
       ({ rows: [db, web] }) =>
-        db?.troubles[0]?.kind === "data-away" && web?.status === "ok" && web.on.length === 2,
+        db?.problems[0]?.kind === "data-away" && web?.status === "ok" && web.on.length === 2,
     );
     expect(hurt).toMatchObject({
       headline: "One of two deployments needs attention.",

@@ -187,6 +187,6 @@ function nodeRow(
   };
 }
 
-function fraction(amount: number, whole: number): number {
-  return whole > 0 ? Math.min(1, amount / whole) : 0;
+function fraction(amount: number, total: number): number {
+  return total > 0 ? Math.min(1, amount / total) : 0;
 }

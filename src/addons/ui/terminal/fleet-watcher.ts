@@ -79,7 +79,7 @@ export class FleetWatcher {
           this.#disconnect = { sinceMs: this.#lastEventMs, reason: this.#options.explained(problem).message };
           changed();
         },
-        onHeard: () => {
+        onReceived: () => {
           // Reload the caller's identity, which may differ on the next node.
           if (this.#disconnect !== undefined)
             client.self().then(

@@ -66,7 +66,7 @@ const sequences: Readonly<Record<string, KeyName>> = {
 };
 
 /** Matches the part of a sequence after ESC. The Linux console sends its function keys with two brackets. */
-const wholeSequence = /^(?:\[\[|O|\[([0-?]*)[ -/]*)([@-~])/;
+const escapeSequence = /^(?:\[\[|O|\[([0-?]*)[ -/]*)([@-~])/;
 const begunSequence = /^(?:\[\[|O|\[[0-?]{0,32})?$/;
 const pasteEnd = `${esc}[201~`;
 const pasteLengthMax = 1_000;
@@ -115,16 +115,16 @@ export class KeyReader {
     }
     const after = this.#rest.slice(1);
     if (begunSequence.test(after)) return 0;
-    const [whole, numbers = "", last = ""] = wholeSequence.exec(after) ?? [];
-    if (whole === undefined) {
+    const [matched, numbers = "", last = ""] = escapeSequence.exec(after) ?? [];
+    if (matched === undefined) {
       inputs.push({ kind: "key", key: "escape" });
       return 1;
     }
     const key = sequences[last === "~" ? `${numbers.split(";")[0]}~` : last];
-    if (whole === "[200~") this.#pasted = "";
+    if (matched === "[200~") this.#pasted = "";
     else if (last === "n") inputs.push({ kind: "receipt" });
-    else if (key !== undefined && !whole.startsWith("[[")) inputs.push({ kind: "key", key });
-    return 1 + whole.length;
+    else if (key !== undefined && !matched.startsWith("[[")) inputs.push({ kind: "key", key });
+    return 1 + matched.length;
   }
 
   #takePaste(inputs: Input[]): number {

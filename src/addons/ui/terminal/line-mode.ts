@@ -46,12 +46,12 @@ export async function showLines(options: LinesOptions): Promise<void> {
 }
 
 /**
- * One statement about a subject. `words` is printed again only if `key` changes, which excludes ages and
+ * One statement about a subject. `text` is printed again only if `key` changes, which excludes ages and
  * restart counts.
  */
 interface Fact {
   readonly key: string;
-  readonly words: string;
+  readonly text: string;
   /** Printed when the subject disappears. */
   readonly removalText?: string;
 }
@@ -75,7 +75,7 @@ export class ChangeReporter {
         ? !subject.startsWith("episode ")
         : previous.get(subject)?.key !== key || (wasDisconnected && subject === "answering");
     return [
-      ...[...facts].flatMap(([subject, fact]) => (hasChanged(subject, fact) ? [fact.words] : [])),
+      ...[...facts].flatMap(([subject, fact]) => (hasChanged(subject, fact) ? [fact.text] : [])),
       ...[...(previous ?? [])].flatMap(([subject, { removalText }]) =>
         facts.has(subject) ? [] : (removalText ?? []),
       ),
@@ -84,7 +84,7 @@ export class ChangeReporter {
 }
 
 function factsOf({ viewModel, stories, aimed: withTarget }: Fleet): ReadonlyMap<string, Fact> {
-  const plain = (words: string): Fact => ({ key: words, words });
+  const plain = (text: string): Fact => ({ key: text, text });
   const facts = new Map([
     ["headline", plain(viewModel.headline)],
     ["answering", plain(`Connected to ${viewModel.connectedNode}.`)],
@@ -98,19 +98,19 @@ function factsOf({ viewModel, stories, aimed: withTarget }: Fleet): ReadonlyMap<
     facts.set(`deployment ${row.name}`, deploymentFact(row, withTarget));
     const [incident] = stories.timeline(row.name);
     if (incident === undefined) continue;
-    const took = incident.tookMs === undefined ? "" : `, in ${formatElapsed(incident.tookMs)}`;
-    const key = `${incident.key} ${incident.times > 1 ? "again" : `${incident.headline}${took}`}`;
-    facts.set(`episode ${row.name}`, { key, words: `${row.label}: ${incident.headline}${took}.` });
+    const elapsed = incident.tookMs === undefined ? "" : `, in ${formatElapsed(incident.tookMs)}`;
+    const key = `${incident.key} ${incident.times > 1 ? "again" : `${incident.headline}${elapsed}`}`;
+    facts.set(`episode ${row.name}`, { key, text: `${row.label}: ${incident.headline}${elapsed}.` });
   }
   for (const row of viewModel.entrance?.names ?? [])
     facts.set(`name ${row.name} ${row.deployment}`, nameFact(row));
-  const withoutRow = viewModel.entrance?.troubles.filter(
+  const withoutRow = viewModel.entrance?.problems.filter(
     (one) => !viewModel.rows.some(({ name }) => name === one.deployment),
   );
   for (const { kind, what, next } of withoutRow ?? [])
     facts.set(`entrance ${kind}`, {
       key: kind,
-      words: `The ingress needs attention: ${what}. Next: ${withTarget(next)}.`,
+      text: `The ingress needs attention: ${what}. Next: ${withTarget(next)}.`,
       removalText: "An ingress problem is resolved.",
     });
   return facts;
@@ -123,13 +123,13 @@ function nameFact(row: NameRow): Fact {
   const secured =
     endMs === undefined ? "; its certificate is pending" : `; its certificate expires on ${formatDay(endMs)}`;
   const where = formatTarget(row);
-  const words = `${name} routes ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : secured}.`;
-  return { key: words, words, removalText: `${name} is no longer a host of ${deployment}.` };
+  const text = `${name} routes ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : secured}.`;
+  return { key: text, text, removalText: `${name} is no longer a host of ${deployment}.` };
 }
 
 function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
-  const { label, is, job, on, needsAttention, troubles: problems, dataText } = row;
-  const leadWords = dataText === undefined ? row.cohortText : `${dataText}; ${row.cohortText}`;
+  const { label, is, job, on, needsAttention, problems, dataText } = row;
+  const leaderText = dataText === undefined ? row.cohortText : `${dataText}; ${row.cohortText}`;
   const removalText = `${label} was deleted.`;
   const where = is === undefined || is.running === 0 ? "" : ` on ${on.join(", ")}`;
   const runs =
@@ -139,8 +139,8 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
         ? [`${is.running} of ${is.desired} running${where}`]
         : [...jobFacts(is.job, where), ...(job?.schedule === undefined ? [] : [`schedule ${job.schedule}`])];
   if (!needsAttention) {
-    const words = `${label}: ${[...runs, leadWords].join("; ")}.`;
-    return { key: words, words, removalText };
+    const text = `${label}: ${[...runs, leaderText].join("; ")}.`;
+    return { key: text, text, removalText };
   }
   const wrong = problems.filter(({ needs }) => needs !== "time");
   const reasons = wrong.map(({ what, next }) => (next === "" ? what : `${what}. Next: ${aimed(next)}`));
@@ -150,10 +150,10 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
       kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,
     ),
   );
-  const key = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${leadWords}`;
+  const key = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${leaderText}`;
   return {
     key,
-    words: `${label} needs attention: ${[...reasons, ...runs, leadWords].join(". ")}.`,
+    text: `${label} needs attention: ${[...reasons, ...runs, leaderText].join(". ")}.`,
     removalText,
   };
 }

@@ -157,11 +157,11 @@ function typed(state: State, edit: (text: string) => string, body: Size): State 
   };
 }
 
-const actions: Readonly<Record<string, { readonly need: "change" | "enter"; readonly words: string }>> = {
-  "+": { need: "change", words: "Scaling" },
-  "-": { need: "change", words: "Scaling" },
-  r: { need: "change", words: "A restart" },
-  s: { need: "enter", words: "A shell" },
+const actions: Readonly<Record<string, { readonly need: "change" | "enter"; readonly text: string }>> = {
+  "+": { need: "change", text: "Scaling" },
+  "-": { need: "change", text: "Scaling" },
+  r: { need: "change", text: "A restart" },
+  s: { need: "enter", text: "A shell" },
 };
 
 /**
@@ -175,8 +175,8 @@ function handleAction(state: State, key: string, row: DeploymentRow | undefined)
   const refusal = (text: string): Stepped => ({ state: { ...state, notice: { text, isBad: true } } });
   const least = leastRole[action.need];
   if (!hasRole({ name: self.caller, role: self.role }, least))
-    return refusal(`${action.words} requires the ${least} role, but ${self.caller} is a ${self.role}.`);
-  if (silence !== undefined) return refusal(`${action.words} is not possible until a node responds.`);
+    return refusal(`${action.text} requires the ${least} role, but ${self.caller} is a ${self.role}.`);
+  if (silence !== undefined) return refusal(`${action.text} is not possible until a node responds.`);
   const { label, is } = row;
   if (is === undefined) return refusal(`${label}: ${row.status}`);
   if (key === "s") {

@@ -62,10 +62,10 @@ class TokenHolder implements PageSession {
     this.#socketPath = socketPath;
     this.#credential = { [tokenHeader]: token };
     this.#all = all;
-    const ways = forHolderOf(socketPath, token);
+    const connector = forHolderOf(socketPath, token);
     this.reach = {
       client: new MusterClient({
-        ...ways,
+        ...connector,
         unreachable: (_way, cause) => new AgentUnreachable(agentUnreachable, { cause }),
       }),
       namespace: undefined,

@@ -21,7 +21,7 @@ export interface TokenProxyOptions {
   /** The public host name, in lower case. */
   readonly host: string;
   readonly files: PageFiles;
-  readonly makeClient: CreateTokenHolder;
+  readonly createHolder: CreateTokenHolder;
   readonly listen: { readonly hostname: string; readonly port: number };
   /** The keep-alive interval of an idle stream. */
   readonly beatMs?: number;
@@ -39,12 +39,12 @@ export interface TokenProxy {
 export function serveTokenProxy({
   host,
   files,
-  makeClient,
+  createHolder,
   listen,
   beatMs = 20_000,
 }: TokenProxyOptions): TokenProxy {
   const serveFile = fileHandler(files);
-  const holders = new TokenHolders(makeClient);
+  const holders = new TokenHolders(createHolder);
 
   async function handle(request: Request, server: Server<SocketHandlers>): Promise<Response | undefined> {
     const { headers } = request;

@@ -62,7 +62,7 @@ export function Changes({ mayChange, rows, children }: Props) {
 interface ConfirmDialogProps {
   readonly change: Change;
   readonly row: DeploymentRow;
-  readonly onDone: (words: string) => void;
+  readonly onDone: (text: string) => void;
   readonly onClose: () => void;
 }
 

@@ -14,13 +14,7 @@ import { hrefOf } from "./route.ts";
 import { capitalize, sentence } from "./sentences.ts";
 import { Command, useWithTarget } from "./widgets.tsx";
 
-export function ProblemItem({
-  row,
-  trouble: problem,
-}: {
-  readonly row: DeploymentRow;
-  readonly trouble: ProblemRow;
-}) {
+export function ProblemItem({ row, problem }: { readonly row: DeploymentRow; readonly problem: ProblemRow }) {
   const helps = problem.needs === "time" ? [] : problem.helps;
   return (
     <>
@@ -44,12 +38,12 @@ export function ProblemItem({
 /** Shows a hint that is given as text. */
 export function Hint({ next, command }: Pick<ProblemRow, "next" | "command">) {
   const aimed = useWithTarget();
-  return <HintText words={aimed(next)} commands={command === undefined ? [] : [aimed(command)]} />;
+  return <HintText text={aimed(next)} commands={command === undefined ? [] : [aimed(command)]} />;
 }
 
-function HintText({ words, commands }: { readonly words: string; readonly commands: readonly string[] }) {
-  const isOpenEnded = commands.some((command) => words.endsWith(command));
-  return <span>{withCommands(isOpenEnded ? capitalize(words) : sentence(words), commands)} </span>;
+function HintText({ text, commands }: { readonly text: string; readonly commands: readonly string[] }) {
+  const isOpenEnded = commands.some((command) => text.endsWith(command));
+  return <span>{withCommands(isOpenEnded ? capitalize(text) : sentence(text), commands)} </span>;
 }
 
 function HintAction({ row, help }: { readonly row: DeploymentRow; readonly help: Help }) {
@@ -75,10 +69,7 @@ function HintAction({ row, help }: { readonly row: DeploymentRow; readonly help:
       </button>
     );
   return (
-    <HintText
-      words={aimed(sanitize(formatHelp(row.key, help)))}
-      commands={commandsOf(row, help).map(aimed)}
-    />
+    <HintText text={aimed(sanitize(formatHelp(row.key, help)))} commands={commandsOf(row, help).map(aimed)} />
   );
 }
 
@@ -96,14 +87,14 @@ function commandsOf(row: DeploymentRow, help: Help): readonly string[] {
   return [...before, help].map((advice) => sanitize(commandOf(advice)));
 }
 
-function withCommands(words: string, [command, ...later]: readonly string[]): ComponentChildren {
-  const at = command === undefined ? -1 : words.indexOf(command);
-  if (command === undefined || at < 0) return <>{words}</>;
+function withCommands(text: string, [command, ...later]: readonly string[]): ComponentChildren {
+  const at = command === undefined ? -1 : text.indexOf(command);
+  if (command === undefined || at < 0) return <>{text}</>;
   return (
     <>
-      {words.slice(0, at)}
+      {text.slice(0, at)}
       <Command text={command} />
-      {withCommands(words.slice(at + command.length), later)}
+      {withCommands(text.slice(at + command.length), later)}
     </>
   );
 }

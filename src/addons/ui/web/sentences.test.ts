@@ -2,9 +2,10 @@ import { expect, test } from "bun:test";
 import { formatProblemSentences } from "./sentences.ts";
 
 test("a message that begins with a name is not capitalized", () => {
-  const told = (message: string) => formatProblemSentences({ code: "forbidden", message, next: "ask root" });
-  expect(told("ann has no access")).toBe("ann has no access. Ask root.");
-  expect(told("web: no replica runs")).toBe("web: no replica runs. Ask root.");
-  expect(told("the-shop is gone")).toBe("the-shop is gone. Ask root.");
-  expect(told("this link has been used")).toBe("This link has been used. Ask root.");
+  const reported = (message: string) =>
+    formatProblemSentences({ code: "forbidden", message, next: "ask root" });
+  expect(reported("ann has no access")).toBe("ann has no access. Ask root.");
+  expect(reported("web: no replica runs")).toBe("web: no replica runs. Ask root.");
+  expect(reported("the-shop is gone")).toBe("the-shop is gone. Ask root.");
+  expect(reported("this link has been used")).toBe("This link has been used. Ask root.");
 });

@@ -3,16 +3,16 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 
 /** Capitalizes text that does not begin with a name. A `muster` command stays in lower case. */
-export function capitalize(words: string): string {
-  return /^(?!muster )[a-z]+[ :,]/.test(words) ? words.charAt(0).toUpperCase() + words.slice(1) : words;
+export function capitalize(text: string): string {
+  return /^(?!muster )[a-z]+[ :,]/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text;
 }
 
-export function sentence(words: string): string {
-  return withFullStop(capitalize(sanitize(words)));
+export function sentence(text: string): string {
+  return withFullStop(capitalize(sanitize(text)));
 }
 
-function withFullStop(words: string): string {
-  return /[.!?]$/.test(words) ? words : `${words}.`;
+function withFullStop(text: string): string {
+  return /[.!?]$/.test(text) ? text : `${text}.`;
 }
 
 /**

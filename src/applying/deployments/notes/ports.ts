@@ -27,7 +27,7 @@ export function portNotes(spec: Publisher, network: NetworkView | undefined): re
   const walls = ofFirewalls(portsOf(spec.template), spec.template, network.nodes, new Set());
   return [
     ...absentPlaces(placesOf(spec), network.nodes).map((place): Note => ({ kind: "port-nowhere", place })),
-    ...walls.map((problem): Note => ({ kind: "firewall", trouble: problem })),
+    ...walls.map((problem): Note => ({ kind: "firewall", problem })),
   ];
 }
 

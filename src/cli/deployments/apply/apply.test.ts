@@ -21,8 +21,8 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-function apply(...words: readonly string[]): Promise<CliResult> {
-  return runAgainst(node.socketPath, ["apply", "-f", "-", ...words], file);
+function apply(...args: readonly string[]): Promise<CliResult> {
+  return runAgainst(node.socketPath, ["apply", "-f", "-", ...args], file);
 }
 
 test("apply continues with the other deployments, waits for them, and reports every rejection", async () => {
@@ -45,8 +45,8 @@ test("with --json, apply prints one value for the writes and one line per proble
 
 test("a deployment that cannot start is reported together with those that run", async () => {
   const some = "name: a\nimage: nowhere\n---\nname: c\nimage: web\n";
-  const words = ["apply", "-f", "-", "--wait", "--timeout", "1s"];
-  const { code, out, errors } = await runAgainst(node.socketPath, words, some);
+  const args = ["apply", "-f", "-", "--wait", "--timeout", "1s"];
+  const { code, out, errors } = await runAgainst(node.socketPath, args, some);
   expect([code, out]).toEqual([1, "default/c: running, 1 replica\n"]);
   expect(errors).toContain("muster: default/a/0 cannot start with this spec");
 });

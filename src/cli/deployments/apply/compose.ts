@@ -10,7 +10,7 @@ import { showManifests } from "./manifest.ts";
 import { envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
 import { givenNamespace, show, type Program } from "../../root.ts";
 
-const linesOf = (words: readonly string[]): string => words.map((word) => `${word}\n`).join("");
+const linesOf = (parts: readonly string[]): string => parts.map((word) => `${word}\n`).join("");
 
 export function registerCompose(program: Program, context: CliContext): void {
   program

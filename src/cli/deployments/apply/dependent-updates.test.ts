@@ -77,8 +77,8 @@ test("ending a job's run cancels dependent updates, and the job reruns at the ne
   const endless = withJob(2).replace("image: job", "image: web");
   await node.muster("apply -f -", endless);
   expect(await node.muster("runs end migrate")).toMatchObject({ code: 0 });
-  const said = /update to version 2 cancelled: default\/migrate has failed: run 2 ended: by \w/;
-  await waitFor("ps says why", async () => said.test((await node.muster("ps")).out) || undefined);
+  const output = /update to version 2 cancelled: default\/migrate has failed: run 2 ended: by \w/;
+  await waitFor("ps says why", async () => output.test((await node.muster("ps")).out) || undefined);
   expect(await stepsOf("plan -f -", endless)).toContain("1. default/migrate: failed, will run again");
 });
 

@@ -27,7 +27,7 @@ async function file(name: string, text: string): Promise<string> {
   return path;
 }
 
-const muster = (...words: readonly string[]): Promise<CliResult> => runAgainst(node.socketPath, words);
+const muster = (...args: readonly string[]): Promise<CliResult> => runAgainst(node.socketPath, args);
 
 test("a Compose project's name is the namespace unless -n is given", async () => {
   const path = await file("compose.yaml", compose);

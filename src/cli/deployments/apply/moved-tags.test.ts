@@ -25,8 +25,8 @@ function build(): string {
   return running.flatMap(({ spec }) => spec.env.filter((line) => line.startsWith("BUILD="))).join();
 }
 
-async function buildAfter(words: string, input?: string): Promise<string> {
-  expect((await node.muster(`${words} --wait`, input)).code).toBe(0);
+async function buildAfter(text: string, input?: string): Promise<string> {
+  expect((await node.muster(`${text} --wait`, input)).code).toBe(0);
   return build();
 }
 

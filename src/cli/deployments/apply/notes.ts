@@ -29,7 +29,7 @@ export function formatNote(key: Key, note: Note): string {
     case "port-nowhere":
       return formatSymptom({ kind: "port-nowhere", ...note.place });
     case "firewall": {
-      const { what, next } = formatProblem(key, note.trouble);
+      const { what, next } = formatProblem(key, note.problem);
       return `${what}; ${next}`;
     }
     case "gathered":

@@ -25,7 +25,7 @@ function inside(name = "db"): string | undefined {
 test("the content reaches the container, and no output, diff or event shows it", async () => {
   await node.muster("apply -f - --wait", manifest("hunter2"));
   expect(inside()).toBe("hunter2");
-  const told = [
+  const reported = [
     await node.muster("inspect db"),
     await node.muster("inspect db --json"),
     await node.muster("inspect db --manifest"),
@@ -38,11 +38,11 @@ test("the content reaches the container, and no output, diff or event shows it",
     await node.muster("apply -f - --json", manifest("hunter3", "env: {A: b}\n")),
     await node.muster("events db"),
   ];
-  for (const { out, errors } of told) {
+  for (const { out, errors } of reported) {
     expect(out).not.toBe("");
     expect(out + errors).not.toMatch(/hunter/);
   }
-  const [plan] = told.slice(5);
+  const [plan] = reported.slice(5);
   expect(plan?.out).toContain(`  files["${place}"].content: changes\n`);
 });
 
@@ -104,8 +104,8 @@ test("a syntax error in a file never puts the content into a message", async () 
     expect(errors).not.toContain("hunter");
   }
   const socket = { unix: node.socketPath, method: "PUT", body: "{a: hunter2}" };
-  const answer = await fetch("http://muster/v1/deployments/default/db", socket);
-  expect([answer.status, (await answer.text()).includes("hunter")]).toEqual([400, false]);
+  const response = await fetch("http://muster/v1/deployments/default/db", socket);
+  expect([response.status, (await response.text()).includes("hunter")]).toEqual([400, false]);
 });
 
 test("a plain file that is marked secret keeps its content", async () => {

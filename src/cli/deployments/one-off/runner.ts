@@ -226,10 +226,8 @@ class OneOffRunner {
     }
   }
 
-  #note(words: string): Promise<void> {
-    return this.#context.console.writeError(
-      `${withoutControlChars(`muster: ${this.#aim.name}: ${words}`)}\n`,
-    );
+  #note(text: string): Promise<void> {
+    return this.#context.console.writeError(`${withoutControlChars(`muster: ${this.#aim.name}: ${text}`)}\n`);
   }
 }
 

@@ -167,9 +167,12 @@ function overlaid(base: WrittenFields, flags: WrittenFields): WrittenFields {
     const value = flags[name];
     if (value === undefined) return [];
     const isLines = name === "env" || flag?.repeats === "lines";
-    const isWhole = name === "command" || name === "entrypoint";
+    const isReplaced = name === "command" || name === "entrypoint";
     return [
-      [name, isWhole ? value : merged(base[name], isLines && isList(value) ? mapOf(value) : value)] as const,
+      [
+        name,
+        isReplaced ? value : merged(base[name], isLines && isList(value) ? mapOf(value) : value),
+      ] as const,
     ];
   });
   return { ...base, ...Object.fromEntries(given) };

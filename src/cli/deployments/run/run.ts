@@ -24,9 +24,11 @@ export function registerRun(program: Program, context: CliContext): void {
     if (from !== undefined || rm === true) {
       if (options.wait === true)
         throw usageFailure("--wait is not needed: the command always waits for a one-off", "omit the flag");
-      const words = image === undefined ? args : [image, ...args];
+      const positionals = image === undefined ? args : [image, ...args];
       const origin =
-        from === undefined ? { image: imageOf(image), command: args } : { from, container, command: words };
+        from === undefined
+          ? { image: imageOf(image), command: args }
+          : { from, container, command: positionals };
       const line = { ...origin, namespace: given.namespace, typed: explicitlyTypedIn(command), note };
       // There is no timeout by default, because a pull can take long and the user sees its progress.
       const timeoutMs = command.getOptionValueSource("timeout") === "default" ? Infinity : timeout;
@@ -55,14 +57,14 @@ export function registerRun(program: Program, context: CliContext): void {
     }
     const client = connect(given, context);
     const { spec } = await withImagePort(client, written);
-    const answer = await client.declare(spec, { createOnly: true });
+    const response = await client.declare(spec, { createOnly: true });
     const notes = [
       ...portNotes(spec, await networkFor(client, [spec])),
       ...scrapeNotes(spec),
       ...(await surveyHosts(client, [spec])).notesOf(spec),
     ];
     const outlastsJobs = command.getOptionValueSource("timeout") === "default";
-    const write = { kind: "deployment", key: spec, answer, notes, job: spec.job } as const;
+    const write = { kind: "deployment", key: spec, response, notes, job: spec.job } as const;
     await showWrites(context, client, [write], { ...given, outlastsJobs });
   });
 }

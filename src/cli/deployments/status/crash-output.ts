@@ -35,12 +35,12 @@ export async function printCrashOutput(
     if (signal.aborted) return;
     const view = await client.inspect(key).catch(() => undefined);
     if (view === undefined) continue;
-    const words =
+    const output =
       view.job !== undefined
         ? await outputOfRun(client, view, failedRun(view.job), signal)
         : (await outputOfVersion(client, view, view.rollout?.failure?.version, signal)) ||
           (await outputOfReplica(client, view, signal));
-    if (words !== "") await context.console.writeError(words);
+    if (output !== "") await context.console.writeError(output);
   }
 }
 
@@ -50,8 +50,8 @@ export async function printRunCrashOutput(
   key: DeploymentKey,
   run: number,
 ): Promise<void> {
-  const words = await outputOfRun(client, key, run, logTimeoutSignal(context));
-  if (words !== "") await context.console.writeError(words);
+  const output = await outputOfRun(client, key, run, logTimeoutSignal(context));
+  if (output !== "") await context.console.writeError(output);
 }
 
 /**
@@ -85,7 +85,7 @@ export async function formatFailedVersionOutput(
 ): Promise<string> {
   const signal = logTimeoutSignal(context);
   const all = await Promise.all(versions.map((version) => outputOfVersion(client, view, version, signal)));
-  return all.map((words) => (words === "" ? "" : `\n${words}`)).join("");
+  return all.map((output) => (output === "" ? "" : `\n${output}`)).join("");
 }
 
 async function outputOfVersion(

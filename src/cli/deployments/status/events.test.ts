@@ -13,22 +13,22 @@ test("--follow reconnects, prints each event once, and includes machines in JSON
   const socketPath = join(node.directory, "second.sock");
   let api = await createApi(node.agent, { socketPath });
   const interrupt = new AbortController();
-  const said = ["", "", ""];
+  const output = ["", "", ""];
   const readers = [[], ["--json"], ["--json", "--nodes"]].map((flags, at) =>
     runAgainst(socketPath, ["events", "-f", ...flags], "", {
       interrupted: interrupt.signal,
-      wrote: (out) => void (said[at] = out),
+      wrote: (out) => void (output[at] = out),
     }),
   );
-  const allHave = (words: string) =>
-    waitFor(words, async () => said.every((out) => out.includes(words)) || undefined);
+  const allHave = (text: string) =>
+    waitFor(text, async () => output.every((out) => out.includes(text)) || undefined);
   try {
     await node.muster("run web --name early --replicas 0");
     await allHave("default/early");
     node.world.powerOff(node.world.node(3));
     await waitFor(
       "the death",
-      async () => [said[0], said[2]].every((out) => out?.includes("is dead")) || undefined,
+      async () => [output[0], output[2]].every((out) => out?.includes("is dead")) || undefined,
     );
     await api.close(0);
     await node.muster("run web --name late --replicas 0");
@@ -46,7 +46,7 @@ test("--follow reconnects, prints each event once, and includes machines in JSON
     expect.stringMatching(/trying again for 60s\nreconnected\n/),
   ]);
   expect(text?.out).toMatch(/ dead +- +\S+ is dead, last heard \d+\.\d s ago\n/);
-  for (const out of said) expect(new Set(linesOf(out)).size).toBe(linesOf(out).length);
+  for (const out of output) expect(new Set(linesOf(out)).size).toBe(linesOf(out).length);
   expect(linesOf(json?.out ?? "").filter((line) => !line.includes('"deployment":'))).toEqual([]);
   expect(linesOf(withNodes?.out ?? "").filter((line) => line.includes('"nodeName":'))).toHaveLength(1);
 });

@@ -54,19 +54,19 @@ export function registerEvents(program: Program, context: CliContext): void {
           `${options.timeline === true ? "--timeline" : "--story"} cannot be used with ${options.follow === true ? "--follow" : "--nodes"}: a timeline shows past events of deployments`,
           "omit one of the flags; muster ui shows incidents live",
         );
-      const asked = {
-        story: isTimeline ? [] : undefined,
+      const eventsOptions = {
+        timeline: isTimeline ? [] : undefined,
         client: connect(flags, context),
         isJson: flags.json === true,
         follow: options.follow === true,
       };
       if (name !== undefined)
         return showOne(context, deploymentTarget(name, flags.namespace), {
-          ...asked,
+          ...eventsOptions,
           sinceIndex: options.since,
         });
       const namespace = options.allNamespaces === true ? undefined : flags.namespace;
-      await showAll(context, { ...asked, namespace, wantsNodes: options.nodes === true }).catch(
+      await showAll(context, { ...eventsOptions, namespace, wantsNodes: options.nodes === true }).catch(
         (error: unknown) => {
           if (!context.console.interrupted.aborted) throw error;
         },
@@ -79,13 +79,13 @@ interface EventsOptions {
   readonly isJson: boolean;
   readonly follow: boolean;
   /** With `--timeline`, collects the events so that they can be grouped at the end. */
-  readonly story: HistoryEvent[] | undefined;
+  readonly timeline: HistoryEvent[] | undefined;
 }
 
 async function showOne(
   context: CliContext,
   key: DeploymentKey,
-  { client, isJson, follow, story: timeline, sinceIndex }: EventsOptions & { readonly sinceIndex: number },
+  { client, isJson, follow, timeline, sinceIndex }: EventsOptions & { readonly sinceIndex: number },
 ): Promise<void> {
   const { console } = context;
   const names = isJson && timeline === undefined ? String : await nodeNames(client);
@@ -103,9 +103,9 @@ async function showOne(
 
 async function showAll(
   { console }: CliContext,
-  asked: EventsOptions & { readonly namespace: string | undefined; readonly wantsNodes: boolean },
+  eventsOptions: EventsOptions & { readonly namespace: string | undefined; readonly wantsNodes: boolean },
 ): Promise<void> {
-  const { client, isJson, follow, story: timeline, namespace, wantsNodes } = asked;
+  const { client, isJson, follow, timeline, namespace, wantsNodes } = eventsOptions;
   const all = new EventsOfAll(client);
   let names: NodeNames = all.nodeName;
   const printEvent = async (event: HistoryEvent): Promise<void> => {
@@ -147,11 +147,11 @@ const reconnectTimeoutMs = 60_000;
 function retryPolicy(console: CliContext["console"]): Resuming {
   let hasConnected = false;
   let brokenAt: number | undefined;
-  const printNote = (words: string): void =>
-    void console.writeError(withoutControlChars(`${words}\n`)).catch(() => {});
+  const printNote = (text: string): void =>
+    void console.writeError(withoutControlChars(`${text}\n`)).catch(() => {});
   return {
     signal: console.interrupted,
-    onHeard() {
+    onReceived() {
       if (brokenAt !== undefined) printNote("reconnected");
       [hasConnected, brokenAt] = [true, undefined];
     },
@@ -190,8 +190,8 @@ async function printProblems(
   const view = await client.find(key).then(withPlaceholders, () => undefined);
   if (view === undefined) return;
   const problems = problemsOf(view, { nowMs: Date.now() }).filter(({ needs }) => needs !== "time");
-  for (const [name, words] of problemFacts(view, problems))
-    await console.writeError(`${name}: ${words.replace(controlCharPattern, " ")}\n`);
+  for (const [name, text] of problemFacts(view, problems))
+    await console.writeError(`${name}: ${text.replace(controlCharPattern, " ")}\n`);
 }
 
 /** Parses a log index, either as `EPOCH.INDEX` (as the list prints it) or as `INDEX`. */

@@ -50,13 +50,13 @@ export function registerInspect(program: Program, context: CliContext): void {
         return;
       }
       const names = flags.json === true ? String : await nodeNames(client);
-      const words = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view);
+      const text = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view);
       const around = await circumstancesOf(client, [view]);
       await show(
         context,
         flags,
         withProblems(view, around),
-        (shown) => formatDeployment(shown, names) + words,
+        (shown) => formatDeployment(shown, names) + text,
       );
     });
 }
@@ -104,7 +104,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
     facts.push(["job", formatJob(job).replace(/^job /, "")], ...runFacts(view.job ?? {}, job.timeZone));
   for (const copy of template.configs ?? [])
     facts.push([kindOf(copy), `${copy.name}, version ${copy.version}`]);
-  for (const words of formatDeclinedCopies(template, formatReason)) facts.push(["note", words]);
+  for (const text of formatDeclinedCopies(template, formatReason)) facts.push(["note", text]);
   if (view.freshness.note !== undefined) facts.push(["note", view.freshness.note]);
   if (hasWithheld(view.spec)) facts.push(["note", withheldNote]);
   facts.push(...problemFacts(view, view.troubles));

@@ -13,10 +13,10 @@ export function registerPromises(program: Program, context: CliContext): void {
     .option("--node", "list only the promises of the connected node")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const answer = await connect(flags, context).promises(options.node === true ? "node" : "fleet");
-      await show(context, flags, answer, formatPromises);
-      if (flags.json !== true && answer.unreachable.length > 0)
-        await context.console.writeError(`skipped unreachable nodes: ${answer.unreachable.join(", ")}\n`);
+      const response = await connect(flags, context).promises(options.node === true ? "node" : "fleet");
+      await show(context, flags, response, formatPromises);
+      if (flags.json !== true && response.unreachable.length > 0)
+        await context.console.writeError(`skipped unreachable nodes: ${response.unreachable.join(", ")}\n`);
     });
 }
 

@@ -58,7 +58,7 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
   const ports = views.map(({ spec, replicas }) =>
     formatPublishedPorts(portsOf(spec.template), replicas).join(","),
   );
-  const hasPorts = ports.some((words) => words !== "");
+  const hasPorts = ports.some((text) => text !== "");
   const restarts = views.map(({ replicas }) => replicas.reduce((sum, one) => sum + one.restarts, 0));
   const hasRestarts = restarts.some((count) => count > 0);
   const hasScale = views.some(({ scale }) => scale !== undefined);
@@ -95,8 +95,8 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
  */
 function statusCell(view: DiagnosedDeployment): string {
   const isFailureShown = view.troubles.some(({ kind }) => kind === "version-failed");
-  const stays = formatDeclinedCopies(view.spec.template, formatReason).map((words) =>
-    isFailureShown ? words.replace(/:.*/s, "") : words,
+  const stays = formatDeclinedCopies(view.spec.template, formatReason).map((text) =>
+    isFailureShown ? text.replace(/:.*/s, "") : text,
   );
   return [formatStatus(view, view.troubles), ...stays].join("; ");
 }

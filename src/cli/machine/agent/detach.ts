@@ -84,13 +84,13 @@ export async function startDetached(
  * Returns the arguments for the detached agent. The invite is removed, because every user on the machine can
  * read a running process's command line.
  */
-function detachedArgs(words: readonly string[]): readonly string[] {
-  return words.filter(
+function detachedArgs(args: readonly string[]): readonly string[] {
+  return args.filter(
     (word, at) =>
       word !== "--detach" &&
       word !== "--invite" &&
       !word.startsWith("--invite=") &&
-      words[at - 1] !== "--invite",
+      args[at - 1] !== "--invite",
   );
 }
 

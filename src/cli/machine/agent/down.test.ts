@@ -15,12 +15,12 @@ const keysStay =
 /**
  * Runs the command on a node with one replica, and returns its output and the number of remaining replicas.
  */
-async function down(words: string): Promise<readonly [CliResult, number]> {
+async function down(text: string): Promise<readonly [CliResult, number]> {
   const node = await createMemoryNode();
   try {
     await node.muster("run web --wait");
     expect((await new MusterClient(node.socketPath).inspect(web)).running).toBe(1);
-    const ran = await node.muster(words);
+    const ran = await node.muster(text);
     await node.agent.closed;
     return [ran, node.world.running().length];
   } finally {

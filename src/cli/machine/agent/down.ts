@@ -41,16 +41,16 @@ export function registerDown(program: Program, context: CliContext): void {
       if (options.atShutdown === true) throw usageFailure("--at-shutdown requires --halt");
       const directory = dataDirectoryOf(flags, context);
       const client = connect(flags, context);
-      const answers = await Promise.all([client.status(), client.nodes()]).catch((error: unknown) => {
+      const responses = await Promise.all([client.status(), client.nodes()]).catch((error: unknown) => {
         if (isToForget && error instanceof AgentUnreachable && hasIdentity(directory)) return undefined;
         throw error;
       });
-      if (answers === undefined) {
+      if (responses === undefined) {
         await forgetStoppedAgent(directory);
         await show(context, flags, { forgotten: directory }, () => forgottenText(directory));
         return;
       }
-      const [{ name, id }, nodes] = answers;
+      const [{ name, id }, nodes] = responses;
       if (isToForget) await checkKeys(directory, { name, id });
       // If another machine is up, the agent itself transfers its votes or refuses to leave.
       const isAlone = !kept && nodes.every(({ self, status }) => self || status !== "alive");
@@ -90,8 +90,8 @@ async function halt(context: CliContext, flags: AgentFlags & { readonly json?: t
   await client.halt().catch((error: unknown) => {
     if (!(error instanceof AgentUnreachable)) throw error;
   });
-  const words = `the agent of ${name} has stopped its containers and exited; the next agent starts them again\n`;
-  await show(context, flags, { node: id, name, halted: true }, () => words);
+  const text = `the agent of ${name} has stopped its containers and exited; the next agent starts them again\n`;
+  await show(context, flags, { node: id, name, halted: true }, () => text);
 }
 
 function lastCopyError(machine: string, stores: readonly string[]): ProblemError {

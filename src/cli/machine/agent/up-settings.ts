@@ -173,13 +173,13 @@ function mirrorsOf({ registryMirrors = [] }: UpConfig): Readonly<Record<string, 
 export async function withInvite(config: UpConfig, interrupted: AbortSignal): Promise<UpConfig> {
   const { invite, inviteFile: path } = config;
   if (invite !== undefined || path === undefined) return config;
-  const words = {
+  const messageFields = {
     code: "invalid-request",
     next: "write the output of `muster invite --token` to that file",
   } as const;
-  const text = (await readSetting(path, { ...words, what: "the invite" }, interrupted)).toString();
+  const text = (await readSetting(path, { ...messageFields, what: "the invite" }, interrupted)).toString();
   const line = text.split("\n").find((one) => one.trim() !== "" && !one.startsWith("#"));
-  if (line === undefined) throw new ProblemError({ ...words, message: `${path} contains no invite` });
+  if (line === undefined) throw new ProblemError({ ...messageFields, message: `${path} contains no invite` });
   return { ...config, invite: line.trim() };
 }
 

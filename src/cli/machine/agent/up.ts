@@ -209,8 +209,8 @@ export async function settingsOf(
 }
 
 async function readConfig(path: string, { console }: CliContext): Promise<UpConfig> {
-  const words = { what: "the configuration file", next: "specify another file with --config" };
-  const bytes = await readSetting(path, words, console.interrupted);
+  const messageFields = { what: "the configuration file", next: "specify another file with --config" };
+  const bytes = await readSetting(path, messageFields, console.interrupted);
   if (bytes.length === 0) return {};
   const config = parseUpConfig(bytes, path);
   if (!config.ok) throw new ProblemError(config.error);
@@ -244,7 +244,7 @@ async function serve(
       programs: { directory: join(dataDirectory, "sockets"), logger },
       ...(apiPort === undefined ? {} : { loopback: { hostname: "127.0.0.1", port: apiPort, token } }),
       ...(metricsListen === undefined ? {} : { metrics: listenAddressOf(metricsListen) }),
-      ...(usersDir === noUsersDirectory ? {} : { people: { directory: usersDir, logger } }),
+      ...(usersDir === noUsersDirectory ? {} : { users: { directory: usersDir, logger } }),
     });
   };
   const dataDirectory = dataDirectoryOf(given, context);

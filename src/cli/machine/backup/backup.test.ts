@@ -29,8 +29,7 @@ afterEach(async () => {
 });
 afterAll(() => rmSync(directory, { recursive: true }));
 
-const backup = (words: string) =>
-  node.muster(`--socket ${node.socketPath} --data-dir ${data} backup ${words}`);
+const backup = (text: string) => node.muster(`--socket ${node.socketPath} --data-dir ${data} backup ${text}`);
 
 test("the backup contains the keys from disk and the specs of all namespaces", async () => {
   await node.muster("run web --replicas 2");
@@ -91,8 +90,8 @@ test("binary secrets and a quota's wildcards survive a backup and restore", asyn
 test("the backup lists current and revoked users, and omits the field if there never were any", async () => {
   await backup(file);
   expect(readFileSync(file, "utf8")).not.toContain('"people"');
-  for (const words of ["add ann --role editor -n shop", "add bob --role viewer", "rm bob"])
-    await node.muster(`access ${words}`);
+  for (const text of ["add ann --role editor -n shop", "add bob --role viewer", "rm bob"])
+    await node.muster(`access ${text}`);
   expect((await backup(`${file} --force`)).out).toContain("with the access of 1 user");
   expect(readBackup(readFileSync(file), file, undefined).people).toEqual({
     access: node.agent.access.current(),

@@ -24,9 +24,9 @@ export function registerForget(node: NodeCommand, context: CliContext): void {
       const found = nodesNamed(nodes, wanted)[0] ?? nodes.find(({ id }) => id.startsWith(wanted));
       const stores = found === undefined ? [] : await storesNeeding(client, found.name);
       if (options.yes !== true) throw confirmationError(found?.name ?? wanted, { found, nodes, stores });
-      const answer = await client.forgetNode(wanted, options.force === true);
-      await show(context, flags, answer, ({ name }) => `${name} is forgotten: the fleet has new keys\n`);
-      for (const note of notesOn(answer, stores)) await context.console.writeError(`note: ${note}\n`);
+      const response = await client.forgetNode(wanted, options.force === true);
+      await show(context, flags, response, ({ name }) => `${name} is forgotten: the fleet has new keys\n`);
+      for (const note of notesOn(response, stores)) await context.console.writeError(`note: ${note}\n`);
     });
 }
 

@@ -19,15 +19,15 @@ test("labels and taints can be changed on any machine, and muster nodes shows th
   );
   expect((await node.muster("node label n2 rack- disk=hdd")).out).toContain("n2 has disk=hdd, and keeps");
   await node.muster("node label n1 a=b");
-  const heard = async (word: string, isThere: boolean): Promise<void> => {
+  const received = async (word: string, isThere: boolean): Promise<void> => {
     await waitFor(`n1 has heard of ${word}`, async () => (await rowOf("n2"))?.includes(word) === isThere);
   };
-  await heard("disk=hdd", true);
+  await received("disk=hdd", true);
   expect(await rowOf("n2")).toMatch(/ disk=hdd +gpu /);
   expect(await rowOf("n1")).toMatch(/ a=b /);
   expect((await node.muster("node taint n2 gpu-")).out).toBe("n2 has disk=hdd\n");
   // The TAINTS column disappears with the last taint. Wait for that, because later tests compare rows.
-  await heard("gpu", false);
+  await received("gpu", false);
 });
 
 test.each([
@@ -45,8 +45,8 @@ test.each([
   ],
 ])("%s is refused, and changes nothing", async (line, code, words) => {
   const before = await rowOf("n1");
-  const answer = await node.muster(line);
-  expect(answer.code).toBe(code);
-  expect(answer.errors).toContain(words);
+  const response = await node.muster(line);
+  expect(response.code).toBe(code);
+  expect(response.errors).toContain(words);
   expect(await rowOf("n1")).toBe(before);
 });

@@ -1,6 +1,6 @@
 /** `muster node ...`: drains, cordons, labels, taints and permanently removes machines. */
 import type { NodeAvailability } from "../../../api/fleet.ts";
-import { noChange, type MarksChange } from "../../../model/fleet/labels-and-taints.ts";
+import { noChange, type LabelsAndTaintsChange } from "../../../model/fleet/labels-and-taints.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { refuseUnnamedData } from "./drain-data-check.ts";
 import { discardOption } from "../../terminal/discard-option.ts";
@@ -71,8 +71,8 @@ export function registerNode(program: Program, context: CliContext): void {
     .argument("<node>", "node name or id prefix")
     .action(async (wanted, _options, command) => {
       const flags = command.optsWithGlobals();
-      const answer = await connect(flags, context).setAvailability(wanted, "cordoned");
-      await show(context, flags, answer, ({ name }) => `${name} accepts no new replicas\n`);
+      const response = await connect(flags, context).setAvailability(wanted, "cordoned");
+      await show(context, flags, response, ({ name }) => `${name} accepts no new replicas\n`);
     });
   node
     .command("uncordon")
@@ -80,8 +80,8 @@ export function registerNode(program: Program, context: CliContext): void {
     .argument("<node>", "node name or id prefix")
     .action(async (wanted, _options, command) => {
       const flags = command.optsWithGlobals();
-      const answer = await connect(flags, context).setAvailability(wanted, "open");
-      await show(context, flags, answer, ({ name }) => `${name} accepts replicas\n`);
+      const response = await connect(flags, context).setAvailability(wanted, "open");
+      await show(context, flags, response, ({ name }) => `${name} accepts replicas\n`);
     });
   node
     .command("label")
@@ -89,7 +89,12 @@ export function registerNode(program: Program, context: CliContext): void {
     .argument("<node>", "node name or id prefix")
     .argument("<labels...>", "KEY=VALUE to set a label, or KEY- to remove it", several(parseLabelChange), [])
     .action(async (wanted, labels, _options, command) => {
-      await changeMarks(wanted, { ...noChange, labels: joined(labels) }, command.optsWithGlobals(), context);
+      await changeLabelsAndTaints(
+        wanted,
+        { ...noChange, labels: joined(labels) },
+        command.optsWithGlobals(),
+        context,
+      );
     });
   node
     .command("taint")
@@ -97,7 +102,12 @@ export function registerNode(program: Program, context: CliContext): void {
     .argument("<node>", "node name or id prefix")
     .argument("<taints...>", "TAINT to set a taint, or TAINT- to remove it", several(parseTaintChange), [])
     .action(async (wanted, taints, _options, command) => {
-      await changeMarks(wanted, { ...noChange, taints: joined(taints) }, command.optsWithGlobals(), context);
+      await changeLabelsAndTaints(
+        wanted,
+        { ...noChange, taints: joined(taints) },
+        command.optsWithGlobals(),
+        context,
+      );
     });
   registerForget(node, context);
 }
@@ -106,13 +116,13 @@ function joined<T>(changes: readonly Readonly<Record<string, T>>[]): Readonly<Re
   return Object.fromEntries(changes.flatMap((change) => Object.entries(change)));
 }
 
-async function changeMarks(
+async function changeLabelsAndTaints(
   wanted: string,
-  change: MarksChange,
+  change: LabelsAndTaintsChange,
   given: AgentFlags & { readonly json?: true },
   context: CliContext,
 ): Promise<void> {
-  const marked = await connect(given, context).changeMarks(wanted, change);
+  const marked = await connect(given, context).changeLabelsAndTaints(wanted, change);
   await show(context, given, marked, ({ name, labels, taints }) => {
     const kept =
       taints.length === 0 ? "" : `, and keeps away replicas that do not tolerate ${taints.join(", ")}`;

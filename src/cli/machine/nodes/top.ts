@@ -50,11 +50,11 @@ function formatTop({ nodes, containers, unreachable }: Rates, linesMax: number):
       `${one.containers}`,
     ]),
   );
-  const room = Math.max(1, linesMax - nodes.length - otherLines);
+  const available = Math.max(1, linesMax - nodes.length - otherLines);
   const replicaTable = formatTable(
     ["NAMESPACE", "REPLICA", "NODE", "CPU", "MEMORY", "PIDS", "NET IN", "NET OUT"],
     byReplica(containers)
-      .slice(0, room)
+      .slice(0, available)
       .map((one) => [
         one.namespace,
         `${one.name}/${one.replica}`,

@@ -73,8 +73,8 @@ export async function isShuttingDown(): Promise<boolean> {
   return (await run("systemctl", "show", "--property=SystemState", "--value")) === "stopping";
 }
 
-async function run(...words: readonly string[]): Promise<string> {
-  const { exitCode, stdout, stderr } = await runProgram(words, { timeoutMs });
-  if (exitCode !== 0) throw new Error(`${words[0]}: ${stderr.trim() || "no error output"}`);
+async function run(...args: readonly string[]): Promise<string> {
+  const { exitCode, stdout, stderr } = await runProgram(args, { timeoutMs });
+  if (exitCode !== 0) throw new Error(`${args[0]}: ${stderr.trim() || "no error output"}`);
   return stdout.trim();
 }

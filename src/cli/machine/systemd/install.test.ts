@@ -82,14 +82,14 @@ test("flags that up would reject are rejected at install time, not by a restart 
   }
   const inPlace = join(directory, "muster.yaml");
   writeFileSync(inPlace, "zone: rack2\n");
-  for (const [said, ...flags] of [
+  for (const [output, ...flags] of [
     ["foreground", "--zone", "x", "--detach"],
     ["absolute path", "--config", relative(process.cwd(), inPlace)],
     ["absolute path", "--invite-file", "invite"],
     ["pass that with --invite-file", "--join", "10.0.0.1:7440", "--invite", "muster1.a.b"],
   ]) {
     const { code, errors } = await muster("install", "--unit", unit, "--", ...flags);
-    expect([flags, code, errors]).toEqual([flags, 2, expect.stringContaining(said ?? "")]);
+    expect([flags, code, errors]).toEqual([flags, 2, expect.stringContaining(output ?? "")]);
   }
   expect((await muster("install", "--unit", unit, "--data-dir", "")).code).toBe(2);
   expect((await muster("install", "--unit", unit, "--", "--zone", "a\nExecStartPre=/bin/sh")).code).toBe(2);
@@ -113,8 +113,8 @@ test.skipIf(analyze === null)(
     const child = Bun.spawn(["systemd-analyze", "verify", "--man=no", unit], {
       stdio: ["ignore", "pipe", "pipe"],
     });
-    const said = (await new Response(child.stderr).text()) + (await new Response(child.stdout).text());
-    const own = said.split("\n").filter((line) => line.includes("checked.service"));
+    const output = (await new Response(child.stderr).text()) + (await new Response(child.stdout).text());
+    const own = output.split("\n").filter((line) => line.includes("checked.service"));
     expect([own, await child.exited]).toEqual([[], 0]);
   },
 );

@@ -38,20 +38,20 @@ export function registerInstall(program: Program, context: CliContext): void {
       const dataDirectory = dataDirectoryOf(given, context);
       const socket = resolve(socketOf(given, context));
       const isElsewhere = socket !== join(dataDirectory, "muster.sock");
-      const words = isElsewhere ? ["--socket", socket, ...flags] : flags;
-      const control = [...words, dataDirectory].find((word) => /\p{Cc}/u.test(word));
+      const args = isElsewhere ? ["--socket", socket, ...flags] : flags;
+      const control = [...args, dataDirectory].find((word) => /\p{Cc}/u.test(word));
       if (control !== undefined)
         throw usageFailure(
           `${JSON.stringify(control)} contains a control character, which is not allowed in a systemd unit`,
         );
       await checkFlags(flags, context);
-      const unit = `${unitMark}\n${systemdUnit({ command: selfCommand(), dataDirectory, flags: words })}`;
+      const unit = `${unitMark}\n${systemdUnit({ command: selfCommand(), dataDirectory, flags: args })}`;
       if (options.dryRun === true) {
         await context.console.write(given.json === true ? `${JSON.stringify({ unit })}\n` : unit);
         return;
       }
-      const answer = await install(unit, options.unit, options.start);
-      await show(context, given, answer, ({ started, note, changed }) =>
+      const result = await install(unit, options.unit, options.start);
+      await show(context, given, result, ({ started, note, changed }) =>
         [
           `${options.unit}: ${changed ? "written" : "unchanged"}`,
           started ? "the agent is enabled and started; check it with muster status" : (note ?? "not started"),
@@ -67,8 +67,8 @@ export function registerUninstall(program: Program, context: CliContext): void {
     .option("--unit <path>", "path of the unit file", unitPathDefault)
     .action(async (options, command) => {
       const given = command.optsWithGlobals();
-      const answer = await uninstall(options.unit);
-      await show(context, given, answer, ({ changed, note }) =>
+      const result = await uninstall(options.unit);
+      await show(context, given, result, ({ changed, note }) =>
         changed
           ? `${options.unit}: removed; containers keep running, and the next agent on ${dataDirectoryOf(given, context)} adopts them\n`
           : `${note ?? ""}\n`,
@@ -204,12 +204,12 @@ function nameOf(path: string): string {
   return path.split("/").at(-1) ?? path;
 }
 
-async function systemctl(...words: readonly string[]): Promise<void> {
-  const { exitCode, stderr } = await runProgram(["systemctl", ...words], { timeoutMs: systemctlTimeoutMs });
+async function systemctl(...args: readonly string[]): Promise<void> {
+  const { exitCode, stderr } = await runProgram(["systemctl", ...args], { timeoutMs: systemctlTimeoutMs });
   if (exitCode === 0) return;
   throw new CommandFailure({
     code: "internal",
-    message: `systemctl ${words.join(" ")} exited with code ${exitCode}: ${stderr.trim()}`,
+    message: `systemctl ${args.join(" ")} exited with code ${exitCode}: ${stderr.trim()}`,
     next: "see systemctl status muster and journalctl -u muster for details",
   });
 }

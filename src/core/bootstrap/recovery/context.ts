@@ -13,16 +13,16 @@ import type {
   RecoveryInput,
 } from "./protocol.ts";
 
-type ResponseTo<Asked extends RecoveryRequest> = Extract<RecoveryResponse, { readonly kind: Asked["kind"] }>;
+type ResponseTo<Sent extends RecoveryRequest> = Extract<RecoveryResponse, { readonly kind: Sent["kind"] }>;
 
 /** Sends a request about one cohort to the driver. `next` runs in the step that delivers the response. */
-export type SendRequest = <Asked extends RecoveryRequest>(
-  question: Asked,
-  next: (here: LocalCohortState, answer: ResponseTo<Asked>) => void,
+export type SendRequest = <Sent extends RecoveryRequest>(
+  request: Sent,
+  next: (here: LocalCohortState, response: ResponseTo<Sent>) => void,
 ) => void;
 
 interface Waiting {
-  readonly answered: (here: LocalCohortState, answer: RecoveryResponse) => void;
+  readonly onResponse: (here: LocalCohortState, response: RecoveryResponse) => void;
   readonly failed: (error: string) => void;
 }
 
@@ -39,14 +39,14 @@ export class RecoveryContext {
    * `next`.
    */
   requesterFor(group: GroupId, failed: (error: string) => void): SendRequest {
-    return (question, next) => {
+    return (request, next) => {
       const ticket = ++this.#tickets;
-      const answered = (here: LocalCohortState, answer: RecoveryResponse): void =>
-        isResponseTo(question, answer)
-          ? next(here, answer)
-          : failed(`unexpected response ${answer.kind} to request ${question.kind}`);
-      this.#waiting.set(ticket, { answered, failed });
-      this.emit({ kind: "ask", ticket, group, question });
+      const onResponse = (here: LocalCohortState, response: RecoveryResponse): void =>
+        isResponseTo(request, response)
+          ? next(here, response)
+          : failed(`unexpected response ${response.kind} to request ${request.kind}`);
+      this.#waiting.set(ticket, { onResponse, failed });
+      this.emit({ kind: "ask", ticket, group, request });
     };
   }
 
@@ -65,7 +65,7 @@ export class RecoveryContext {
   receive(input: Extract<RecoveryInput, { readonly ticket: number }>): void {
     const waiting = this.#waiting.get(input.ticket);
     this.#waiting.delete(input.ticket);
-    if (input.kind === "answer") waiting?.answered(input.here, input.answer);
+    if (input.kind === "answer") waiting?.onResponse(input.here, input.response);
     else waiting?.failed(input.error);
   }
 
@@ -87,9 +87,9 @@ export class RecoveryContext {
   }
 }
 
-function isResponseTo<Asked extends RecoveryRequest>(
-  question: Asked,
-  answer: RecoveryResponse,
-): answer is ResponseTo<Asked> {
-  return answer.kind === question.kind;
+function isResponseTo<Sent extends RecoveryRequest>(
+  request: Sent,
+  response: RecoveryResponse,
+): response is ResponseTo<Sent> {
+  return response.kind === request.kind;
 }

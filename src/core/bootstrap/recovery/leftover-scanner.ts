@@ -20,7 +20,7 @@ import {
 } from "./leftovers.ts";
 import type { Member, Survey } from "./protocol.ts";
 import type { LineageMerger } from "./lineage-merge.ts";
-import { isForgottenBy, isLedBy, countUnknownGroup } from "./voter-responses.ts";
+import { isForgottenBy, anyHasLeader, countUnknownGroup } from "./voter-responses.ts";
 
 /** Maximum number of remote directory lookups per scan. Records that this node stores itself do not count. */
 const lookUpsMax = 16;
@@ -89,10 +89,10 @@ export class LeftoverScanner {
   #stepsForMembers({ members, promised }: Survey): (() => void)[] {
     // Any member without a leader may be stale. For other cohorts, only the leader checks, a batch at a time.
     const headless = members.filter(({ isHeadless: isLeaderless }) => isLeaderless);
-    const led = this.#batchOf(members.filter(({ isSteward }) => isSteward));
+    const leading = this.#batchOf(members.filter(({ isSteward }) => isSteward));
     const reported = promised[this.#turn % Math.max(1, promised.length)]?.promisee.group;
     return [
-      ...[...headless, ...led].map(
+      ...[...headless, ...leading].map(
         (kept) => () => this.#lookUp(kept, (member, living) => this.#judge(member, living)),
       ),
       ...this.#batchOf(headless).map(
@@ -154,8 +154,8 @@ export class LeftoverScanner {
     const voters = charter.voters.filter((node) => node !== this.#self);
     this.#requesterFor(group)(
       { kind: "poll", cohort: { group, voters }, isPatient: true },
-      ({ member }, { words }) =>
-        member?.serial === serial && isFailedBootstrap(member, countUnknownGroup(words))
+      ({ member }, { responses }) =>
+        member?.serial === serial && isFailedBootstrap(member, countUnknownGroup(responses))
           ? this.#drop(group)
           : this.#next(),
     );
@@ -167,11 +167,11 @@ export class LeftoverScanner {
     if (voter === undefined) return this.#next();
     this.#requesterFor(group)(
       { kind: "poll", cohort: { group, voters: [voter] }, isPatient: true },
-      (here, { words }) => {
+      (here, { responses }) => {
         const { member } = here;
         if (member?.serial !== asker.serial) return this.#next();
-        if (!isLedBy(words)) return this.#pollSteward(asker, holding, others);
-        if (!isRemovedFromCohort(member, words.includes("leads"))) return this.#next();
+        if (!anyHasLeader(responses)) return this.#pollSteward(asker, holding, others);
+        if (!isRemovedFromCohort(member, responses.includes("leads"))) return this.#next();
         if (!member.isSteward) return this.#drop(group);
         this.#merger.rejoin(here, holding, (isTaken) => (isTaken ? this.#drop(group) : this.#next()));
       },
@@ -186,42 +186,42 @@ export class LeftoverScanner {
   #stepsForPromises({ members, promised }: Survey): (() => void)[] {
     const joined = new Set(members.map(({ charter }) => charter.group));
     const alone = promised.filter(({ promisee }) => !joined.has(promisee.group));
-    const looked: LookedUp[] = [];
+    const results: LookedUp[] = [];
     const steps: (() => void)[] = [];
     for (const { promisee, guarded: living } of alone) {
-      if (mayHaveEnded(promisee, living)) steps.push(() => this.#poll(promisee, living, looked));
-      else if (living !== undefined) looked.push({ promisee, living });
+      if (mayHaveEnded(promisee, living)) steps.push(() => this.#poll(promisee, living, results));
+      else if (living !== undefined) results.push({ promisee, living });
     }
     for (const { promisee } of this.#batchOf(alone.filter(({ guarded }) => guarded === undefined)))
-      steps.push(() => this.#lookUpPromisee(promisee, looked));
+      steps.push(() => this.#lookUpPromisee(promisee, results));
     return [
       ...steps,
-      () => this.#releasePromises(new Set(alone.map(({ promisee }) => promisee.group)), looked),
+      () => this.#releasePromises(new Set(alone.map(({ promisee }) => promisee.group)), results),
     ];
   }
 
-  #lookUpPromisee({ group, deployment }: CohortRef, looked: LookedUp[]): void {
+  #lookUpPromisee({ group, deployment }: CohortRef, results: LookedUp[]): void {
     this.#requesterFor(group)(
       { kind: "look-up", deployment, mayBeOwnCopy: true },
       ({ promisees }, { charter: living }) => {
         const promisee = promisees.at(-1);
         if (promisee === undefined) return this.#next();
-        if (mayHaveEnded(promisee, living)) return this.#poll(promisee, living, looked);
-        looked.push({ promisee, living });
+        if (mayHaveEnded(promisee, living)) return this.#poll(promisee, living, results);
+        results.push({ promisee, living });
         this.#next();
       },
     );
   }
 
-  #poll(promisee: CohortRef, living: Charter | undefined, looked: LookedUp[]): void {
-    this.#requesterFor(promisee.group)({ kind: "poll", cohort: promisee }, (_here, { words }) => {
-      looked.push({ promisee, living, isForgotten: isForgottenBy(words) });
+  #poll(promisee: CohortRef, living: Charter | undefined, results: LookedUp[]): void {
+    this.#requesterFor(promisee.group)({ kind: "poll", cohort: promisee }, (_here, { responses }) => {
+      results.push({ promisee, living, isForgotten: isForgottenBy(responses) });
       this.#next();
     });
   }
 
-  #releasePromises(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): void {
-    for (const [group, { living, isDeposed }] of this.#promisees.judge(all, looked)) {
+  #releasePromises(all: ReadonlySet<GroupId>, results: readonly LookedUp[]): void {
+    for (const [group, { living, isDeposed }] of this.#promisees.judge(all, results)) {
       if (living.deleted) this.#context.emit({ kind: "release", group, reason: "the deployment is deleted" });
       else if (isDeposed) this.#merger.merge(group, living);
       else

@@ -103,17 +103,17 @@ test("L2: a promise is released when two consecutive scans find its cohort depos
 });
 
 test("L2: a recovered cohort's promise is released if its original lineage lost, even to a lower epoch", () => {
-  const anew = { group: `${deployment}.2.f0000001`, epoch: 2 };
+  const recovered = { group: `${deployment}.2.f0000001`, epoch: 2 };
   const twice = (looked: LookedUp) => {
     const look = new StalePromiseTracker();
-    return [1, 2].flatMap(() => [...look.judge(new Set([anew.group]), [looked]).values()]);
+    return [1, 2].flatMap(() => [...look.judge(new Set([recovered.group]), [looked]).values()]);
   };
-  const promisee = { ...anew, founder: c, first: charter };
+  const promisee = { ...recovered, founder: c, first: charter };
   expect(twice({ promisee, living: rival })).toEqual([{ living: rival, isDeposed: true }]);
   expect(twice({ promisee, living: charter })).toEqual([]);
   // A leader that runs an older release does not report the cohort's ancestry.
-  expect(twice({ promisee: anew, living: rival })).toEqual([]);
-  expect(twice({ promisee: anew, living: rival, isForgotten: true })).toEqual([
+  expect(twice({ promisee: recovered, living: rival })).toEqual([]);
+  expect(twice({ promisee: recovered, living: rival, isForgotten: true })).toEqual([
     { living: rival, isDeposed: false },
   ]);
 });

@@ -117,13 +117,13 @@ export class StalePromiseTracker {
   #suspects: ReadonlySet<GroupId> = new Set();
 
   /**
-   * Returns the cohorts whose promises must be released, each with the current directory record. `looked` has
+   * Returns the cohorts whose promises must be released, each with the current directory record. `results` has
    * the cohorts that this scan looked up. The other cohorts in `all` keep their suspect status.
    */
-  judge(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): ReadonlyMap<GroupId, ReleaseReason> {
+  judge(all: ReadonlySet<GroupId>, results: readonly LookedUp[]): ReadonlyMap<GroupId, ReleaseReason> {
     const released = new Map<GroupId, ReleaseReason>();
     const suspects = new Set([...this.#suspects].filter((group) => all.has(group)));
-    for (const { promisee, living, isForgotten } of looked) {
+    for (const { promisee, living, isForgotten } of results) {
       const { group } = promisee;
       const isDeposed = living !== undefined && isDeposedBy(living, promisee);
       const isGone = isDeposed || (isForgotten === true && mayHaveEnded(promisee, living));

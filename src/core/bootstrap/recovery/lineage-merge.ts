@@ -22,7 +22,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";
 import type { LocalCohortState, LineageChange, LineageState, Member } from "./protocol.ts";
-import { isForgottenBy, isLedBy } from "./voter-responses.ts";
+import { isForgottenBy, anyHasLeader } from "./voter-responses.ts";
 
 export const retryMinMs = 500;
 /** Maximum retry delay. The winning cohort may have no leader until a machine is repaired. */
@@ -32,7 +32,7 @@ export const retryMaxMs = 10_000;
 interface Round {
   readonly group: GroupId;
   readonly holding: Charter;
-  readonly ask: SendRequest;
+  readonly send: SendRequest;
   /** Ends the attempt when nothing remains to be done for the group on this node. */
   readonly over: () => void;
   readonly again: () => void;
@@ -67,8 +67,8 @@ export class LineageMerger {
       next(isTaken);
     };
     this.#context.emit({ kind: "stand", group, news: "yields" });
-    const ask = this.#context.requesterFor(group, () => end(false));
-    this.#handOver({ ask, holding }, here, (_now, isTaken) => end(isTaken));
+    const send = this.#context.requesterFor(group, () => end(false));
+    this.#handOver({ send, holding }, here, (_now, isTaken) => end(isTaken));
   }
 
   #requesterFor(group: GroupId, failed: () => void): SendRequest {
@@ -84,19 +84,19 @@ export class LineageMerger {
     const over = (): void => void this.#yielding.delete(group);
     const again = (): void =>
       this.#context.after(pauseMs, () => this.#yield(group, Math.min(2 * pauseMs, retryMaxMs)));
-    const askAny = this.#requesterFor(group, again);
-    askAny({ kind: "look" }, (first) => {
+    const sendToAny = this.#requesterFor(group, again);
+    sendToAny({ kind: "look" }, (first) => {
       // Start over if the member was replaced, because earlier results do not apply to the new member.
-      const ask: SendRequest = (question, next) =>
-        askAny(question, (here, answer) =>
-          here.member?.serial === first.member?.serial ? next(here, answer) : again(),
+      const send: SendRequest = (request, next) =>
+        sendToAny(request, (here, response) =>
+          here.member?.serial === first.member?.serial ? next(here, response) : again(),
         );
-      this.#begin({ group, holding, ask, over, again }, first);
+      this.#begin({ group, holding, send, over, again }, first);
     });
   }
 
   #begin(round: Round, here: LocalCohortState): void {
-    const { group, holding, ask, over, again } = round;
+    const { group, holding, send, over, again } = round;
     const { member, promisees } = here;
     if (hasWon(here, holding)) {
       this.#context.emit({ kind: "stand", group, news: "holds" });
@@ -109,8 +109,8 @@ export class LineageMerger {
     }
     const voters = member?.voters ?? promisees[0]?.voters ?? [];
     // If the cohort still has a leader, that leader decides.
-    ask({ kind: "poll", cohort: { group, voters } }, (now, { words }) =>
-      isLedBy(words) ? again() : this.#yieldToWinner(round, now),
+    send({ kind: "poll", cohort: { group, voters } }, (now, { responses }) =>
+      anyHasLeader(responses) ? again() : this.#yieldToWinner(round, now),
     );
   }
 
@@ -134,13 +134,13 @@ export class LineageMerger {
 
   /** R1, R2 */
   #handOver(
-    { ask, holding }: Pick<Round, "ask" | "holding">,
+    { send, holding }: Pick<Round, "send" | "holding">,
     here: LocalCohortState,
     next: (now: LocalCohortState, isTaken: boolean) => void,
   ): void {
     const brought = versionIn(here);
     if (brought === undefined && !here.isRunning) return next(here, true);
-    ask({ kind: "hand-over", to: holding }, (now, { reply }) => {
+    send({ kind: "hand-over", to: holding }, (now, { reply }) => {
       if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(holding);
       // In the meantime, the cohort may have had a leader and accepted a new spec.
       const version = versionIn(now);
@@ -159,10 +159,10 @@ export class LineageMerger {
    * cohort.
    */
   #checkWinnerExists(round: Round, here: LocalCohortState): void {
-    const { holding, ask, again } = round;
+    const { holding, send, again } = round;
     if (here.member?.isYielding !== true) return again();
-    ask({ kind: "poll", cohort: holding }, (_now, { words }) =>
-      isForgottenBy(words) ? this.#holdUnlessOvertaken(round) : again(),
+    send({ kind: "poll", cohort: holding }, (_now, { responses }) =>
+      isForgottenBy(responses) ? this.#holdUnlessOvertaken(round) : again(),
     );
   }
 
@@ -171,8 +171,8 @@ export class LineageMerger {
    * case, merges into the third.
    */
   #holdUnlessOvertaken(round: Round): void {
-    const { group, holding, ask, again } = round;
-    ask({ kind: "look-up", deployment: holding.deployment }, ({ member }, { charter: living }) => {
+    const { group, holding, send, again } = round;
+    send({ kind: "look-up", deployment: holding.deployment }, ({ member }, { charter: living }) => {
       const isOvertaken =
         living !== undefined && living.group !== group && isDeposedBy(living, rankOfCharter(holding));
       if (isOvertaken) this.merge(group, living);
@@ -186,7 +186,7 @@ export class LineageMerger {
    * Proposes a new epoch so that this cohort wins. Proposes the deletion instead if the other lineage was
    * deleted and the spec has not changed here.
    */
-  #hold({ group, holding, ask, over, again }: Round, { applied, charter }: Member): void {
+  #hold({ group, holding, send, over, again }: Round, { applied, charter }: Member): void {
     if (holding.deleted && applied?.status !== "active") return over();
     const common = holding.ancestry?.line.find((one) => one.group === group)?.specVersion ?? 0;
     const isDeletedThere = holding.deleted && (applied?.specVersion ?? 0) <= common;
@@ -199,7 +199,7 @@ export class LineageMerger {
     const epoch = Math.max(holding.epoch, applied?.charter.epoch ?? 0);
     const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAfter(epoch);
     const requestId = `hold/${group.slice(-12)}/${holding.group.slice(-12)}/${holding.epoch}`;
-    ask({ kind: "propose", requestId, change }, (_now, { isTaken }) => (isTaken ? over() : again()));
+    send({ kind: "propose", requestId, change }, (_now, { isTaken }) => (isTaken ? over() : again()));
   }
 }
 

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { lostVoters, type KeptLog } from "./lost-voters.ts";
 
-function lost(said: Readonly<Record<string, KeptLog | undefined>>, voters: string, suspects = ""): string {
+function lost(output: Readonly<Record<string, KeptLog | undefined>>, voters: string, suspects = ""): string {
   const isSuspect = (node: string): boolean => suspects.includes(node);
-  return lostVoters([...voters], new Map(Object.entries(said)), isSuspect).join("");
+  return lostVoters([...voters], new Map(Object.entries(output)), isSuspect).join("");
 }
 
 const upTo = (index: number, decided = index): KeptLog => ({ index, decided });

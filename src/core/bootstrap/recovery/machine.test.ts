@@ -63,26 +63,26 @@ class Harness {
   }
 
   feed(input: RecoveryInput): readonly string[] {
-    return this.machine.step(input, this.now).map((effect) => this.#said(effect));
+    return this.machine.step(input, this.now).map((effect) => this.#output(effect));
   }
 
   /** Responds to the latest request of the same kind. */
-  answer(answer: RecoveryResponse): readonly string[] {
+  respond(response: RecoveryResponse): readonly string[] {
     const here: LocalCohortState = { member: this.member, promisees: [], isRunning: false };
     return this.feed({
       kind: "answer",
-      ticket: defined(this.#tickets.get(answer.kind), answer.kind),
-      answer,
+      ticket: defined(this.#tickets.get(response.kind), response.kind),
+      response,
       here,
     });
   }
 
   lookedUp(log: OutlineLog): readonly string[] {
-    return this.answer({ kind: "look-up", charter: charterOf(log) });
+    return this.respond({ kind: "look-up", charter: charterOf(log) });
   }
 
-  polled(...words: readonly VoterResponse[]): readonly string[] {
-    return this.answer({ kind: "poll", words });
+  polled(...args: readonly VoterResponse[]): readonly string[] {
+    return this.respond({ kind: "poll", responses: args });
   }
 
   wait(): readonly string[] {
@@ -97,7 +97,7 @@ class Harness {
     return this.feed({ kind: "surveyed", members: [defined(this.member, "a member")], promised: [] });
   }
 
-  #said(effect: RecoveryEffect): string {
+  #output(effect: RecoveryEffect): string {
     if (effect.kind === "event") return `event ${effect.event.kind}`;
     if (effect.kind === "may-lead") return `may-lead ${effect.mayLead}`;
     if (effect.kind === "refuse") return `refuse ${effect.refusal.kind}`;
@@ -108,38 +108,36 @@ class Harness {
       return effect.news;
     }
     if (effect.kind !== "ask") return effect.kind;
-    const { question, ticket } = effect;
-    this.#tickets.set(question.kind, ticket);
-    if (question.kind === "read") return `read ${question.newest.node[0]}`;
-    return "change" in question
-      ? [question.kind, ...Object.values(question.change)].join(" ")
-      : question.kind;
+    const { request, ticket } = effect;
+    this.#tickets.set(request.kind, ticket);
+    if (request.kind === "read") return `read ${request.newest.node[0]}`;
+    return "change" in request ? [request.kind, ...Object.values(request.change)].join(" ") : request.kind;
   }
 }
 
 function elected(member: Member): Harness {
   const node = new Harness(member);
   node.feed({ kind: "elected", request: 1, group, serial: 1 });
-  node.answer({ kind: "meet-fleet" });
+  node.respond({ kind: "meet-fleet" });
   return node;
 }
 
 test("R3: an elected leader does not lead a cohort that was recovered elsewhere, unless its log has a winning epoch", () => {
-  const anew = recoveredLog(own, [b], "e0000000");
-  expect(elected(memberOf(own, "elected")).lookedUp(anew)).toEqual(["look", "may-lead false"]);
+  const recovered = recoveredLog(own, [b], "e0000000");
+  expect(elected(memberOf(own, "elected")).lookedUp(recovered)).toEqual(["look", "may-lead false"]);
   const newest = stateOf(changed(own, { kind: "hold", epoch: 3 }));
-  expect(elected({ ...memberOf(own, "elected"), newest }).lookedUp(anew)).toEqual(["may-lead true"]);
+  expect(elected({ ...memberOf(own, "elected"), newest }).lookedUp(recovered)).toEqual(["may-lead true"]);
 });
 
 test("R4, R5: a leader wins over a cohort recovered from its own, unless a deletion is the only change on either side", () => {
-  const anew = recoveredLog(own, [b], "e0000000");
+  const recovered = recoveredLog(own, [b], "e0000000");
   const meeting = (log: OutlineLog, other: OutlineLog): readonly string[] => {
     const node = new Harness(memberOf(log, "steward"));
     node.feed({ kind: "deposed", group, holding: charterOf(other) });
-    return node.answer({ kind: "look" });
+    return node.respond({ kind: "look" });
   };
-  const deleted = changed(anew, { kind: "delete" });
-  expect(meeting(own, anew)).toEqual(["event holds", "propose hold 3"]);
+  const deleted = changed(recovered, { kind: "delete" });
+  expect(meeting(own, recovered)).toEqual(["event holds", "propose hold 3"]);
   expect(meeting(own, deleted)).toEqual(["event deleted-elsewhere", "propose delete"]);
   expect(meeting(declared(own, 2), deleted)).toEqual(["event holds", "propose hold 3"]);
 });
@@ -147,13 +145,13 @@ test("R4, R5: a leader wins over a cohort recovered from its own, unless a delet
 test("R6: a leader retries applying the directory's newer spec for as long as it leads", () => {
   const node = elected(memberOf(own, "elected"));
   expect(node.lookedUp(declared(own, 2))).toEqual(["event reminded", "remind", "may-lead true"]);
-  expect(node.answer({ kind: "remind", reply: "not-taken" })).toEqual([]);
+  expect(node.respond({ kind: "remind", reply: "not-taken" })).toEqual([]);
   node.wait();
-  expect(node.answer({ kind: "look" })).toEqual(["remind"]);
-  node.answer({ kind: "remind", reply: "not-taken" });
+  expect(node.respond({ kind: "look" })).toEqual(["remind"]);
+  node.respond({ kind: "remind", reply: "not-taken" });
   node.member = memberOf(own, "headless");
   node.wait();
-  expect(node.answer({ kind: "look" })).toEqual([]);
+  expect(node.respond({ kind: "look" })).toEqual([]);
   expect(node.machine.deadline()).toBeUndefined();
 });
 
@@ -161,7 +159,7 @@ test("R6: a leader retries applying the directory's newer spec for as long as it
 function yielding(): Harness {
   const node = new Harness(memberOf(own, "steward"));
   node.feed({ kind: "deposed", group, holding: charterOf(rival) });
-  expect(node.answer({ kind: "look" })).toEqual(["yields", "poll"]);
+  expect(node.respond({ kind: "look" })).toEqual(["yields", "poll"]);
   expect(node.polled("not-steward", "not-steward", "silent")).toEqual(["hand-over"]);
   return node;
 }
@@ -169,27 +167,27 @@ function yielding(): Harness {
 test("R1: a member is dropped once its spec is handed over, but stays if the spec changed in the meantime", () => {
   const taken = { kind: "hand-over", reply: "taken" } as const;
   const node = yielding();
-  expect(node.answer(taken)).toEqual(["event yielded", "drop"]);
-  expect(node.answer(taken)).toEqual([]);
+  expect(node.respond(taken)).toEqual(["event yielded", "drop"]);
+  expect(node.respond(taken)).toEqual([]);
   const busy = yielding();
   busy.member = { ...defined(busy.member, "a member"), newest: stateOf(declared(own, 2)) };
-  expect(busy.answer(taken)).not.toContain("drop");
+  expect(busy.respond(taken)).not.toContain("drop");
   const other = yielding();
   other.member = { ...memberOf(own, "headless"), serial: 2 };
-  expect([other.answer(taken), other.wait()]).toEqual([[], ["look"]]);
+  expect([other.respond(taken), other.wait()]).toEqual([[], ["look"]]);
 });
 
 test("L1: a member stays if its cohort won while the other leader's response was in flight", () => {
   const node = yielding();
   node.member = memberOf(changed(own, { kind: "hold", epoch: 2 }), "headless");
-  expect([node.answer({ kind: "hand-over", reply: "taken" }), node.wait()]).toEqual([[], ["look"]]);
-  expect(node.answer({ kind: "look" })).toEqual(["holds"]);
+  expect([node.respond({ kind: "hand-over", reply: "taken" }), node.wait()]).toEqual([[], ["look"]]);
+  expect(node.respond({ kind: "look" })).toEqual(["holds"]);
 });
 
 test("R7: a leader wins over a cohort whose voters lost it, unless that cohort yielded to a third one", () => {
   const doubting = (): Harness => {
     const node = yielding();
-    expect(node.answer({ kind: "hand-over", reply: "not-taken" })).toEqual(["poll"]);
+    expect(node.respond({ kind: "hand-over", reply: "not-taken" })).toEqual(["poll"]);
     return node;
   };
   expect(doubting().polled("unknown-group", "silent", "silent")).toEqual([]);
@@ -203,14 +201,14 @@ test("R7: a leader wins over a cohort whose voters lost it, unless that cohort y
 test("R8: a member with newer state requests a new epoch five times, and a node with only a promise requests it once", () => {
   const node = new Harness();
   expect(node.feed({ kind: "overruled", cohort: charterOf(own), epoch: 4 })).toEqual(["ask-steward hold 5"]);
-  const askedAt: number[] = [];
+  const requestedAt: number[] = [];
   for (;;) {
-    askedAt.push(node.now);
-    node.answer({ kind: "ask-steward", reply: "not-taken" });
+    requestedAt.push(node.now);
+    node.respond({ kind: "ask-steward", reply: "not-taken" });
     if (node.machine.deadline() === undefined) break;
     node.wait();
   }
-  expect(askedAt).toEqual([0, 500, 1_500, 3_500, 7_500]);
+  expect(requestedAt).toEqual([0, 500, 1_500, 3_500, 7_500]);
   expect(node.feed({ kind: "outranked", steward: b, cohort: promiseeOf(own) })).toEqual(["tell-steward"]);
 });
 
@@ -223,11 +221,11 @@ test("L4: a leader that the other half has removed hands over, and keeps leading
     return node;
   };
   expect(otherHalf().polled("leads")).toEqual(["survey"]);
-  const [heard, unheard] = [otherHalf(), otherHalf()];
-  for (const node of [heard, unheard])
+  const [received, unheard] = [otherHalf(), otherHalf()];
+  for (const node of [received, unheard])
     expect(node.polled("leads-without-asker")).toEqual(["yields", "hand-over"]);
-  expect(heard.answer({ kind: "hand-over", reply: "taken" })).toEqual(["drop"]);
-  expect(unheard.answer({ kind: "hand-over", reply: "not-taken" })).toEqual(["holds", "survey"]);
+  expect(received.respond({ kind: "hand-over", reply: "taken" })).toEqual(["drop"]);
+  expect(unheard.respond({ kind: "hand-over", reply: "not-taken" })).toEqual(["holds", "survey"]);
 });
 
 test("A9: voters that lost the cohort's state trigger recovery, but dead voters alone do not", () => {
@@ -237,15 +235,15 @@ test("A9: voters that lost the cohort's state trigger recovery, but dead voters 
     node.look();
     node.lookedUp(own);
     expect(node.lookedUp(own)).toEqual(["check-link", "survey"]);
-    node.answer({ kind: "check-link", isLinked: true });
+    node.respond({ kind: "check-link", isLinked: true });
     node.lookedUp(own);
-    node.answer({
+    node.respond({
       kind: "gather",
       remains: [{ node: a, log, held: [] }, ...others],
       silent: [],
       suspect: [],
     });
-    return [node, node.answer({ kind: "read", known: charterOf(own), isExclusive: false })];
+    return [node, node.respond({ kind: "read", known: charterOf(own), isExclusive: false })];
   };
   expect(gathered()[1]).toEqual([]);
   const forgetful = { node: b, log: undefined, held: [] };
@@ -264,15 +262,15 @@ test("A10: the old voters of a joint configuration count, on the member with the
     node.feed({ kind: "fleet", alive: [a, b, c, d], dead: [], members: [], guarded: [] });
     node.feed({ kind: "fleet", alive: [a, d], dead: [b, c], members, guarded: [] });
     expect(node.wait()).toEqual(["check-link"]);
-    node.answer({ kind: "check-link", isLinked: true });
-    node.answer({ kind: "look-up", charter: known });
+    node.respond({ kind: "check-link", isLinked: true });
+    node.respond({ kind: "look-up", charter: known });
     const log = { group, term: 1, index: 5, decided: 5, state: new Uint8Array() };
     const remains = [
       { node: a, log, held: [] },
       { node: d, log: { ...log, index: indexOfD }, held: [] },
     ];
-    node.answer({ kind: "gather", remains, silent: [], suspect: [] });
-    return [node, node.answer({ kind: "read", known, isExclusive: false })];
+    node.respond({ kind: "gather", remains, silent: [], suspect: [] });
+    return [node, node.respond({ kind: "read", known, isExclusive: false })];
   };
   expect(gathered(5)[0].polled("not-steward", "silent", "not-steward", "silent")).toEqual(["found-anew"]);
   expect(gathered(5)[0].polled("not-steward", "silent", "leads", "silent")).toEqual(["probe-gateways"]);
@@ -288,7 +286,7 @@ test("a manual recovery is refused if the cohort has a leader or a live node has
   expect(asked().polled("leads")).toEqual(["refuse led"]);
   const node = asked();
   node.polled("silent");
-  expect(node.answer({ kind: "gather", remains: [], silent: [b], suspect: [] })).toEqual([
+  expect(node.respond({ kind: "gather", remains: [], silent: [b], suspect: [] })).toEqual([
     "refuse unanswered",
   ]);
 });
@@ -302,5 +300,5 @@ test("the newest log is the longest one of the latest term", () => {
     log: { group, term, index, decided: 1, state: new Uint8Array() },
   });
   const remains = [has(a, 1, 9), has(b, 2, 3), has(c, 2, 4)];
-  expect(node.answer({ kind: "gather", remains, silent: [], suspect: [] })).toEqual(["read c"]);
+  expect(node.respond({ kind: "gather", remains, silent: [], suspect: [] })).toEqual(["read c"]);
 });

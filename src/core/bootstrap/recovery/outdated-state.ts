@@ -38,14 +38,14 @@ export class OutdatedStateHandler {
 
   /** R3 */
   elected({ request, group, serial }: InputOf<"elected">): void {
-    const answer = (mayLead: boolean): void => this.#context.emit({ kind: "may-lead", request, mayLead });
-    const ask = this.#context.requesterFor(group, (error) => {
+    const respond = (mayLead: boolean): void => this.#context.emit({ kind: "may-lead", request, mayLead });
+    const send = this.#context.requesterFor(group, (error) => {
       this.#context.emitEvent({ kind: "failed", at: "confirming", group, error });
-      answer(true);
+      respond(true);
     });
-    ask({ kind: "meet-fleet", withinMs: fleetContactTimeoutMs }, () =>
-      ask({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { charter }) =>
-        answer(member?.serial === serial && this.#mayLead(member, charter)),
+    send({ kind: "meet-fleet", withinMs: fleetContactTimeoutMs }, () =>
+      send({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { charter }) =>
+        respond(member?.serial === serial && this.#mayLead(member, charter)),
       ),
     );
   }
@@ -70,9 +70,9 @@ export class OutdatedStateHandler {
     const resume = (here: LocalCohortState): void => {
       if (here.member?.serial === member.serial && here.member.isSteward) this.#reapplySpec(member, charter);
     };
-    const again = (): void => this.#context.after(retryMinMs, () => ask({ kind: "look" }, resume));
-    const ask = this.#context.requesterFor(group, again);
-    ask(
+    const again = (): void => this.#context.after(retryMinMs, () => send({ kind: "look" }, resume));
+    const send = this.#context.requesterFor(group, again);
+    send(
       { kind: "remind", charter, requestId: `remind/${group.slice(-12)}/${version}` },
       (_here, { reply }) => {
         if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(charter);
@@ -88,8 +88,8 @@ export class OutdatedStateHandler {
       if (2 * pauseMs < retryMaxMs)
         this.#context.after(pauseMs, () => this.overruled(overruled, 2 * pauseMs));
     };
-    const ask = this.#context.requesterFor(cohort.group, again);
-    ask({ kind: "ask-steward", of: cohort, ...newEpochAfter(epoch) }, (_here, { reply }) => {
+    const send = this.#context.requesterFor(cohort.group, again);
+    send({ kind: "ask-steward", of: cohort, ...newEpochAfter(epoch) }, (_here, { reply }) => {
       if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(cohort);
       if (reply !== "taken") again();
     });

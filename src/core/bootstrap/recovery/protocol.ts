@@ -141,7 +141,7 @@ export type RecoveryResponse =
   | { readonly kind: "meet-fleet" }
   | { readonly kind: "look-up"; readonly charter: Charter | undefined }
   | { readonly kind: "publish" }
-  | { readonly kind: "poll"; readonly words: readonly VoterResponse[] }
+  | { readonly kind: "poll"; readonly responses: readonly VoterResponse[] }
   | { readonly kind: "hand-over"; readonly reply: StewardReply }
   | { readonly kind: "remind"; readonly reply: StewardReply }
   | { readonly kind: "ask-steward"; readonly reply: StewardReply }
@@ -170,7 +170,7 @@ export interface FleetInput {
   /** This node's members of deployments that are not deleted. Both lists may be empty while nobody is dead. */
   readonly members: readonly (CohortAddress & Configuration & { readonly learners: readonly NodeId[] })[];
   /** The directory records that this node stores, each with its directory nodes, nearest first. */
-  readonly guarded: readonly { readonly charter: Charter; readonly guardians: readonly NodeId[] }[];
+  readonly guarded: readonly { readonly charter: Charter; readonly directoryNodes: readonly NodeId[] }[];
 }
 
 /** All members and promises on this node, collected without network requests. */
@@ -211,7 +211,7 @@ export type RecoveryInput =
   | {
       readonly kind: "answer";
       readonly ticket: number;
-      readonly answer: RecoveryResponse;
+      readonly response: RecoveryResponse;
       readonly here: LocalCohortState;
     }
   /** A request failed, for example because this node's disk is too slow. */
@@ -240,12 +240,12 @@ export type RecoveryEvent =
     };
 
 export type RecoveryEffect =
-  /** Respond with `answer` or `failed` and this ticket. Only the first response counts. */
+  /** Respond with `response` or `failed` and this ticket. Only the first response counts. */
   | {
       readonly kind: "ask";
       readonly ticket: number;
       readonly group: GroupId;
-      readonly question: RecoveryRequest;
+      readonly request: RecoveryRequest;
     }
   | { readonly kind: "survey" }
   /** Update the standing of the group's local member. */

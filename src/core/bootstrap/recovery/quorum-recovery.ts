@@ -26,12 +26,12 @@ import type {
   RecoveryInput,
   RecoveryRefusal,
 } from "./protocol.ts";
-import { isLedBy } from "./voter-responses.ts";
+import { anyHasLeader } from "./voter-responses.ts";
 
 type Target = Pick<Charter, "deployment" | "group">;
 
 interface Attempt extends Target {
-  readonly ask: SendRequest;
+  readonly send: SendRequest;
   /** A9: true if the cohort has no leader although most voters may be alive. */
   readonly isForgotten: boolean;
   readonly end: () => void;
@@ -109,15 +109,15 @@ export class QuorumRecovery {
   }: Extract<RecoveryInput, { readonly kind: "recover" }>): void {
     const refuse = (refusal: RecoveryRefusal): void =>
       this.#context.emit({ kind: "refuse", request, charter, refusal });
-    const ask = this.#context.requesterFor(charter.group, (error) => refuse({ kind: "failed", error }));
+    const send = this.#context.requesterFor(charter.group, (error) => refuse({ kind: "failed", error }));
     const decide = (gathered: Gathered): void => {
       if (gathered === undefined) refuse({ kind: "unanswered" });
       // A8
       else if (gathered.isExclusive && !mayRunTwice) refuse({ kind: "exclusive" });
-      else ask({ kind: "found-anew", left: gathered.left, request }, () => undefined);
+      else send({ kind: "found-anew", left: gathered.left, request }, () => undefined);
     };
-    ask({ kind: "poll", cohort: charter }, (_here, { words }) =>
-      isLedBy(words) ? refuse({ kind: "led" }) : this.#gather(ask, charter, decide),
+    send({ kind: "poll", cohort: charter }, (_here, { responses }) =>
+      anyHasLeader(responses) ? refuse({ kind: "led" }) : this.#gather(send, charter, decide),
     );
   }
 
@@ -130,30 +130,30 @@ export class QuorumRecovery {
   }
 
   #try({ deployment, group }: Target, isForgotten: boolean, end: () => void): void {
-    const ask = this.#context.requesterFor(group, (error) => {
+    const send = this.#context.requesterFor(group, (error) => {
       this.#context.emitEvent({ kind: "failed", at: "founding", group, error });
       end();
     });
     // A5
-    ask({ kind: "check-link" }, (_here, { isLinked }) => {
+    send({ kind: "check-link" }, (_here, { isLinked }) => {
       if (this.#isLinked && !isLinked) this.#context.emitEvent({ kind: "unlinked" });
       this.#isLinked = isLinked;
-      if (isLinked) this.#lookUp({ deployment, group, ask, isForgotten, end });
+      if (isLinked) this.#lookUp({ deployment, group, send, isForgotten, end });
       else end();
     });
   }
 
   #lookUp(attempt: Attempt): void {
-    const { ask, deployment, group, end } = attempt;
-    ask({ kind: "look-up", deployment }, ({ member }, { charter = member?.charter }) => {
+    const { send, deployment, group, end } = attempt;
+    send({ kind: "look-up", deployment }, ({ member }, { charter = member?.charter }) => {
       // Another node has already recovered the deployment, or it was deleted.
       if (charter === undefined || charter.deleted || charter.group !== group) return end();
-      this.#gather(ask, charter, (gathered) => this.#decide(attempt, gathered));
+      this.#gather(send, charter, (gathered) => this.#decide(attempt, gathered));
     });
   }
 
   #decide(attempt: Attempt, gathered: Gathered): void {
-    const { ask, group, isForgotten, end } = attempt;
+    const { send, group, isForgotten, end } = attempt;
     if (gathered === undefined) return end();
     const { left, candidates } = gathered;
     // The voters may have come back in the meantime.
@@ -162,19 +162,19 @@ export class QuorumRecovery {
     if (isForgotten && !left.remains.some(({ node }) => left.lost.includes(node))) return end();
     if (!isForgotten && candidates === undefined) return this.#recover(attempt, gathered);
     // A9, A10: another member may have applied the end of the change, and lead.
-    ask({ kind: "poll", cohort: { group, voters: candidates ?? left.voters } }, (_here, { words }) =>
-      isLedBy(words) ? end() : this.#recover(attempt, gathered),
+    send({ kind: "poll", cohort: { group, voters: candidates ?? left.voters } }, (_here, { responses }) =>
+      anyHasLeader(responses) ? end() : this.#recover(attempt, gathered),
     );
   }
 
-  #recover({ ask, end }: Attempt, { left, isExclusive }: NonNullable<Gathered>): void {
+  #recover({ send, end }: Attempt, { left, isExclusive }: NonNullable<Gathered>): void {
     const { charter } = left;
     // A8
     if (isExclusive) {
       this.#logOnce("exclusive-waits", charter);
       return end();
     }
-    ask({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
+    send({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
       if (refusal !== undefined) this.#context.emitEvent({ kind: "not-founded", charter, reason: refusal });
       end();
     });
@@ -184,9 +184,9 @@ export class QuorumRecovery {
    * Collects the newest surviving log, by term and index of its last entry, and determines which voters are
    * lost.
    */
-  #gather(ask: SendRequest, charter: Charter, next: (gathered: Gathered) => void): void {
+  #gather(send: SendRequest, charter: Charter, next: (gathered: Gathered) => void): void {
     const { deployment, group, declaration } = charter;
-    ask({ kind: "gather", deployment, voters: charter.voters }, (_here, { remains, silent, suspect }) => {
+    send({ kind: "gather", deployment, voters: charter.voters }, (_here, { remains, silent, suspect }) => {
       // A6
       if (silent.length > 0) return next(undefined);
       const logs = new Map(remains.map(({ node, log }) => [node, log?.group === group ? log : undefined]));
@@ -198,7 +198,7 @@ export class QuorumRecovery {
         return { charter, newest, remains, voters, lost };
       };
       if (newest !== undefined)
-        return ask({ kind: "read", charter, newest }, ({ member }, { known, isExclusive }) => {
+        return send({ kind: "read", charter, newest }, ({ member }, { known, isExclusive }) => {
           // A member that left the cohort, or lagged, does not know the later voters.
           const isOutdated = compareCharters(known, charter) < 0;
           const left = leftOf(isOutdated ? charter.voters : known.voters);
@@ -250,7 +250,7 @@ function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly
     const recoveryOrder = [...voters.toSorted(), ...learners.toSorted()].filter((node) => living.has(node));
     cohorts.set(group, { deployment, group, voterSets, recoveryOrder, isMember: true });
   }
-  for (const { charter, guardians: directoryNodes } of guarded) {
+  for (const { charter, directoryNodes } of guarded) {
     const { deployment, group, voters, deleted } = charter;
     if (deleted || cohorts.has(group) || !voters.some((node) => lost.has(node))) continue;
     const recoveryOrder = directoryNodes.filter((node) => !voters.includes(node));

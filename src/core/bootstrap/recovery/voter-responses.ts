@@ -2,7 +2,7 @@
 import type { VoterResponse } from "./protocol.ts";
 
 /** Returns true if the cohort has a leader. Other cohorts must then not adopt its promises. */
-export function isLedBy(responses: readonly VoterResponse[]): boolean {
+export function anyHasLeader(responses: readonly VoterResponse[]): boolean {
   return responses.includes("leads") || responses.includes("leads-without-asker");
 }
 

@@ -48,7 +48,7 @@ export interface SimulatedNode {
   readonly disk: Map<GroupId, Member>;
   readonly joining: Map<GroupId, Joining>;
   readonly members: Map<GroupId, Member>;
-  readonly asked: Map<number, OnResponse>;
+  readonly pending: Map<number, OnResponse>;
 }
 
 const callTimeoutMs = 1_500;
@@ -69,7 +69,7 @@ export class BootstrapSimulation {
       const directory = this.#directoryOf(id);
       this.nodes.push({
         ...{ id, isUp: true, life: 0, directory, records: new Map(), disk: new Map() },
-        ...{ joining: new Map(), members: new Map(), asked: new Map() },
+        ...{ joining: new Map(), members: new Map(), pending: new Map() },
       });
     }
     for (const node of this.nodes) this.#stepDirectory(node, { kind: "start", records: [] });
@@ -94,7 +94,7 @@ export class BootstrapSimulation {
     node.life += 1;
     node.joining.clear();
     node.members.clear();
-    node.asked.clear();
+    node.pending.clear();
     this.time.at(1_000, () => this.#announce());
   }
 
@@ -156,9 +156,9 @@ export class BootstrapSimulation {
         this.#send(node, to, () => this.#stepDirectory(to, message));
       } else if (effect.kind === "persist") node.records.set(effect.record.key, effect.record);
       else if (effect.kind === "put-done" || effect.kind === "reply")
-        this.#answered(node, effect.requestId, charterIn(effect.record), true);
+        this.#replied(node, effect.requestId, charterIn(effect.record), true);
       else if (effect.kind === "claim-done")
-        this.#answered(node, effect.requestId, charterIn(effect.record), effect.isCertain);
+        this.#replied(node, effect.requestId, charterIn(effect.record), effect.isCertain);
     }
     const deadline = node.directory.deadline();
     if (deadline === undefined) return;
@@ -168,16 +168,16 @@ export class BootstrapSimulation {
     });
   }
 
-  #answered(node: SimulatedNode, id: number, charter: Charter | undefined, isCertain: boolean): void {
-    const answer = node.asked.get(id);
-    node.asked.delete(id);
-    answer?.(charter, isCertain);
+  #replied(node: SimulatedNode, id: number, charter: Charter | undefined, isCertain: boolean): void {
+    const respond = node.pending.get(id);
+    node.pending.delete(id);
+    respond?.(charter, isCertain);
   }
 
-  #queryDirectory(node: SimulatedNode, question: DirectoryRequest, answer: OnResponse): void {
+  #queryDirectory(node: SimulatedNode, request: DirectoryRequest, respond: OnResponse): void {
     const requestId = ++this.#requests;
-    node.asked.set(requestId, answer);
-    this.#stepDirectory(node, { ...question, requestId });
+    node.pending.set(requestId, respond);
+    this.#stepDirectory(node, { ...request, requestId });
   }
 
   #bootstrap(node: SimulatedNode, tryAgain: () => void): void {
@@ -220,7 +220,7 @@ export class BootstrapSimulation {
     const feed = (input: BootstrapInput): void => {
       if (node.life !== life) return;
       for (const effect of machine.step(input, this.time.now)) {
-        this.#carryOut(node, effect, feed);
+        this.#execute(node, effect, feed);
         onEffect(effect);
       }
       const deadline = machine.deadline();
@@ -232,7 +232,7 @@ export class BootstrapSimulation {
     return feed;
   }
 
-  #carryOut(node: SimulatedNode, effect: BootstrapEffect, feed: (input: BootstrapInput) => void): void {
+  #execute(node: SimulatedNode, effect: BootstrapEffect, feed: (input: BootstrapInput) => void): void {
     const live = this.nodes.filter(({ isUp }) => isUp).map(({ id }) => id);
     switch (effect.kind) {
       case "search":
@@ -256,7 +256,7 @@ export class BootstrapSimulation {
             }),
         );
       case "found":
-        for (const id of effect.nodes) this.#askVoter(node, this.#node(id), effect.charter, feed);
+        for (const id of effect.nodes) this.#queryVoter(node, this.#node(id), effect.charter, feed);
         return;
       case "publish": {
         const record = recordOf(effect.charter);
@@ -275,7 +275,7 @@ export class BootstrapSimulation {
     }
   }
 
-  #askVoter(
+  #queryVoter(
     node: SimulatedNode,
     voter: SimulatedNode,
     charter: Charter,
@@ -296,7 +296,7 @@ export class BootstrapSimulation {
       const { group } = charter;
       const member = { charter, hasVoted: false, steward: undefined, isTouched: false };
       const reply = (isDurable: boolean): void => this.#send(voter, node, () => end(isDurable));
-      voter.joining.set(group, { machine: new VoterMachine({ isFounding: true }), member, reply });
+      voter.joining.set(group, { machine: new VoterMachine({ isBootstrapping: true }), member, reply });
       this.#later(voter, 0.3 + this.#rng.next() * 5, () => {
         voter.disk.set(group, member);
         this.#join(voter, group, { kind: "durable" });
@@ -367,11 +367,11 @@ export class BootstrapSimulation {
     const groups = new Set(this.nodes.flatMap(({ members }) => [...members.keys()]));
     for (const group of groups) {
       const members = this.#upIn(group);
-      const isLed = members.some(
+      const hasLeader = members.some(
         ({ steward }) => steward !== undefined && this.#node(steward).members.has(group),
       );
       const able = this.nodes.filter(({ members }) => members.has(group));
-      if (isLed || members.length === 0) continue;
+      if (hasLeader || members.length === 0) continue;
       const elected = defined(able[this.#rng.int(able.length)], "a voter");
       for (const member of members) {
         member.hasVoted = true;

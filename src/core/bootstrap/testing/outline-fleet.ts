@@ -118,7 +118,7 @@ export class OutlineFleet {
   memberOf(node: OutlineNode, { serial, log, standing, role }: OutlineMember): Member {
     const state = stateOf(log);
     const isYielding = standing.kind === "yielding";
-    const isLed = this.reachedBy(node).some(
+    const hasLeader = this.reachedBy(node).some(
       ({ members }) => (members.get(log.group)?.role ?? "follower") !== "follower",
     );
     return {
@@ -131,14 +131,14 @@ export class OutlineFleet {
         newest: state,
       },
       ...{ isSteward: role !== "follower", isCurrentSteward: role === "steward" && !isYielding },
-      ...{ isHeadless: !isLed, isUntouched: false, isYielding },
+      ...{ isHeadless: !hasLeader, isUntouched: false, isYielding },
     };
   }
 
   /** Recreates a node's members as a restarted agent would load them from disk. */
   resume(node: OutlineNode): void {
     for (const { log } of node.members.values())
-      this.#make(node, log).standing = firstStanding({ isFounding: false, isWritten: true });
+      this.#make(node, log).standing = firstStanding({ isBootstrapping: false, isWritten: true });
   }
 
   /** Simulates a few hundred milliseconds of elections, replication and directory synchronization. */

@@ -67,7 +67,7 @@ interface Election {
   successor: GroupId | undefined;
 }
 
-type Asked = Extract<RecoveryEffect, { readonly kind: "ask" }>;
+type RequestEffect = Extract<RecoveryEffect, { readonly kind: "ask" }>;
 
 export class RecoverySimulation {
   readonly time = new EventQueue();
@@ -129,7 +129,7 @@ export class RecoverySimulation {
     const living = this.fleet.lookUp(node);
     const replicas = ++this.#numbers;
     if (living !== undefined && !living.deleted)
-      this.#askSteward(node, living, (log) =>
+      this.#querySteward(node, living, (log) =>
         isDeletion ? changed(log, { kind: "delete" }) : declared(log, replicas),
       );
   }
@@ -168,7 +168,7 @@ export class RecoverySimulation {
         votersOutgoing: [],
         learners: [],
       }));
-    const guarded = node.charter === undefined ? [] : [{ charter: node.charter, guardians: alive }];
+    const guarded = node.charter === undefined ? [] : [{ charter: node.charter, directoryNodes: alive }];
     this.#feed(node, { kind: "fleet", alive, dead, members, guarded });
   }
 
@@ -189,7 +189,7 @@ export class RecoverySimulation {
   #feed(node: OutlineNode, input: RecoveryInput): void {
     const life = this.#agentRuns.get(node);
     if (life === undefined) return;
-    for (const effect of life.machine.step(input, this.time.now)) this.#carryOut(node, life, effect);
+    for (const effect of life.machine.step(input, this.time.now)) this.#execute(node, life, effect);
     const deadline = life.machine.deadline();
     if (deadline === undefined || deadline === life.timerAt) return;
     life.timerAt = deadline;
@@ -200,8 +200,8 @@ export class RecoverySimulation {
     });
   }
 
-  #carryOut(node: OutlineNode, life: AgentRun, effect: RecoveryEffect): void {
-    if (effect.kind === "ask") this.#ask(node, life, effect);
+  #execute(node: OutlineNode, life: AgentRun, effect: RecoveryEffect): void {
+    if (effect.kind === "ask") this.#request(node, life, effect);
     else if (effect.kind === "survey") this.#deliver(node, () => this.#survey(node));
     else if (effect.kind === "event") this.seen.add(effect.event.kind);
     else if (effect.kind === "release") this.#release(node, effect.group);
@@ -241,8 +241,8 @@ export class RecoverySimulation {
    * Executes a request. Local requests run immediately, as in the real driver. Requests to other nodes are
    * delayed.
    */
-  #ask(node: OutlineNode, life: AgentRun, { ticket, group, question }: Asked): void {
-    this.seen.add(question.kind);
+  #request(node: OutlineNode, life: AgentRun, { ticket, group, request }: RequestEffect): void {
+    this.seen.add(request.kind);
     const fail = (): void => {
       for (const election of life.elections.values()) election.successor = undefined;
       this.#feed(node, { kind: "failed", ticket, error: "lost" });
@@ -250,28 +250,28 @@ export class RecoverySimulation {
     if (this.#happens(20)) return this.#soon(node, lateMs, fail);
     const brought = { log: node.members.get(group)?.log, isRunning: node.promisee?.group === group };
     const act = (): void => {
-      const answer =
-        question.kind === "hand-over"
-          ? this.#handOver(node, group, question.to, brought)
-          : this.#answer(node, life, group, question);
+      const response =
+        request.kind === "hand-over"
+          ? this.#handOver(node, group, request.to, brought)
+          : this.#response(node, life, group, request);
       if (this.#happens(20)) this.#soon(node, lateMs, fail);
       else
         this.#deliver(node, () =>
-          this.#feed(node, { kind: "answer", ticket, answer, here: this.fleet.here(node, group) }),
+          this.#feed(node, { kind: "answer", ticket, response, here: this.fleet.here(node, group) }),
         );
     };
-    if (["drop", "propose", "found-anew", "check-link"].includes(question.kind)) act();
+    if (["drop", "propose", "found-anew", "check-link"].includes(request.kind)) act();
     else this.#deliver(node, act);
   }
 
-  #answer(
+  #response(
     node: OutlineNode,
     life: AgentRun,
     group: GroupId,
-    question: Exclude<RecoveryRequest, { kind: "hand-over" }>,
+    request: Exclude<RecoveryRequest, { kind: "hand-over" }>,
   ): RecoveryResponse {
     const { fleet } = this;
-    const { kind } = question;
+    const { kind } = request;
     switch (kind) {
       case "look":
       case "meet-fleet":
@@ -280,16 +280,18 @@ export class RecoverySimulation {
       case "look-up":
         return {
           kind,
-          charter: (question.mayBeOwnCopy === true ? node.charter : undefined) ?? fleet.lookUp(node),
+          charter: (request.mayBeOwnCopy === true ? node.charter : undefined) ?? fleet.lookUp(node),
         };
       case "publish":
-        fleet.publish(node, question.charter);
+        fleet.publish(node, request.charter);
         return { kind };
       case "poll": {
-        const { voters, group: polled } = question.cohort;
+        const { voters, group: polled } = request.cohort;
         return {
           kind,
-          words: voters.map((voter) => (this.#happens(10) ? "silent" : fleet.wordOf(node, voter, polled))),
+          responses: voters.map((voter) =>
+            this.#happens(10) ? "silent" : fleet.wordOf(node, voter, polled),
+          ),
         };
       }
       case "remind":
@@ -297,7 +299,7 @@ export class RecoverySimulation {
         // This simulation never rolls back a disk.
         return { kind, reply: "taken" };
       case "propose":
-        return { kind, isTaken: fleet.commit(node, group, (log) => changed(log, question.change)) };
+        return { kind, isTaken: fleet.commit(node, group, (log) => changed(log, request.change)) };
       case "drop":
         this.#drop(node, group);
         return { kind };
@@ -307,18 +309,18 @@ export class RecoverySimulation {
       case "gather":
         return this.#gather(node, life);
       case "read": {
-        const log = this.#logIn(question.newest.state);
+        const log = this.#logIn(request.newest.state);
         return { kind, known: charterOf(log), isExclusive: log.spec.guarantee === "exclusive" };
       }
       case "found-anew":
-        this.#checkFounding(life, question.left, question.request);
-        return { kind, refusal: this.#createRecoveredCohort(node, question.left) };
+        this.#checkRecovery(life, request.left, request.request);
+        return { kind, refusal: this.#createRecoveredCohort(node, request.left) };
       default:
         return unreachable(kind);
     }
   }
 
-  #askSteward(
+  #querySteward(
     node: OutlineNode,
     { group, voters }: CohortAddress,
     change: (log: OutlineLog) => OutlineLog,
@@ -336,7 +338,7 @@ export class RecoverySimulation {
     to: CohortAddress,
     brought: { readonly log: OutlineLog | undefined; readonly isRunning: boolean },
   ): RecoveryResponse {
-    const reply = this.#askSteward(node, to, (log) => {
+    const reply = this.#querySteward(node, to, (log) => {
       if (brought.isRunning && node.promisee?.group === group) node.promisee = promiseeOf(log);
       return brought.log === undefined ? log : afterMerge(log, brought.log);
     });
@@ -344,8 +346,10 @@ export class RecoverySimulation {
   }
 
   #gather(node: OutlineNode, { alive }: AgentRun): RecoveryResponse {
-    const heard = alive.filter((other) => this.fleet.reachedBy(node).includes(other) && !this.#happens(20));
-    const remains = heard.map(({ id, members }): NodeRemains => {
+    const reachable = alive.filter(
+      (other) => this.fleet.reachedBy(node).includes(other) && !this.#happens(20),
+    );
+    const remains = reachable.map(({ id, members }): NodeRemains => {
       const logs = [...members.values()].map(({ log }) => log);
       const log = logs.toSorted((a, b) => compareCharters(charterOf(a), charterOf(b))).at(-1);
       if (log === undefined) return { node: id, log, held: [] };
@@ -353,7 +357,7 @@ export class RecoverySimulation {
       this.#logs.set(state, log);
       return { node: id, log: { ...log, decided: log.index, state }, held: [] };
     });
-    const silent = alive.filter((other) => !heard.includes(other)).map(({ id }) => id);
+    const silent = alive.filter((other) => !reachable.includes(other)).map(({ id }) => id);
     if (silent.length > 0) this.#incomplete.add(remains);
     return { kind: "gather", remains, silent, suspect: [] };
   }
@@ -382,7 +386,7 @@ export class RecoverySimulation {
     return undefined;
   }
 
-  #checkFounding(
+  #checkRecovery(
     life: AgentRun,
     { charter, newest, remains, voters }: SurvivingState,
     request: number | undefined,
@@ -398,10 +402,10 @@ export class RecoverySimulation {
     if (charter.declaration?.spec.guarantee === "exclusive" && (request ?? 0) >= 0) breach("A8");
     if (request !== undefined) return;
     const decided = Math.max(0, ...logs.map(({ index }) => index));
-    const whole = logs.filter(({ node, index }) => voters.includes(node) && index === decided);
-    if (whole.length > voters.length / 2) breach("A1");
+    const upToDate = logs.filter(({ node, index }) => voters.includes(node) && index === decided);
+    if (upToDate.length > voters.length / 2) breach("A1");
     const isForgetful = remains.some(
-      ({ node }) => voters.includes(node) && !whole.some((log) => log.node === node),
+      ({ node }) => voters.includes(node) && !upToDate.some((log) => log.node === node),
     );
     const longDead = voters.filter((node) => now - (life.diedAt.get(node) ?? now) >= recoverAfterMs);
     if (!isForgetful && longDead.length < voters.length / 2) breach("A3");

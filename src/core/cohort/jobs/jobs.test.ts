@@ -85,7 +85,7 @@ function scheduled(settings: Partial<JobSpec> = {}): Log {
   return log;
 }
 
-const anew = { group: "g2", epoch: 2, founder: "a", voters: ["a"], lead: "a", atMs: 150, cause: "" };
+const recovered = { group: "g2", epoch: 2, founder: "a", voters: ["a"], lead: "a", atMs: 150, cause: "" };
 
 test("a job runs once per template, and only the current template's run determines its progress", () => {
   const log = new Log({});
@@ -125,15 +125,15 @@ test("a try that its node stopped counts as failed, even with exit code 0", () =
 
 test("each completion is awarded once and receives its index", () => {
   const log = new Log({ completions: 5, parallel: 2 });
-  const told: unknown[] = [];
+  const reported: unknown[] = [];
   while (log.state.job?.work !== undefined) {
     for (const { slot } of log.state.job.work.tasks) log.award(slot);
-    told.push(
+    reported.push(
       termsOf(log.state, defined(log.serving[0], "a try")).template.containers[0]?.env["MUSTER_COMPLETION"],
     );
     log.report(0);
   }
-  expect([told, log.results]).toEqual([["0", "1", "2", "3", "4"], ["ok"]]);
+  expect([reported, log.results]).toEqual([["0", "1", "2", "3", "4"], ["ok"]]);
 });
 
 test.each([
@@ -181,7 +181,10 @@ test("after recovery from the directory record, a finished job stays finished, a
   const [once, timed] = [new Log({}), scheduled({ tries: 1 })];
   once.attempt(0);
   for (const log of [once, timed]) {
-    log.state = recoveredState(defined(declaredState(charterWithDeclaration(log.state)), "a state"), anew);
+    log.state = recoveredState(
+      defined(declaredState(charterWithDeclaration(log.state)), "a state"),
+      recovered,
+    );
     log.due(100);
   }
   expect([once.results, timed.results]).toEqual([["ok"], ["missed"]]);
@@ -189,7 +192,7 @@ test("after recovery from the directory record, a finished job stays finished, a
 
 test("the runs of both sides of a partition are listed once after the merge", () => {
   const [one, other] = [scheduled(), scheduled()];
-  one.state = recoveredState(one.state, anew);
+  one.state = recoveredState(one.state, recovered);
   for (const log of [one, other]) log.due(100);
   one.attempt(0);
   other.award();
@@ -203,7 +206,7 @@ test.each([0, 86_400_000])(
   "J3: the recovering node's clock (%d) does not decide which times may have run",
   (atMs) => {
     const log = scheduled({ tries: 1 });
-    log.state = recoveredState(log.state, { ...anew, atMs });
+    log.state = recoveredState(log.state, { ...recovered, atMs });
     for (const wasMs of [100, 200]) log.due(wasMs);
     expect(log.results).toEqual(["missed", "working"]);
   },
@@ -211,7 +214,7 @@ test.each([0, 86_400_000])(
 
 test("J3: a yielding side whose clock was ahead does not delay the schedule", () => {
   const [one, other] = [scheduled(), scheduled()];
-  other.state = recoveredState(other.state, anew);
+  other.state = recoveredState(other.state, recovered);
   other.due(100, 86_400_000);
   one.meet(other);
   expect(one.state.job?.plan?.nextMs).toBe(100);
@@ -220,7 +223,7 @@ test("J3: a yielding side whose clock was ahead does not delay the schedule", ()
 test("a due time that ran on three sides is listed three times", () => {
   const [one, ...others] = [scheduled(), scheduled(), scheduled()];
   for (const [at, other] of others.entries())
-    other.state = recoveredState(other.state, { ...anew, group: `side${at}` });
+    other.state = recoveredState(other.state, { ...recovered, group: `side${at}` });
   for (const [at, log] of [one, ...others].entries()) {
     log.due(100);
     for (let awards = 0; awards < 2 * at; awards++) log.award();
@@ -232,7 +235,7 @@ test("a due time that ran on three sides is listed three times", () => {
 
 test("a try that the yielding side awarded is listed, even if neither side saw it start", () => {
   const [one, other] = [scheduled(), scheduled()];
-  other.state = recoveredState(other.state, anew);
+  other.state = recoveredState(other.state, recovered);
   for (const log of [one, other]) log.due(100);
   other.award();
   one.meet(other);
@@ -250,7 +253,7 @@ test.each([
       log.due(100);
       log.attempt();
     }
-    other.state = recoveredState(other.state, anew);
+    other.state = recoveredState(other.state, recovered);
     for (const log of hasTried ? [one, other] : [one]) {
       log.report(1);
       log.attempt();

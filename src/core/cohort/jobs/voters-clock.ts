@@ -26,8 +26,8 @@ export class VotersClock {
   }
 
   /** Records a voter's time. Network delay makes the reading slightly late, never early. */
-  record(ask: number, node: NodeId, wallMs: number, now: Instant): void {
-    if (this.#round?.id === ask) this.#round.offsets.set(node, wallMs - now);
+  record(request: number, node: NodeId, wallMs: number, now: Instant): void {
+    if (this.#round?.id === request) this.#round.offsets.set(node, wallMs - now);
   }
 
   cancel(): void {
@@ -49,9 +49,9 @@ export class VotersClock {
     }
     if (this.#reading !== undefined && now < this.#reading.at + responseTimeoutMs)
       return Math.round(now + this.#reading.offsetMs);
-    const ask = this.#nextId++;
-    this.#round = { id: ask, until: now + responseTimeoutMs, offsets: new Map() };
-    for (const to of voters) emit({ kind: "ask-clock", to, ask });
+    const request = this.#nextId++;
+    this.#round = { id: request, until: now + responseTimeoutMs, offsets: new Map() };
+    for (const to of voters) emit({ kind: "ask-clock", to, request });
     return undefined;
   }
 }

@@ -21,8 +21,12 @@ test("a leader on a nearly full machine logs the reason, then transfers leadersh
     kind: "transfer-leadership",
     voter: "c",
   });
-  const told = harness.machine.state?.history.at(-1);
-  expect(told).toMatchObject({ kind: "handing-over", node: "c", cause: "a is nearly full, and c has room" });
+  const reported = harness.machine.state?.history.at(-1);
+  expect(reported).toMatchObject({
+    kind: "handing-over",
+    node: "c",
+    cause: "a is nearly full, and c has room",
+  });
 });
 
 test("the leader stays if the shortage is brief, or if no voter has enough free capacity", () => {

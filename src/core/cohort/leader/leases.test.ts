@@ -10,7 +10,7 @@ const exclusive = { ...specOf(2), guarantee: "exclusive" } as const;
 /** Requests leases for the node's promises and returns those that the leader grants. */
 function granted(harness: Harness, node: NodeId, promises: readonly PromiseId[]): readonly PromiseId[] {
   harness.effects = [];
-  harness.feed({ kind: "lease-asked", ask: 1, node, promises });
+  harness.feed({ kind: "lease-asked", request: 1, node, promises });
   return harness.takeEffects("leases-granted").flatMap((one) => one.promises);
 }
 
@@ -87,7 +87,7 @@ describe("H27: the slot of an exclusive deployment", () => {
     const change = { kind: "declare", spec, templateHash: "web:2", createOnly: false } as const;
     harness.feed({ kind: "request", requestId: "next", change });
     for (const { to, replaces } of harness.takeEffects("prepare"))
-      harness.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
+      harness.feed({ kind: "prepare-answer", node: to, replaces, response: { kind: "ready" } });
     expect(harness.places()).toEqual(["g/2 0@a releasing"]);
   });
 });

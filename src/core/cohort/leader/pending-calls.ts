@@ -73,7 +73,7 @@ export class PendingCalls {
    * Closes the inquiry and returns the promises that a complete response must list. Returns undefined if this
    * is not the open inquiry.
    */
-  inquiryAnswered(node: NodeId, inquiry: number): ReadonlySet<PromiseId> | undefined {
+  completeInquiry(node: NodeId, inquiry: number): ReadonlySet<PromiseId> | undefined {
     const open = this.#inquiries.get(node);
     if (open?.id !== inquiry) return undefined;
     this.#inquiries.delete(node);

@@ -237,8 +237,8 @@ test("H19: on a lost node, an on-failure replica is rescheduled only if it has n
     [0, "new", "completed", "x"],
     [1, "new", "running", "x"],
   ]);
-  const untilWell = singleContainer({ image: "migrate" }, { restart: "on-failure" });
-  expect(wantedOf({ ...state, templates: new Map([["new", untilWell]]) }, ["x"])).toEqual({
+  const untilHealthy = singleContainer({ image: "migrate" }, { restart: "on-failure" });
+  expect(wantedOf({ ...state, templates: new Map([["new", untilHealthy]]) }, ["x"])).toEqual({
     breaks: [["x", ["p1new"]]],
     released: [],
     missing: [1],

@@ -91,16 +91,16 @@ function nextOutdated(
       .map(([, successor]) => successor),
   );
   const awaited = missing.filter((slot) => successors.has(slot)).length;
-  let underWay = awaited + Math.max(0, missing.length - awaited - tolerated);
+  let inFlight = awaited + Math.max(0, missing.length - awaited - tolerated);
   for (const [slot, promise] of bySlot) {
     // Skip slots that are already being replaced.
     if (!isWantedSlot(state, slot) || state.replacements.has(slot)) continue;
     const isOutdated = isServing(promise) && promise.templateHash !== state.templateHash;
-    if (!isOutdated) underWay += isAvailable(promise) && isWatched(promise) ? 0 : 1;
+    if (!isOutdated) inFlight += isAvailable(promise) && isWatched(promise) ? 0 : 1;
     else if (isAvailable(promise)) available = higher(available, promise);
     else idle = higher(idle, promise);
   }
-  return underWay >= parallel ? undefined : (idle ?? (isTried ? available : undefined));
+  return inFlight >= parallel ? undefined : (idle ?? (isTried ? available : undefined));
 }
 
 /**

@@ -130,18 +130,18 @@ export class Steward {
   }
 
   dependencyChanged(input: Input<"other">, now: Instant): void {
-    this.#dependencies.heard(input, now);
+    this.#dependencies.reported(input, now);
   }
 
-  prepareAnswer({ node, replaces, answer }: Input<"prepare-answer">): void {
-    this.#preparation.answer(node, replaces, answer);
+  handlePrepareResponse({ node, replaces, response }: Input<"prepare-answer">): void {
+    this.#preparation.handleResponse(node, replaces, response);
   }
 
-  callAnswer(input: Input<"call-answer">, now: Instant): void {
-    this.#scheduler.answer(input.callId, input.node, input.answer, now);
+  handleOfferResponse(input: Input<"call-answer">, now: Instant): void {
+    this.#scheduler.handleResponse(input.callId, input.node, input.response, now);
   }
 
-  awardAnswer(step: StewardStep, input: Input<"award-answer">): void {
+  handleAwardResponse(step: StewardStep, input: Input<"award-answer">): void {
     const settling = this.#proposals.settling();
     const promised: PromiseId[] = [];
     const refused: { promise: PromiseId; refusal: Refusal }[] = [];
@@ -163,7 +163,7 @@ export class Steward {
     if (promised.length > 0 || refused.length > 0) step.propose({ kind: "answer", promised, refused });
   }
 
-  releaseAnswer(step: StewardStep, input: Input<"release-answer">): void {
+  handleReleaseResponse(step: StewardStep, input: Input<"release-answer">): void {
     for (const id of input.accepted)
       this.#pendingCalls.releaseAccepted(id, step.now + this.#options.releaseCheckMs);
     this.#proposeReleased(step, input.node, input.unknown);
@@ -175,7 +175,7 @@ export class Steward {
     const isKnown = ({ promise, seq }: InstanceReport): boolean => seq < absentSeq || !step.isLeased(promise);
     this.#reports.receive(step, input.node, input.reports.filter(isKnown));
     if (input.inquiry === undefined) return;
-    const expected = this.#pendingCalls.inquiryAnswered(input.node, input.inquiry);
+    const expected = this.#pendingCalls.completeInquiry(input.node, input.inquiry);
     if (expected === undefined) return;
     this.#reinstatement.reported(step.state, input.node, input.reports);
     const named = new Set(input.reports.map((report) => report.promise));
@@ -208,15 +208,20 @@ export class Steward {
     return this.#leases.isLeased(state, promise, now);
   }
 
-  leaseAsked(step: StewardStep, { ask, node, promises }: Input<"lease-asked">): void {
+  handleLeaseRequest(step: StewardStep, { request, node, promises }: Input<"lease-asked">): void {
     this.#leases.begin(step, this.term);
     const granted = this.#leases.grant(step, { node, promises }, (id) => this.#proposals.isGivenUp(id));
-    step.emit({ kind: "leases-granted", ask, promises: granted });
+    step.emit({ kind: "leases-granted", request, promises: granted });
   }
 
-  lockAsked(step: StewardStep, input: Input<"lock-claimed" | "lock-left">): void {
+  handleLockRequest(step: StewardStep, input: Input<"lock-claimed" | "lock-left">): void {
     if (input.kind === "lock-left") this.#locks.leave(step, input.leaving);
-    else step.emit({ kind: "lock-answered", ask: input.ask, answer: this.#locks.claim(step, input.claim) });
+    else
+      step.emit({
+        kind: "lock-answered",
+        request: input.request,
+        response: this.#locks.claim(step, input.claim),
+      });
   }
 
   get isSearching(): boolean {

@@ -132,8 +132,8 @@ export class VoterController {
       return false;
     }
     if (this.#transfer !== undefined && now < this.#transfer.until) return true;
-    const asked = this.#transfer === undefined ? -1 : successors.indexOf(this.#transfer.to);
-    const voter = successors[asked + 1] ?? first;
+    const transferIndex = this.#transfer === undefined ? -1 : successors.indexOf(this.#transfer.to);
+    const voter = successors[transferIndex + 1] ?? first;
     this.#transfer = { to: voter, until: now + options.transferTimeoutMs };
     emit({ kind: "transfer-leadership", voter });
     return true;

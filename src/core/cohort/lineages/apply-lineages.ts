@@ -102,7 +102,7 @@ function adoptDeclaration(
     { ...spec, templateHash },
   );
   if (draft.status !== "active" || (isSame && settings.length === 0 && !isDeleted)) return;
-  const words = isDeleted
+  const text = isDeleted
     ? "deleted"
     : `declared as ${spec.replicas} ${spec.replicas === 1 ? "replica" : "replicas"} of ${[formatImages(spec.template), ...settings].join(", ")}`;
   // The same version replaces no replica, and a running replica cannot change its guarantee.
@@ -116,7 +116,7 @@ function adoptDeclaration(
     note(draft, {
       kind: "conflict",
       node,
-      cause: `it was ${words} ${where}, and ${why}: what was declared here holds. To have the other: ${commands}`,
+      cause: `it was ${text} ${where}, and ${why}: what was declared here holds. To have the other: ${commands}`,
       helps,
     });
     return;
@@ -125,7 +125,7 @@ function adoptDeclaration(
   if (isDeleted) beginDeletion(draft);
   else changeSpec(draft, spec, templateHash, { keepsVersion: true });
   const kind = isDeleted ? "deleted" : "declared";
-  note(draft, { kind, node, cause: `it was ${words} ${where}` });
+  note(draft, { kind, node, cause: `it was ${text} ${where}` });
 }
 
 /**

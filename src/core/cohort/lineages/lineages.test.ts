@@ -36,7 +36,7 @@ function after(before: CohortState, change: UserChange & Pick<RequestStamp, "kee
 const scaled = (before: CohortState, replicas: number): CohortState =>
   after(before, { kind: "scale", replicas });
 
-function anew(left: CohortState, group = "new"): CohortState {
+function recovered(left: CohortState, group = "new"): CohortState {
   const voters = { founder: "c", voters: ["c", "d"], lead: "c" };
   return recoveredState(left, {
     group,
@@ -82,7 +82,7 @@ const conflicts = ({ history }: CohortState): readonly string[] =>
 
 test("a recovered cohort continues from the surviving state, including promises and responses", () => {
   const left = scaled(state(), 3);
-  const next = anew(left);
+  const next = recovered(left);
   expect(next).toMatchObject({ group: "new", epoch: 2, index: 1, specVersion: 2, spec: { replicas: 3 } });
   expect([...next.promises.keys()]).toEqual(["old/1", "old/2"]);
   expect(next.history.at(-1)).toMatchObject({ kind: "founded", epoch: 2, cause: "a and b were lost" });
@@ -90,7 +90,7 @@ test("a recovered cohort continues from the surviving state, including promises 
     first: { group: "old", epoch: 1, founder: "a" },
     line: [{ group: "old", specVersion: 2 }],
   });
-  expect(anew(next, "newer").relations?.first?.group).toBe("old");
+  expect(recovered(next, "newer").relations?.first?.group).toBe("old");
   expect(decodeState(encodeState(next))).toEqual(next);
 });
 
@@ -107,7 +107,7 @@ test("the common version of two lineages is the version of their latest common a
 
 test("a change made on only one side is adopted exactly once", () => {
   const kept = state();
-  const other = scaled(anew(kept), 5);
+  const other = scaled(recovered(kept), 5);
   const joined = met(kept, other);
   expect(joined.spec.replicas).toBe(5);
   expect(conflicts(joined)).toEqual([]);
@@ -129,7 +129,7 @@ test.each<[string, Partial<DeploymentSpec>, Partial<DeploymentSpec>]>([
   ["job", { replicas: 1, job: yearly }, { job: { ...yearly, schedule: "0 4 * * *" } }],
 ])("a change of only `%s` on the yielding side is adopted or reported", (_field, common, settings) => {
   const kept = withSettings(state(), common);
-  const other = withSettings(anew(kept), settings);
+  const other = withSettings(recovered(kept), settings);
   const joined = met(kept, other);
   expect(joined.spec).toEqual(other.spec);
   expect(conflicts(joined)).toEqual([]);
@@ -146,14 +146,14 @@ test.each<[string, Partial<DeploymentSpec>, Partial<DeploymentSpec>]>([
 });
 
 test("a conflict suggests applying the manifest if scaling would not restore the other settings", () => {
-  const other = withSettings(anew(state()), { replicas: 5, application: "shop" });
+  const other = withSettings(recovered(state()), { replicas: 5, application: "shop" });
   const [conflict] = conflicts(met(scaled(state(), 3), other));
   expect(conflict).toContain("application shop");
   expect(conflict).toContain("with its manifest");
 });
 
 test("a change of only the guarantee is reported and not adopted, because replicas here run without a lease", () => {
-  const other = anew(state());
+  const other = recovered(state());
   const exclusive = { ...other, specVersion: 4, spec: { ...other.spec, guarantee: "exclusive" } } as const;
   const joined = met(state(), exclusive);
   expect(joined.spec.guarantee).toBeUndefined();
@@ -174,7 +174,7 @@ test("a secret rotated on both sides is not a conflict, but an additional change
     templateHash: "word",
     createOnly: false,
   });
-  const other = rotated(anew(kept), 2, 3);
+  const other = rotated(recovered(kept), 2, 3);
   expect(met(kept, other).spec.template.configs).toEqual([copy(3)]);
   for (const holding of [rotated(kept, 3), rotated(kept, 2), rotated(kept, 2, 3, 4)]) {
     const joined = met(holding, other);
@@ -185,21 +185,21 @@ test("a secret rotated on both sides is not a conflict, but an additional change
   const paused = { ...other.spec, update: { onFailure: "pause" } } as const;
   const changed = after(other, { kind: "declare", spec: paused, templateHash: "word", createOnly: false });
   expect(conflicts(met(rotated(kept, 3), changed))).toHaveLength(1);
-  const restarted = after(anew(kept), { kind: "restart" });
+  const restarted = after(recovered(kept), { kind: "restart" });
   expect(conflicts(met(scaled(scaled(kept, 3), 2), restarted))).toHaveLength(1);
 });
 
 test("a returning voter contributes changes that the recovered cohort lacked", () => {
   const known = state();
   const newer = scaled(known, 4);
-  expect(met(anew(known), newer).spec.replicas).toBe(4);
-  expect(met(anew(newer), newer).history.at(-1)?.kind).toBe("founded");
+  expect(met(recovered(known), newer).spec.replicas).toBe(4);
+  expect(met(recovered(newer), newer).history.at(-1)?.kind).toBe("founded");
 });
 
 test("if both sides changed the spec, the winner's stays and the other is kept for rollback", () => {
   const left = state();
   const spec = { ...specOf(3), template: singleContainer({ image: "web:2" }) };
-  const other = after(anew(left), { kind: "declare", spec, templateHash: "web:2", createOnly: false });
+  const other = after(recovered(left), { kind: "declare", spec, templateHash: "web:2", createOnly: false });
   const joined = met(scaled(left, 7), other);
   expect(joined).toMatchObject({ spec: { replicas: 7 }, templateHash: "web:1" });
   const [words = ""] = conflicts(joined);
@@ -211,31 +211,31 @@ test("if both sides changed the spec, the winner's stays and the other is kept f
 
 test("suggested commands are stored as data only with `keepsAdvice`, and the text is the same either way", () => {
   const left = state();
-  const other = scaled(anew(left), 3);
+  const other = scaled(recovered(left), 3);
   const declared = { spec: other.spec, templateHash: other.templateHash, isDeleted: false };
   const from = branchOf(other);
   const outcome = (stamp: Pick<RequestStamp, "keepsAdvice">) => {
     const joined = after(scaled(left, 7), { kind: "met", node: "c", from, declared, held: [], ...stamp });
     const { history, requests } = decodeState(encodeState(after(joined, { kind: "undo", to: 9, ...stamp })));
-    return { line: history.at(-1), answer: [...requests.values()].at(-1) };
+    return { line: history.at(-1), response: [...requests.values()].at(-1) };
   };
   const error = {
     code: "not-found",
     message: "shop/web has no earlier version 9",
     next: "muster rollout history web -n shop lists those that are kept",
   } as const;
-  const { line, answer } = outcome({});
+  const { line, response } = outcome({});
   expect(line).not.toHaveProperty("helps");
-  expect(answer).toEqual({ ok: false, error });
+  expect(response).toEqual({ ok: false, error });
   expect<unknown>(outcome({ keepsAdvice: true })).toEqual({
     line: { ...line, helps: [{ kind: "scale", deployment: "shop/web", replicas: 3 }] },
-    answer: { ok: false, error: { ...error, helps: [{ kind: "list-versions", deployment: "shop/web" }] } },
+    response: { ok: false, error: { ...error, helps: [{ kind: "list-versions", deployment: "shop/web" }] } },
   });
 });
 
 test("a deletion is adopted if the spec has not changed since, and reported as a conflict otherwise", () => {
   const left = state();
-  const other = after(anew(left), { kind: "delete" });
+  const other = after(recovered(left), { kind: "delete" });
   expect(met(left, other).status).toBe("deleting");
   const changed = met(scaled(left, 7), other);
   expect(changed.status).toBe("active");
@@ -250,7 +250,7 @@ test("a running replica is adopted in place if its slot is free", () => {
     { kind: "break", promises: ["old/2"], reason: "c is dead", ...stamp },
     2,
   ).state;
-  const other = anew(left);
+  const other = recovered(left);
   expect(met(lost, other, ["old/1", "old/2"]).promises.get("old/2")).toMatchObject({
     ...{ stage: "promised", node: "c", replica: 1, phase: "running", ready: true },
   });
@@ -293,7 +293,7 @@ function pinned(build: string): CohortState {
 
 test("the other lineage's image pin is adopted together with its spec", () => {
   const other = after(pinned("1"), { kind: "restart", pins: [pinOf("2")] });
-  const next = met(anew(pinned("1")), other);
+  const next = met(recovered(pinned("1")), other);
   expect([...next.pins]).toEqual([
     ["web:1", [pinOf("1")]],
     [other.templateHash, [pinOf("2")]],
@@ -303,7 +303,7 @@ test("the other lineage's image pin is adopted together with its spec", () => {
 });
 
 test("if both lineages pinned one version, the winner's pin stays and replicas with the other pin are outdated", () => {
-  const holding = anew({ ...pinned("1"), promises: new Map() });
+  const holding = recovered({ ...pinned("1"), promises: new Map() });
   const next = met(holding, pinned("2"), ["old/2"]);
   expect(next.pins.get("web:1")).toEqual([pinOf("1")]);
   expect(next.promises.get("old/2")?.templateHash).toBe("web:1+stray");
@@ -321,7 +321,7 @@ test.each<UserChange>([
   };
   const spec = { ...specOf(2), template };
   const kept = after(state(), { kind: "declare", spec, templateHash: "word", createOnly: false });
-  const joined = met(kept, after(after(anew(kept), { kind: "restart" }), { kind: "restart" }));
+  const joined = met(kept, after(after(recovered(kept), { kind: "restart" }), { kind: "restart" }));
   expect(joined.templateHash).toBe(`word+${joined.specVersion + 1}`);
   expect(after(joined, asLogged(change, joined, fleetWith(4))).templateHash).not.toBe(joined.templateHash);
   expect(asLogged(change, joined, fleetWith(3))).toEqual(change);

@@ -34,7 +34,7 @@ export function ancestryAfter(left: CohortState): Required<Ancestry> {
 
 export function recoveredState(left: CohortState, params: RecoveryParams): CohortState {
   const { group, epoch, founder, voters, lead, atMs, cause } = params;
-  const founded = {
+  const createdEvent = {
     ...{ deployment: deploymentName(left.spec), index: bootstrapIndex, epoch, atMs },
     ...({ kind: "founded", actor: founder, cause } as const),
   };
@@ -47,7 +47,7 @@ export function recoveredState(left: CohortState, params: RecoveryParams): Cohor
     job: jobRecovered(left, atMs),
     relations: { ...ancestryAfter(left), met: left.relations?.met ?? [] },
     // Indexes refer to one Raft log, and the new cohort starts a new log.
-    history: [...left.history.map((event) => ({ ...event, index: bootstrapIndex })), founded],
+    history: [...left.history.map((event) => ({ ...event, index: bootstrapIndex })), createdEvent],
     historyCount: left.historyCount + 1,
   };
 }

@@ -36,7 +36,7 @@ export class Autoscaler {
     return this.#nextAt;
   }
 
-  answer(node: NodeId, containers: readonly ContainerPast[]): void {
+  recordResponse(node: NodeId, containers: readonly ContainerPast[]): void {
     if (this.#responses?.has(node) === true) this.#responses.set(node, containers);
   }
 

@@ -46,9 +46,9 @@ export interface Decision {
 
 export function decide(sample: LoadSample, before: Recommendations, now: Instant): Decision {
   const { scale, replicas, percents } = sample;
-  const asked = recommendedBy(sample);
+  const recommended = recommendedBy(sample);
   const isUnbroken = now - (before.at(-1)?.at ?? -Infinity) <= gapMs;
-  const recommendation = withinRange(scale, isUnbroken ? asked : Math.max(asked, replicas));
+  const recommendation = withinRange(scale, isUnbroken ? recommended : Math.max(recommended, replicas));
   const wishes = [
     ...before.filter(({ at }) => now - at < stabilizationWindowMs),
     { at: now, replicas: recommendation },
@@ -59,7 +59,7 @@ export function decide(sample: LoadSample, before: Recommendations, now: Instant
   return {
     replicas: recommendation > replicas ? recommendation : Math.min(replicas, highest),
     loadPercent: mean === undefined ? undefined : Math.round(mean),
-    isOverloaded: asked > scale.max ? true : isRelieved ? false : undefined,
+    isOverloaded: recommended > scale.max ? true : isRelieved ? false : undefined,
     wishes,
   };
 }

@@ -45,12 +45,12 @@ function play(seed: number, slowest: number): number {
     // The client is occasionally partitioned.
     reader.asksAt = time + (rng.int(8) === 0 ? rng.int(25_000) : lockBeatMs);
     send(() => {
-      const answer = steward.desk.claim(view(), { lock: "a", id, by: id });
+      const response = steward.desk.claim(view(), { lock: "a", id, by: id });
       send(() => {
-        if (reader.id !== id || answer.kind !== "held" || until <= Math.max(time, reader.until)) return;
-        if (answer.fence < newest) throw new Error(`seed ${seed}: a fence went back at ${time}`);
-        if (answer.fence > newest) holdings += 1;
-        [reader.until, reader.fence, newest] = [until, answer.fence, answer.fence];
+        if (reader.id !== id || response.kind !== "held" || until <= Math.max(time, reader.until)) return;
+        if (response.fence < newest) throw new Error(`seed ${seed}: a fence went back at ${time}`);
+        if (response.fence > newest) holdings += 1;
+        [reader.until, reader.fence, newest] = [until, response.fence, response.fence];
       });
     });
   };

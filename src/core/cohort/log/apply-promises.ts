@@ -55,7 +55,7 @@ export function applyAward(draft: Draft, change: Change<"award">): void {
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
 }
 
-export function applyAnswer(draft: Draft, change: Change<"answer">): void {
+export function applyResponse(draft: Draft, change: Change<"answer">): void {
   for (const id of change.promised) {
     const promise = draft.promises.get(id);
     if (promise?.stage === "awarded") markPromised(draft, promise);

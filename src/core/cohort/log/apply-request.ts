@@ -43,10 +43,11 @@ import { undoTarget } from "../versions/undo.ts";
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
   const { requestId, keepsAdvice } = change;
   if (draft.requests.has(requestId)) return;
-  const answer = change.isConfined === true ? restrictedResponseTo(draft, change) : responseTo(draft, change);
-  draft.requests.set(requestId, answer);
-  if (keepsAdvice !== true) dropSuggestions(draft, requestId, answer);
-  if (!answer.ok) return;
+  const response =
+    change.isConfined === true ? restrictedResponseTo(draft, change) : responseTo(draft, change);
+  draft.requests.set(requestId, response);
+  if (keepsAdvice !== true) dropSuggestions(draft, requestId, response);
+  if (!response.ok) return;
   if (change.kind === "declare" && change.endsFailure === true) endFailure(draft);
   // Clear the scheduling failures, so that a client that waits for this request does not abort because of an
   // earlier one.
@@ -58,19 +59,19 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
  * Removes the suggested commands for an entry without `keepsAdvice`. Stored logs have such entries, and every
  * release must replay them to the same state.
  */
-function dropSuggestions({ history, requests }: Draft, requestId: string, answer: RequestOutcome): void {
+function dropSuggestions({ history, requests }: Draft, requestId: string, response: RequestOutcome): void {
   for (const [at, { helps: _helps, ...line }] of history.entries()) history[at] = line;
-  if (answer.ok) return;
-  const { helps: _helps, ...problem } = answer.error;
+  if (response.ok) return;
+  const { helps: _helps, ...problem } = response.error;
   requests.set(requestId, refused(problem));
 }
 
 function restrictedResponseTo(draft: Draft, change: UserChange): RequestOutcome {
   const problem = restrictedChangeProblem(draft, change);
   if (problem !== undefined) return refused(problem);
-  const answer = responseTo(draft, change);
+  const response = responseTo(draft, change);
   restrictFallback(draft);
-  return answer;
+  return response;
 }
 
 function responseTo(draft: Draft, change: UserChange): RequestOutcome {
@@ -176,7 +177,10 @@ function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestOutco
   // Skip a version number, because the held update's hash may already contain the next one.
   if (waitingUpdate(draft) !== undefined) draft.specVersion += 1;
   const templateHash = restartedHash(draft.templateHash, draft.specVersion + 1);
-  return applyPinned(draft, update.spec, templateHash, { keepsVersion: true, words: update.words });
+  return applyPinned(draft, update.spec, templateHash, {
+    keepsVersion: true,
+    description: update.description,
+  });
 }
 
 /**
@@ -219,9 +223,9 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
     return ok({ ...receiptOf(draft, true), templateHash: version.templateHash, desired });
   }
   const wasWaiting = isWaiting(draft);
-  const answer = applyPinned(draft, spec, templateHash, change);
+  const response = applyPinned(draft, spec, templateHash, change);
   if (wasWaiting) beginAfter(draft, versions);
-  return before === undefined ? answer : receipt(draft, true);
+  return before === undefined ? response : receipt(draft, true);
 }
 
 /** Starts a held update whose dependencies are met. */
@@ -242,18 +246,18 @@ function applyPinned(
   draft: Draft,
   spec: DeploymentSpec,
   templateHash: string,
-  change: SpecChange & { readonly pins?: readonly Pin[]; readonly words?: string },
+  change: SpecChange & { readonly pins?: readonly Pin[]; readonly description?: string },
 ): RequestOutcome {
   const version = pinnedVersion(draft, { template: spec.template, templateHash }, change.pins);
   const isMoved = templateHash === draft.templateHash && version.templateHash !== templateHash;
-  const answer = applySpec(
+  const response = applySpec(
     draft,
     spec,
     version.templateHash,
-    isMoved ? { ...change, words: "another image for " } : change,
+    isMoved ? { ...change, description: "another image for " } : change,
   );
   addPins(draft, version.templateHash, version.pins);
-  return answer;
+  return response;
 }
 
 function replicasProblem(replicas: number): { readonly ok: false; readonly error: Problem } | undefined {
@@ -303,7 +307,7 @@ function applySpec(
   draft: Draft,
   declared: DeploymentSpec,
   templateHash: string,
-  { words, ...change }: SpecChange & { readonly words?: string } = {},
+  { description, ...change }: SpecChange & { readonly description?: string } = {},
 ): RequestOutcome {
   const spec = keepingNumber(draft.spec, keptSpread(draft.spec, declared));
   const before = draft.spec.replicas;
@@ -311,12 +315,12 @@ function applySpec(
   const isRestart = !isSameTemplate && hashAlone(templateHash) === hashAlone(draft.templateHash);
   const isSameRun = isSameTemplate && spec.replicas === before;
   const beside = changesBeside(draft.spec, spec)
-    .map((words) => `, ${words}`)
+    .map((description) => `, ${description}`)
     .join("");
   if (isSameRun && beside === "") return receipt(draft, false);
   changeSpec(draft, spec, templateHash, change);
   const replicas = spec.replicas === before ? `${before} replicas` : `${before} -> ${spec.replicas} replicas`;
-  const how = words ?? (isRestart ? "restart of " : "");
+  const how = description ?? (isRestart ? "restart of " : "");
   note(
     draft,
     isSameTemplate
@@ -340,13 +344,13 @@ function undo(
   // Skip a version number, because the held update's hash may already contain the next one.
   if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
-  const answer = applySpec(draft, { ...draft.spec, template }, templateHash, {
+  const response = applySpec(draft, { ...draft.spec, template }, templateHash, {
     resumes: true,
-    words: `back to version ${former.value.version}: `,
+    description: `back to version ${former.value.version}: `,
   });
   if (templateHash !== former.value.templateHash)
     addPins(draft, templateHash, draft.pins.get(former.value.templateHash));
-  return answer;
+  return response;
 }
 
 /**

@@ -64,7 +64,7 @@ class Log {
     );
   }
 
-  answer(requestId: string) {
+  response(requestId: string) {
     return defined(this.state.requests.get(requestId), "an answer");
   }
 }
@@ -87,7 +87,7 @@ function report(
 
 describe("requests", () => {
   test("the response to the create request is stored in the initial state", () => {
-    expect(new Log(initialState(3)).answer("founding")).toMatchObject({
+    expect(new Log(initialState(3)).response("founding")).toMatchObject({
       ok: true,
       value: { desired: 3, changed: true, epoch: 1, index: bootstrapIndex },
     });
@@ -97,7 +97,7 @@ describe("requests", () => {
     const log = new Log(initialState(3)).user("r", { kind: "scale", replicas: 5 });
     log.user("other", { kind: "scale", replicas: 2 }).user("r", { kind: "scale", replicas: 5 });
     expect(log.state.spec.replicas).toBe(2);
-    expect(log.answer("r")).toMatchObject({ ok: true, value: { desired: 5, index: 2 } });
+    expect(log.response("r")).toMatchObject({ ok: true, value: { desired: 5, index: 2 } });
   });
 
   test("a change based on an outdated spec is refused", () => {
@@ -110,10 +110,10 @@ describe("requests", () => {
     } as const;
     const log = new Log(initialState(3)).user("other", { kind: "scale", replicas: 2 });
     log.user("late", { ...change, basis });
-    expect(log.answer("late")).toMatchObject({ ok: false, error: { code: "changed" } });
+    expect(log.response("late")).toMatchObject({ ok: false, error: { code: "changed" } });
     expect(log.state).toMatchObject({ templateHash: "web:1", spec: { replicas: 2 } });
     log.user("again", { ...change, basis: { ...basis, replicas: 2 } });
-    expect(log.answer("again")).toMatchObject({ ok: true, value: { changed: true } });
+    expect(log.response("again")).toMatchObject({ ok: true, value: { changed: true } });
   });
 
   test("applying an unchanged spec changes nothing and adds no history", () => {
@@ -123,7 +123,7 @@ describe("requests", () => {
       templateHash: "web:1",
       createOnly: false,
     });
-    expect(log.answer("r")).toMatchObject({ ok: true, value: { changed: false } });
+    expect(log.response("r")).toMatchObject({ ok: true, value: { changed: false } });
     expect(log.lines).toEqual([]);
     expect(log.state.specVersion).toBe(1);
   });
@@ -133,11 +133,11 @@ describe("requests", () => {
     const allow = ["blog/*", "crm/web"];
     const log = new Log(initialState(2)).steward(award([0, "a"], [1, "b"]));
     log.user("1", { ...same, spec: { ...specOf(2), allow } });
-    expect(log.answer("1")).toMatchObject({ ok: true, value: { changed: true } });
+    expect(log.response("1")).toMatchObject({ ok: true, value: { changed: true } });
     expect(log.state).toMatchObject({ templateHash: "web:1", specVersion: 2, spec: { allow } });
     expect(log.state.promises.size).toBe(2);
     const basis = { templateHash: "web:1", replicas: 2 };
-    expect(log.user("2", { ...same, basis }).answer("2")).toMatchObject({ error: { code: "changed" } });
+    expect(log.user("2", { ...same, basis }).response("2")).toMatchObject({ error: { code: "changed" } });
     log.user("3", { ...same, basis: { ...basis, allow } });
     expect(log.state.spec).toEqual(specOf(2));
     expect(log.causes.slice(-2)).toEqual(["2 replicas, allow blog/*, crm/web", "2 replicas, allow none"]);
@@ -151,7 +151,7 @@ describe("requests", () => {
       templateHash: "web:1",
       createOnly: false,
     });
-    expect(log.answer("1")).toMatchObject({ ok: true, value: { changed: true } });
+    expect(log.response("1")).toMatchObject({ ok: true, value: { changed: true } });
     expect(log.state).toMatchObject({ templateHash: "web:1", spec });
     expect(log.causes).toEqual(["2 replicas, application shop"]);
   });
@@ -191,9 +191,9 @@ describe("requests", () => {
         templateHash: "web:1",
         createOnly: false,
       });
-    expect(log.answer("run")).toMatchObject({ ok: false, error: { code: "already-exists" } });
+    expect(log.response("run")).toMatchObject({ ok: false, error: { code: "already-exists" } });
     for (const id of ["many", "half", "alien"])
-      expect(log.answer(id)).toMatchObject({ ok: false, error: { code: "invalid-request" } });
+      expect(log.response(id)).toMatchObject({ ok: false, error: { code: "invalid-request" } });
     expect(log.state.spec).toEqual(specOf(3));
   });
 
@@ -202,13 +202,13 @@ describe("requests", () => {
     log.user("del", { kind: "delete" });
     expect(log.state).toMatchObject({ status: "deleting", charterVersion: 2 });
     log.user("again", { kind: "declare", spec: specOf(3), templateHash: "web:1", createOnly: false });
-    expect(log.answer("again")).toMatchObject({ ok: false, error: { code: "conflict" } });
+    expect(log.response("again")).toMatchObject({ ok: false, error: { code: "conflict" } });
     log.steward(award([0, "c"]), { kind: "release", promises: ["g/1", "g/2"], reason: "deleted" });
     log.steward({ kind: "released", promises: ["g/1"], reason: "gone" });
     expect(log.state.status).toBe("deleting");
     log.steward({ kind: "break", promises: ["g/2"], reason: "node b is dead" });
     expect(log.state.status).toBe("deleted");
-    expect(log.user("late", { kind: "delete" }).answer("late")).toMatchObject({
+    expect(log.user("late", { kind: "delete" }).response("late")).toMatchObject({
       ok: false,
       error: { code: "not-found" },
     });

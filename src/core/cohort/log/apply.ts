@@ -9,7 +9,7 @@ import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import {
-  applyAnswer,
+  applyResponse,
   applyAward,
   applyBreak,
   applyReinstated,
@@ -84,7 +84,7 @@ function applySteward(draft: Draft, change: StewardChange): void {
     case "award":
       return applyAward(draft, change);
     case "answer":
-      return applyAnswer(draft, change);
+      return applyResponse(draft, change);
     case "report":
       return applyReports(draft, change);
     case "break":

@@ -43,7 +43,7 @@ export class Balance {
   #query: { readonly promise: PromiseId; readonly againAt: Instant; readonly isFree: boolean } | undefined;
   #deadline: Instant | undefined;
 
-  answer(promise: PromiseId, hasUnnamedData: boolean): void {
+  recordResponse(promise: PromiseId, hasUnnamedData: boolean): void {
     if (this.#query?.promise !== promise) return;
     if (hasUnnamedData) this.#pinned.add(promise);
     else this.#query = { ...this.#query, isFree: true };

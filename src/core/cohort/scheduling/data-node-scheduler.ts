@@ -46,11 +46,11 @@ export class DataNodeScheduler {
     this.#refused.set(node, { refusal, attempt, dueAt });
   }
 
-  answer(callId: number, node: NodeId, answer: OfferResponse, now: Instant): void {
+  handleResponse(callId: number, node: NodeId, response: OfferResponse, now: Instant): void {
     const before = this.#refused.get(node);
     if (before?.callId !== callId) return;
-    if (answer.kind === "refusal" && refusesAward(answer.refusal, before.refusal))
-      this.awardRefused(node, answer.refusal, now);
+    if (response.kind === "refusal" && refusesAward(response.refusal, before.refusal))
+      this.awardRefused(node, response.refusal, now);
     else this.#refused.set(node, { ...before, dueAt: now });
   }
 
@@ -77,8 +77,8 @@ export class DataNodeScheduler {
       const refused = this.#poll(step, node, () => call(node, slots.length));
       if (refused !== undefined) {
         const replicas = slots.map(({ replica }) => replica);
-        const told = refusedData(step, { node, replicas, refusal: refused.refusal });
-        reasons.push(refused.isDoubted === true ? { ...told, obstacles: undefined } : told);
+        const reason = refusedData(step, { node, replicas, refusal: refused.refusal });
+        reasons.push(refused.isDoubted === true ? { ...reason, obstacles: undefined } : reason);
       }
       if (refused !== undefined && refused.dueAt > step.now) againAt = earlier(againAt, refused.dueAt);
       else if (step.fleet.alive.has(node) && !uncleared.has(node)) awards.push(...slots);
@@ -93,9 +93,9 @@ export class DataNodeScheduler {
   #poll({ now }: StewardStep, node: NodeId, call: () => number): Refused | undefined {
     const refused = this.#refused.get(node);
     if (refused === undefined || refused.dueAt > now || refused.callId !== undefined) return refused;
-    const asked = { ...refused, callId: call(), dueAt: now + this.#options.callTimeoutMaxMs };
-    this.#refused.set(node, asked);
-    return asked;
+    const retry = { ...refused, callId: call(), dueAt: now + this.#options.callTimeoutMaxMs };
+    this.#refused.set(node, retry);
+    return retry;
   }
 }
 

@@ -88,19 +88,19 @@ describe("a slot with data", () => {
   };
   const refuseCalls = (harness: Harness, refusal: Refusal): void => {
     for (const { callId, to } of harness.takeEffects("call"))
-      harness.feed({ kind: "call-answer", callId, node: to, answer: { kind: "refusal", refusal } });
+      harness.feed({ kind: "call-answer", callId, node: to, response: { kind: "refusal", refusal } });
   };
 
   test("logs once why its data node refuses it, and starts when that node makes an offer", () => {
     const harness = refusedBy(taken);
-    const told = harness.machine.state;
+    const reported = harness.machine.state;
     expect(reasons(harness)).toEqual([
       expect.stringMatching(
         /^replica 0 has its data on node-b, which refuses: port 80\/tcp is taken by nginx; /,
       ),
     ]);
     for (let seconds = 0; seconds < 120; seconds++) refuseCalls(harness.pass(1_000), taken);
-    expect(harness.machine.state?.index).toBe(defined(told, "a state").index);
+    expect(harness.machine.state?.index).toBe(defined(reported, "a state").index);
     while (!harness.effects.some(({ kind }) => kind === "call")) harness.pass(1_000);
     harness.offers({ b: 1 }).promiseAll();
     expect(harness.places()).toMatchObject([expect.stringMatching(/^g\/\d+ 0@b promised$/)]);

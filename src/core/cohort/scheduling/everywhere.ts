@@ -20,7 +20,7 @@ function nodesFor(
 ): readonly Candidate[] {
   return [...alive]
     .filter((node) => node.isLeaving !== true && node.isClosed !== true)
-    .filter((node) => node.marks !== undefined && misfit(place, node) === undefined)
+    .filter((node) => node.labelsAndTaints !== undefined && misfit(place, node) === undefined)
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
 }
 

@@ -12,7 +12,7 @@ export class OfferRound {
   readonly templateHash: string;
   readonly #offers = new Map<NodeId, Offer>();
   readonly #refusals = new Map<NodeId, Refusal>();
-  readonly #asked = new Set<NodeId>();
+  readonly #queried = new Set<NodeId>();
   #rest: readonly NodeId[];
   #closesAt: Instant;
 
@@ -29,7 +29,7 @@ export class OfferRound {
     this.id = call.id;
     this.request = call.request;
     this.templateHash = call.templateHash;
-    for (const node of call.first) this.#asked.add(node);
+    for (const node of call.first) this.#queried.add(node);
     this.#rest = call.rest;
     this.#closesAt = closesAt;
   }
@@ -38,8 +38,8 @@ export class OfferRound {
     return this.#closesAt;
   }
 
-  get askedCount(): number {
-    return this.#asked.size;
+  get queriedCount(): number {
+    return this.#queried.size;
   }
 
   get offers(): readonly Offer[] {
@@ -50,12 +50,12 @@ export class OfferRound {
    * Records a response. A repeated response replaces the earlier one, and a node that was not queried is
    * ignored.
    */
-  answer(node: NodeId, answer: OfferResponse): void {
-    if (!this.#asked.has(node)) return;
+  handleResponse(node: NodeId, response: OfferResponse): void {
+    if (!this.#queried.has(node)) return;
     this.#offers.delete(node);
     this.#refusals.delete(node);
-    if (answer.kind === "offer") this.#offers.set(node, answer.offer);
-    else this.#refusals.set(node, answer.refusal);
+    if (response.kind === "offer") this.#offers.set(node, response.offer);
+    else this.#refusals.set(node, response.refusal);
   }
 
   /**
@@ -63,20 +63,20 @@ export class OfferRound {
    * nodes, if any.
    */
   verdict(now: Instant): "wait" | "widen" | "close" {
-    const answered = this.#offers.size + this.#refusals.size;
+    const responseCount = this.#offers.size + this.#refusals.size;
     let slots = 0;
     for (const offer of this.#offers.values()) slots += offer.slots;
     const { count } = this.request;
     const hasEnough = slots >= count;
-    if (hasEnough && answered >= Math.min(count + choiceMin, this.#asked.size)) return "close";
-    if (answered < this.#asked.size && now < this.#closesAt) return "wait";
+    if (hasEnough && responseCount >= Math.min(count + choiceMin, this.#queried.size)) return "close";
+    if (responseCount < this.#queried.size && now < this.#closesAt) return "wait";
     return hasEnough || this.#rest.length === 0 ? "close" : "widen";
   }
 
   /** Returns the additional nodes to query. */
   widen(closesAt: Instant): readonly NodeId[] {
     const more = this.#rest;
-    for (const node of more) this.#asked.add(node);
+    for (const node of more) this.#queried.add(node);
     this.#rest = [];
     this.#closesAt = closesAt;
     return more;
@@ -85,7 +85,7 @@ export class OfferRound {
   /** Returns the refusals, including one for each node that did not respond. */
   refusals(): readonly Refusal[] {
     const unresponsive: Refusal[] = [];
-    for (const node of this.#asked)
+    for (const node of this.#queried)
       if (!this.#offers.has(node) && !this.#refusals.has(node))
         unresponsive.push({
           node,

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
-import type { PreparationAnswer } from "../messages.ts";
+import type { PreparationResponse } from "../messages.ts";
 import type { UserChange } from "../log/commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { running, specOf, type Harness } from "../testing/harness.ts";
@@ -17,9 +17,10 @@ function updated(): Harness {
   return harness.feed({ kind: "request", requestId: "update", change });
 }
 
-function answers(harness: Harness, answer: PreparationAnswer): readonly string[] {
+function responses(harness: Harness, response: PreparationResponse): readonly string[] {
   const asked = harness.takeEffects("prepare");
-  for (const { to, replaces } of asked) harness.feed({ kind: "prepare-answer", node: to, replaces, answer });
+  for (const { to, replaces } of asked)
+    harness.feed({ kind: "prepare-answer", node: to, replaces, response });
   return asked.map(({ to }) => to);
 }
 
@@ -35,10 +36,10 @@ const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 
 test("no replica stops until a node is prepared, and the replacement starts there without a request for offers", () => {
   const harness = updated();
-  expect(answers(harness, { kind: "pulling" })).toEqual(["c"]);
+  expect(responses(harness, { kind: "pulling" })).toEqual(["c"]);
   expect(harness.places()).toEqual(whole);
   harness.pass(options.resendMs);
-  expect(answers(harness, { kind: "ready" })).toEqual(["c"]);
+  expect(responses(harness, { kind: "ready" })).toEqual(["c"]);
   expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c releasing"]);
   harness.report("c", "g/2", 2, "stopped");
   expect(harness.places()).toEqual(["g/1 0@b promised", "g/3 1@c awarded"]);
@@ -47,11 +48,11 @@ test("no replica stops until a node is prepared, and the replacement starts ther
 
 test("an image that cannot be pulled is reported and stops no replica", () => {
   const harness = updated();
-  answers(harness, { kind: "fault", detail: "web:2 does not exist" });
+  responses(harness, { kind: "fault", detail: "web:2 does not exist" });
   expect(harness.places()).toEqual(whole);
   expect(reasons(harness)).toEqual(["the update waits, and what runs goes on; node-c: web:2 does not exist"]);
-  expect(answers(harness.pass(options.resendMs), { kind: "ready" })).toEqual([]);
-  expect(answers(harness.pass(options.backoffMaxMs), { kind: "ready" })).toContain("c");
+  expect(responses(harness.pass(options.resendMs), { kind: "ready" })).toEqual([]);
+  expect(responses(harness.pass(options.backoffMaxMs), { kind: "ready" })).toContain("c");
   expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c releasing"]);
   expect(reasons(harness)).toEqual([]);
 });
@@ -59,19 +60,19 @@ test("an image that cannot be pulled is reported and stops no replica", () => {
 test("a replica that is lost while the new image cannot be pulled restarts in the old version and stays", () => {
   const harness = updated();
   const fault = { kind: "fault", detail: "web:2 does not exist" } as const;
-  answers(harness, fault);
+  responses(harness, fault);
   harness
     .members({ dead: ["b"] })
     .offers({ a: 1, c: 0 })
     .promiseAll();
-  answers(harness, fault);
+  responses(harness, fault);
   const again = harness.machine.state?.promises.get("g/3");
   expect(again).toMatchObject({ replica: 0, stage: "promised", templateHash: "web:1" });
 });
 
 test("another node is asked if the preparing node dies", () => {
   const harness = updated();
-  answers(harness, { kind: "refusal", refusal: full });
+  responses(harness, { kind: "refusal", refusal: full });
   harness.feed({ kind: "timeout" }).pass(options.resendMs);
   const [asked = ""] = harness.takeEffects("prepare").map(({ to }) => to);
   expect(asked).not.toBe("c");
@@ -81,8 +82,8 @@ test("another node is asked if the preparing node dies", () => {
 
 test("if a node lacks capacity, another node is asked and gets the replica", () => {
   const harness = updated();
-  answers(harness, { kind: "refusal", refusal: full });
-  const [next] = answers(harness, { kind: "ready" });
+  responses(harness, { kind: "refusal", refusal: full });
+  const [next] = responses(harness, { kind: "ready" });
   expect(next).not.toBe("c");
   harness.report("c", "g/2", 2, "stopped");
   expect(harness.places()).toContain(`g/3 1@${next} awarded`);
@@ -90,7 +91,7 @@ test("if a node lacks capacity, another node is asked and gets the replica", () 
 
 test("no preparation is due while a release waits to be committed", () => {
   const harness = updated();
-  answers(harness, { kind: "pulling" });
+  responses(harness, { kind: "pulling" });
   harness.holdsLog = true;
   const change: UserChange = { kind: "scale", replicas: 1 };
   harness.feed({ kind: "request", requestId: "scale", change }).commit(1);

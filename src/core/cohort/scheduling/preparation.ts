@@ -18,7 +18,7 @@ import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/templat
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName } from "../fleet.ts";
-import type { PreparationAnswer } from "../messages.ts";
+import type { PreparationResponse } from "../messages.ts";
 import { heldInZones, isFull } from "./misplaced.ts";
 import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
 import { isServing, type PromiseRecord } from "../state.ts";
@@ -31,10 +31,10 @@ interface PrepareRequest {
   readonly node: NodeId;
   readonly refusedBy: ReadonlyMap<NodeId, Refusal>;
   /** Reason why the images cannot be pulled. */
-  readonly fault?: Extract<PreparationAnswer, { readonly kind: "fault" }> | undefined;
+  readonly fault?: Extract<PreparationResponse, { readonly kind: "fault" }> | undefined;
   /** A user request has arrived since the last pull failure or refusal, which may therefore be outdated. */
   readonly isDoubted?: boolean;
-  readonly askAt: Instant;
+  readonly requestAt: Instant;
 }
 
 /** Maximum number of nodes to ask before backing off. */
@@ -42,25 +42,25 @@ const nodesMax = 5;
 
 export class Preparation {
   #request: PrepareRequest | undefined;
-  #answer: PreparationAnswer | undefined;
+  #response: PreparationResponse | undefined;
 
   /** Cancels the preparation, because no replica needs replacing. */
   cancel(): void {
     this.#request = undefined;
   }
 
-  answer(node: NodeId, replaces: PromiseId, answer: PreparationAnswer): void {
+  handleResponse(node: NodeId, replaces: PromiseId, response: PreparationResponse): void {
     const request = this.#request;
-    if (request?.node === node && request.promise === replaces) this.#answer = answer;
+    if (request?.node === node && request.promise === replaces) this.#response = response;
   }
 
   /** Asks the node again immediately, because the user may have fixed the problem. */
   reconsider(now: Instant): void {
-    if (this.#request !== undefined) this.#request = { ...this.#request, isDoubted: true, askAt: now };
+    if (this.#request !== undefined) this.#request = { ...this.#request, isDoubted: true, requestAt: now };
   }
 
   deadline(): Instant | undefined {
-    return this.#request?.askAt;
+    return this.#request?.requestAt;
   }
 
   /**
@@ -75,26 +75,33 @@ export class Preparation {
     const isSame = isThere && before.promise === id && before.templateHash === templateHash;
     let request: PrepareRequest = isSame
       ? before
-      : { promise: id, replica, templateHash, node: first(step, outdated), refusedBy: new Map(), askAt: now };
-    const answer = isSame ? this.#answer : undefined;
-    this.#answer = undefined;
-    if (answer?.kind === "ready") {
+      : {
+          promise: id,
+          replica,
+          templateHash,
+          node: first(step, outdated),
+          refusedBy: new Map(),
+          requestAt: now,
+        };
+    const response = isSame ? this.#response : undefined;
+    this.#response = undefined;
+    if (response?.kind === "ready") {
       this.#request = undefined;
       return request.node;
     }
-    if (answer?.kind === "fault")
-      request = { ...request, fault: answer, isDoubted: false, askAt: now + options.backoffMaxMs };
-    if (answer?.kind === "refusal") {
-      const refusedBy = new Map([...request.refusedBy, [request.node, answer.refusal]]);
-      const next = homeOf(step, refusedBy, answer.refusal) ?? nextOf(step, outdated, refusedBy);
+    if (response?.kind === "fault")
+      request = { ...request, fault: response, isDoubted: false, requestAt: now + options.backoffMaxMs };
+    if (response?.kind === "refusal") {
+      const refusedBy = new Map([...request.refusedBy, [request.node, response.refusal]]);
+      const next = homeOf(step, refusedBy, response.refusal) ?? nextOf(step, outdated, refusedBy);
       request = { ...request, fault: undefined };
       request =
         next === undefined
-          ? { ...request, node, refusedBy, isDoubted: false, askAt: now + options.backoffMaxMs }
-          : { ...request, node: next, refusedBy, askAt: now };
+          ? { ...request, node, refusedBy, isDoubted: false, requestAt: now + options.backoffMaxMs }
+          : { ...request, node: next, refusedBy, requestAt: now };
     }
-    if (request.askAt <= now) {
-      request = { ...request, askAt: now + options.resendMs };
+    if (request.requestAt <= now) {
+      request = { ...request, requestAt: now + options.resendMs };
       const { deployment, spec } = state;
       const volumes = sharedVolumesOf(spec);
       step.emit({

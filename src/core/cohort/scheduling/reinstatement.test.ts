@@ -12,7 +12,7 @@ function back(harness = running()): Harness {
 }
 
 /** Sends node c's response to the open inquiry. */
-function answer(harness: Harness, phase: InstancePhase | "nothing"): Harness {
+function response(harness: Harness, phase: InstancePhase | "nothing"): Harness {
   const asked = harness.effects.findLast((effect) => effect.kind === "inquire");
   const { inquiry } = defined(asked, "an inquiry");
   const report = { promise: "g/2", seq: 5, ready: false, restarts: 1, sinceMs: 7, containers: [] };
@@ -21,7 +21,7 @@ function answer(harness: Harness, phase: InstancePhase | "nothing"): Harness {
 }
 
 test("H6: a replica whose slot is still free is reinstated with the status that its node reports", () => {
-  const harness = answer(back(), "running");
+  const harness = response(back(), "running");
   expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c promised"]);
   expect(harness.machine.state?.promises.get("g/2")).toMatchObject({ ready: false, restarts: 1, sinceMs: 7 });
   expect(harness.pass(5_000).takeEffects("release")).toEqual([]);
@@ -32,14 +32,14 @@ test("a replica with data is reinstated even on a draining node", () => {
   const harness = running({ ...specOf(2), template: singleContainer({ image: "db", mounts }) });
   harness.members({ dead: ["c"] });
   harness.effects = [];
-  answer(harness.members({ alive: ["c"], leaving: ["c"] }), "running");
+  response(harness.members({ alive: ["c"], leaving: ["c"] }), "running");
   expect(harness.places()).toContain("g/2 1@c promised");
   expect(harness.takeEffects("release")).toEqual([]);
 });
 
 test("a replica that is gone or stopping is not reinstated", () => {
-  expect(answer(back(), "nothing").places()).toEqual(["g/1 0@b promised"]);
-  expect(answer(back(), "stopping").takeEffects("release")).toMatchObject([{ promises: ["g/2"] }]);
+  expect(response(back(), "nothing").places()).toEqual(["g/1 0@b promised"]);
+  expect(response(back(), "stopping").takeEffects("release")).toMatchObject([{ promises: ["g/2"] }]);
 });
 
 test("an unresponsive node does not block rescheduling, and its replica is then released", () => {

@@ -69,13 +69,13 @@ export class Scheduler {
     this.#homes = new DataNodeScheduler(options);
   }
 
-  answer(callId: number, node: NodeId, answer: OfferResponse, now: Instant): void {
-    this.#homes.answer(callId, node, answer, now);
-    if (this.#round?.id === callId) this.#round.answer(node, answer);
+  handleResponse(callId: number, node: NodeId, response: OfferResponse, now: Instant): void {
+    this.#homes.handleResponse(callId, node, response, now);
+    if (this.#round?.id === callId) this.#round.handleResponse(node, response);
     const spare = this.#spare;
-    if (spare?.callId !== callId || answer.kind === "refusal") return;
+    if (spare?.callId !== callId || response.kind === "refusal") return;
     if (spare.offers.some((offer) => offer.node === node)) return;
-    this.#spare = { ...spare, offers: [...spare.offers, answer.offer] };
+    this.#spare = { ...spare, offers: [...spare.offers, response.offer] };
   }
 
   /** Clears the backoff of a node that accepted its award. */
@@ -254,7 +254,7 @@ export class Scheduler {
       templateHash: round.templateHash,
       offers: round.offers,
       until: step.now + this.#options.offerFreshMs,
-      reason: `best of ${round.offers.length} offers, ${round.askedCount} nodes asked`,
+      reason: `best of ${round.offers.length} offers, ${round.queriedCount} nodes asked`,
     });
     const left = missing.slice(countOf(taken));
     if (left.length === 0 || this.#displace(step, left, round)) this.#retry = undefined;

@@ -1,7 +1,7 @@
 /** Test harness for a leader's state machine, with a fake fleet, log and nodes. */
 import { assert, defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import type { NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
 import type { OfferResponse, Refusal } from "../../../model/scheduling/offers.ts";
 import type { InstancePhase, InstanceReport } from "../../../model/cohort/promise.ts";
 import type { DeploymentSpec, PortSpec } from "../../../model/deployment/spec.ts";
@@ -125,7 +125,7 @@ export class Harness {
       closed?: NodeId[];
       free?: number;
       promises?: Record<NodeId, number>;
-      marks?: Record<NodeId, NodeMarks>;
+      labelsAndTaints?: Record<NodeId, LabelsAndTaints>;
     } = {},
   ): this {
     for (const id of change.alive ?? []) {
@@ -146,7 +146,9 @@ export class Harness {
           isLeaving: change.leaving?.includes(id) === true,
           isClosed: change.closed?.includes(id) === true,
           ...(change.promises === undefined ? {} : { promises: change.promises[id] ?? 0 }),
-          ...(change.marks?.[id] === undefined ? {} : { marks: change.marks[id] }),
+          ...(change.labelsAndTaints?.[id] === undefined
+            ? {}
+            : { labelsAndTaints: change.labelsAndTaints[id] }),
         })),
       suspect: [...this.#suspect].map(named),
       dead: [...this.#dead].map(named),
@@ -169,8 +171,8 @@ export class Harness {
         hasImages: true,
       };
       const refusal: Refusal = { node: to, reason: "port-taken", detail: "port 80/tcp is taken by nginx" };
-      const answer: OfferResponse = count > 0 ? { kind: "offer", offer } : { kind: "refusal", refusal };
-      this.feed({ kind: "call-answer", callId, node: to, answer });
+      const response: OfferResponse = count > 0 ? { kind: "offer", offer } : { kind: "refusal", refusal };
+      this.feed({ kind: "call-answer", callId, node: to, response });
     }
     return this;
   }

@@ -161,7 +161,7 @@ export class World {
     this.effects += effects.length;
     for (const effect of effects) {
       this.trace.push(`${this.now} ${node.id.slice(0, 1)} ${effect.kind}`);
-      this.#carryOut(node, effect);
+      this.#execute(node, effect);
     }
     const deadline = node.machine.deadline();
     node.timer += 1;
@@ -172,7 +172,7 @@ export class World {
       });
   }
 
-  #carryOut(from: Node, effect: CohortEffect): void {
+  #execute(from: Node, effect: CohortEffect): void {
     switch (effect.kind) {
       case "propose":
         return this.#propose(from, effect.proposal, effect.command);
@@ -207,21 +207,21 @@ export class World {
   }
 
   #deliver(from: Node, to: Node, effect: Extract<CohortEffect, { readonly to: NodeId }>): void {
-    const answer = (input: CohortInput): void => this.send(to, from, () => this.feed(from, input));
+    const respond = (input: CohortInput): void => this.send(to, from, () => this.feed(from, input));
     this.send(from, to, () => {
       switch (effect.kind) {
         case "call": {
           const offer = quote(summaryOf(to), effect.request, true);
-          return answer({ kind: "call-answer", callId: effect.callId, node: to.id, answer: offer });
+          return respond({ kind: "call-answer", callId: effect.callId, node: to.id, response: offer });
         }
         case "ask-unnamed-data":
-          return answer({ kind: "unnamed-data-answer", promise: effect.promise, hasData: false });
+          return respond({ kind: "unnamed-data-answer", promise: effect.promise, hasData: false });
         case "prepare": {
           const { replaces } = effect;
-          return answer({ kind: "prepare-answer", node: to.id, replaces, answer: { kind: "ready" } });
+          return respond({ kind: "prepare-answer", node: to.id, replaces, response: { kind: "ready" } });
         }
         case "award":
-          return answer({
+          return respond({
             kind: "award-answer",
             node: to.id,
             results: effect.promises.map((terms) => this.#admit(to, terms)),
@@ -229,7 +229,7 @@ export class World {
         case "release": {
           const known = effect.promises.filter((id) => to.promiseTable.has(id));
           for (const id of effect.promises) this.#release(to, id);
-          return answer({
+          return respond({
             kind: "release-answer",
             node: to.id,
             accepted: known,
@@ -237,7 +237,7 @@ export class World {
           });
         }
         case "inquire":
-          return answer({
+          return respond({
             kind: "report",
             node: to.id,
             reports: [...to.promiseTable.values()].map((kept) => reportOf(kept, this.now)),

@@ -40,20 +40,20 @@ function runsToEnd({ spec, promises, checksEnds }: Draft): boolean {
 export function takeCopies(
   draft: Draft,
   offered: readonly ConfigCopy[],
-): boolean | { readonly spec: DeploymentSpec; readonly words: string } {
+): boolean | { readonly spec: DeploymentSpec; readonly description: string } {
   const { template } = draft.spec;
   const news = newerCopiesFor(template, offered);
   if (news.length === 0) return false;
   const spec = { ...draft.spec, template: withCopies(template, news) };
-  const words = news.map(formatCopy).join(", ");
+  const description = news.map(formatCopy).join(", ");
   const isReload = news.every(({ name }) => isReloaded(template, name));
   // A version with the running content, such as the undo of a failed change, needs no new replicas.
   const isSame = news.every((copy) => isSameContent(copyOf(template.configs, copy.name), copy));
-  if (!isReload && !isSame && !runsToEnd(draft)) return { spec, words: `${words} for ` };
+  if (!isReload && !isSame && !runsToEnd(draft)) return { spec, description: `${description} for ` };
   draft.spec = spec;
   draft.specVersion += 1;
   const how = isSame ? "has the content that runs" : isReload ? "is reloaded" : "is for the next run";
-  note(draft, { kind: "declared", cause: `${words} ${how}` });
+  note(draft, { kind: "declared", cause: `${description} ${how}` });
   return true;
 }
 

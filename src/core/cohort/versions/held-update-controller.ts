@@ -51,7 +51,7 @@ export class HeldUpdateController {
       // read.
       const isSameNamespace = name.startsWith(`${state.spec.namespace}/`);
       if (verdict.kind === "failed")
-        failure ??= `${name} ${verdict.words}${isSameNamespace && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;
+        failure ??= `${name} ${verdict.description}${isSameNamespace && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;
       else if (verdict.kind !== "waiting") reached.push(name);
       else reasons.push([formatWaiting(name, milestone), verdict.hindrance ?? []].flat().join(": "));
     }
@@ -70,7 +70,7 @@ export class HeldUpdateController {
 
 function verdictOnMissing(wasDeclared: boolean, since: Instant, now: Instant): Verdict {
   if (now >= since + goneMs)
-    return { kind: "failed", words: wasDeclared ? "was deleted" : "was not declared" };
+    return { kind: "failed", description: wasDeclared ? "was deleted" : "was not declared" };
   if (now < since + missingMs) return { kind: "waiting" };
   return {
     kind: "waiting",

@@ -28,7 +28,11 @@ const declare = (harness: Harness, image: string, awaited?: AwaitedVersion): Har
 const hear = (harness: Harness, index: number, version: Partial<ListedVersion>): Harness =>
   harness.feed({
     ...{ kind: "other", deployment: "shop/migrate", standing: "ended" },
-    heard: { epoch: 1, index, version: { templateHash: "m2", standing: "ended", writeIndex: 7, ...version } },
+    reported: {
+      epoch: 1,
+      index,
+      version: { templateHash: "m2", standing: "ended", writeIndex: 7, ...version },
+    },
   });
 const held = (): Harness => declare(running(), "web:2", second);
 

@@ -16,7 +16,7 @@ export interface Observation {
    */
   readonly since: Instant;
   /** The restart count when the replica was last seen healthy or completed. */
-  readonly wellAtRestarts: number | undefined;
+  readonly healthyAtRestarts: number | undefined;
   /** The replica has restarted since then. */
   readonly hasRelapsed: boolean;
 }
@@ -43,12 +43,12 @@ export function isMixed({ promises, templateHash }: CohortState): boolean {
 function observationOf(promise: PromiseRecord, before: Observation | undefined, now: Instant): Observation {
   const { restarts, phase } = promise;
   const standing = standingOf(promise);
-  const hasRelapsed = restarts > (before?.wellAtRestarts ?? restarts);
+  const hasRelapsed = restarts > (before?.healthyAtRestarts ?? restarts);
   const isSame = before?.standing === standing && !(standing === "well" && hasRelapsed);
   return {
     standing,
     since: isSame ? before.since : now,
-    wellAtRestarts: standing === "well" || phase === "completed" ? restarts : before?.wellAtRestarts,
+    healthyAtRestarts: standing === "well" || phase === "completed" ? restarts : before?.healthyAtRestarts,
     hasRelapsed,
   };
 }

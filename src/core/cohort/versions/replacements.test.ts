@@ -12,7 +12,7 @@ const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 /** Responds to all pending `prepare` requests with `ready`. */
 function prepare(harness: Harness): Harness {
   for (const { to, replaces } of harness.takeEffects("prepare"))
-    harness.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
+    harness.feed({ kind: "prepare-answer", node: to, replaces, response: { kind: "ready" } });
   return harness;
 }
 
@@ -162,12 +162,12 @@ test("an update does not make a blocked drain start replacements repeatedly", ()
     .members({ leaving: ["c"] })
     .offers({ a: 0, b: 0 });
   declare(harness, "web:2");
-  const told = (): number => {
+  const reported = (): number => {
     for (let calls = 0; calls < 5; calls += 1) harness.offers({ a: 0, b: 0 });
     return harness.machine.state?.historyCount ?? 0;
   };
-  const before = told();
-  expect(told()).toBe(before);
+  const before = reported();
+  expect(reported()).toBe(before);
   expect(harness.places()).toEqual(whole);
 });
 
@@ -205,11 +205,13 @@ function placed(harness: Harness, place: Place): Harness {
 }
 
 test("new placement rules move only the replicas that violate them, and are sent to the nodes", () => {
-  const harness = placed(running().members({ marks: { b: ssd, c: { labels: {}, taints: [] } } }), {
+  const harness = placed(running().members({ labelsAndTaints: { b: ssd, c: { labels: {}, taints: [] } } }), {
     on: ["disk=ssd"],
   });
-  const told = harness.effects.flatMap((effect) => (effect.kind === "inquire" ? [effect.cohort.place] : []));
-  expect(told).toEqual([{ on: ["disk=ssd"] }, { on: ["disk=ssd"] }]);
+  const reported = harness.effects.flatMap((effect) =>
+    effect.kind === "inquire" ? [effect.cohort.place] : [],
+  );
+  expect(reported).toEqual([{ on: ["disk=ssd"] }, { on: ["disk=ssd"] }]);
   expect(harness.pass(options.unfitGraceMs).places()).toEqual(whole);
   harness.offers({ a: 1, b: 0, c: 0 });
   expect(harness.places()).toEqual([...whole, "g/3 2@a awarded"]);
@@ -220,7 +222,7 @@ test("new placement rules move only the replicas that violate them, and are sent
 
 test("a tainted node loses its replicas, unless the taint is removed first", () => {
   const harness = running()
-    .members({ marks: { c: { labels: {}, taints: ["gpu"] } } })
+    .members({ labelsAndTaints: { c: { labels: {}, taints: ["gpu"] } } })
     .pass(options.unfitGraceMs);
   expect(harness.offers({ a: 1, b: 1, c: 0 }).places()).toEqual([...whole, "g/3 2@a awarded"]);
   expect(harness.members().places()).toEqual([...whole, "g/3 2@a releasing"]);

@@ -29,7 +29,7 @@ function declare(harness: Harness, image: string, more: Partial<DeploymentSpec> 
 
 function prepare(harness: Harness): Harness {
   for (const { to, replaces } of harness.takeEffects("prepare"))
-    harness.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
+    harness.feed({ kind: "prepare-answer", node: to, replaces, response: { kind: "ready" } });
   return harness.promiseAll();
 }
 

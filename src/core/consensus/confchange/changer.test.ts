@@ -20,11 +20,11 @@ const flow = { inflightMessagesMax: 10, inflightBytesMax: 1000 };
 const nobody: Membership = { config: emptyGroupConfig, progress: new Map() };
 
 function change(before: Membership, line: string, lastIndex: number): ChangeResult {
-  const [command, ...words] = line.split(" ");
+  const [command, ...args] = line.split(" ");
   const context = { lastIndex, flow };
-  const { changes } = parseChange(words.filter((word) => word !== "auto"));
+  const { changes } = parseChange(args.filter((word) => word !== "auto"));
   if (command === "simple") return changeSimply(before, changes, context);
-  if (command === "joint") return enterJoint(before, changes, words.includes("auto"), context);
+  if (command === "joint") return enterJoint(before, changes, args.includes("auto"), context);
   if (command === "leave") return leaveJoint(before, context);
   throw new Error(`not a command: ${line}`);
 }

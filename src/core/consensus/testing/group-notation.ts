@@ -23,10 +23,10 @@ const signs: Readonly<Record<MemberChange["kind"], string>> = {
  * Parses a configuration change. `+d` makes d a voter, `~d` makes it a learner, `-d` removes it, and `=d`
  * changes nothing. `implicit` or `explicit` selects the joint transition.
  */
-export function parseChange(words: readonly string[]): ConfChange {
+export function parseChange(args: readonly string[]): ConfChange {
   const changes: MemberChange[] = [];
   let transition: ConfChange["transition"] = "auto";
-  for (const word of words) {
+  for (const word of args) {
     const kind = kindOf(word);
     if (kind !== undefined) changes.push({ kind, member: word.slice(1) });
     else if (word === "implicit" || word === "explicit") transition = word;

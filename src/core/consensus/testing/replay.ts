@@ -294,16 +294,19 @@ function parseConfChange(one: TranscriptCase): ConfChange {
     ["r", "remove"],
     ["u", "update"],
   ]);
-  const words = one.input
+  const args = one.input
     .join(" ")
     .split(" ")
     .filter((word) => word !== "");
-  const changes = words.map((word): MemberChange => {
+  const changes = args.map((word): MemberChange => {
     const kind = defined(kinds.get(word.charAt(0)), `a known step in ${word}`);
     return { kind, member: word.slice(1) };
   });
-  const asked = argValues(one, "transition")[0] ?? "auto";
-  assert(asked === "auto" || asked === "implicit" || asked === "explicit", "a known transition");
+  const transition = argValues(one, "transition")[0] ?? "auto";
+  assert(
+    transition === "auto" || transition === "implicit" || transition === "explicit",
+    "a known transition",
+  );
   const isFirstVersion = argValues(one, "v1")[0] === "true";
-  return { transition: asked, changes, context: isFirstVersion ? firstVersionMark : new Uint8Array(0) };
+  return { transition, changes, context: isFirstVersion ? firstVersionMark : new Uint8Array(0) };
 }

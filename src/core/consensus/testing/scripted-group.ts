@@ -67,9 +67,9 @@ export class ScriptedGroup {
   run(line: string): readonly string[] {
     this.#lines = [];
     const [command = "", ...args] = line.split(" ");
-    const carryOut = this.#commands[command];
-    assert(carryOut !== undefined, `a known command: ${line}`);
-    carryOut(args);
+    const execute = this.#commands[command];
+    assert(execute !== undefined, `a known command: ${line}`);
+    execute(args);
     this.#writeEvents();
     return this.#lines;
   }
@@ -100,8 +100,8 @@ export class ScriptedGroup {
       for (const text of texts)
         this.#writeRefusal(id, this.#nodeOf(id).propose({ kind: "normal", data: bytesOf(text) }));
     },
-    change: ([id, ...words]) =>
-      this.#writeRefusal(id, this.#nodeOf(id).propose({ kind: "conf-change", change: parseChange(words) })),
+    change: ([id, ...args]) =>
+      this.#writeRefusal(id, this.#nodeOf(id).propose({ kind: "conf-change", change: parseChange(args) })),
     read: ([id, context = ""]) => this.#writeRefusal(id, this.#nodeOf(id).readIndex(context)),
     transfer: ([from, to = ""]) => this.#nodeOf(from).transferLeader(to),
     settle: () => this.#settle(true),
@@ -148,9 +148,9 @@ export class ScriptedGroup {
       Number(args.find((arg) => arg.startsWith(`${name}=`))?.slice(name.length + 1) ?? usual);
     this.#window = limit("window", 64);
     this.#batch = limit("batch", 100);
-    const founded = bootstrapState(voters, new Uint8Array(0));
-    const snapshot = defined(founded.snapshot, "a snapshot");
-    const stored = { ...founded, snapshot: { ...snapshot, conf: { ...snapshot.conf, learners } } };
+    const initial = bootstrapState(voters, new Uint8Array(0));
+    const snapshot = defined(initial.snapshot, "a snapshot");
+    const stored = { ...initial, snapshot: { ...snapshot, conf: { ...snapshot.conf, learners } } };
     for (const id of [...voters, ...learners]) this.#start(id, stored, "");
   }
 
@@ -176,11 +176,11 @@ export class ScriptedGroup {
     this.#members.set(id, { id, node: new RawNode(options, stored), stored, state });
   }
 
-  #settle(isToldAll: boolean): void {
+  #settle(logsAll: boolean): void {
     for (let isBusy = true; isBusy;) {
       for (const member of this.#members.values()) this.#work(member);
       isBusy = this.#inTransit.length > 0;
-      this.#deliver(() => true, isToldAll);
+      this.#deliver(() => true, logsAll);
     }
   }
 
@@ -211,19 +211,19 @@ export class ScriptedGroup {
       if (entry.kind === "conf-change") node.applyConfChange(entry.change, entry.index);
       else member.state += textOf(entry.data);
     }
-    const told = ready.committed.filter((entry) => entry.kind === "normal" && entry.data.length > 0);
-    if (told.length > 0) this.#lines.push(`${id} applies ${told.map(formatEntry).join(", ")}`);
+    const applied = ready.committed.filter((entry) => entry.kind === "normal" && entry.data.length > 0);
+    if (applied.length > 0) this.#lines.push(`${id} applies ${applied.map(formatEntry).join(", ")}`);
     node.applied(ready);
     member.stored = { ...member.stored, applied: node.log.applied };
     this.#writeEvents();
   }
 
-  #deliver(isDue: (message: Message) => boolean, isTold: boolean): void {
+  #deliver(isDue: (message: Message) => boolean, isLogged: boolean): void {
     const due = this.#inTransit.filter(isDue);
     this.#inTransit = this.#inTransit.filter((message) => !isDue(message));
     for (const message of due) {
       const isLost = this.#cuts.has(`${message.from}>${message.to}`);
-      if (isTold) this.#lines.push(`${isLost ? "lost: " : ""}${formatMessage(message)}`);
+      if (isLogged) this.#lines.push(`${isLost ? "lost: " : ""}${formatMessage(message)}`);
       if (!isLost) this.#members.get(message.to)?.node.step(message);
       this.#writeEvents();
     }

@@ -23,7 +23,7 @@ interface Member {
   applied: Map<number, string>;
   lastApplied: number;
   /** The time of the last node-level heartbeat from each other node. */
-  heard: Map<MemberId, number>;
+  heartbeatAt: Map<MemberId, number>;
   watched: ReadonlySet<MemberId>;
   /** The whole node, including its driver, is paused until this time. */
   pausedUntil: number;
@@ -90,7 +90,7 @@ export class SimulatedGroup {
         queue: [],
         applied: new Map(),
         lastApplied: 0,
-        heard: new Map(),
+        heartbeatAt: new Map(),
         watched: new Set(),
         pausedUntil: 0,
       };
@@ -155,7 +155,7 @@ export class SimulatedGroup {
     assert(isResting() && this.#sent === before, "a quiesced group sends nothing");
 
     const leader = defined(this.#leader(), "a quiesced leader");
-    const ways = [
+    const actions = [
       () => this.#crash(leader),
       () => {
         this.#crash(leader);
@@ -168,7 +168,7 @@ export class SimulatedGroup {
         this.#cutOff = new Set([leader.id]);
       },
     ];
-    this.#pick(ways)?.();
+    this.#pick(actions)?.();
     if (conf.voters.length < 3) return;
     const others = members.filter((member) => member !== leader);
     const leads = ({ machine }: Member): boolean => machine?.status().role === "leader";
@@ -218,7 +218,7 @@ export class SimulatedGroup {
     member.stored = { ...member.stored, applied: snapshot?.index ?? 0 };
     const options = { ...groupOptions, id: member.id };
     member.machine = new ConsensusMachine(options, member.stored, this.#rng, this.#now);
-    member.heard = new Map();
+    member.heartbeatAt = new Map();
     member.watched = new Set();
   }
 
@@ -228,12 +228,13 @@ export class SimulatedGroup {
     for (const from of this.#awake())
       for (const to of this.#live()) {
         const isCut = this.#cutOff.has(from.id) !== this.#cutOff.has(to.id);
-        if (!isCut && !(this.#isFaulty && this.#rng.int(10) === 0)) to.heard.set(from.id, this.#now);
+        if (!isCut && !(this.#isFaulty && this.#rng.int(10) === 0)) to.heartbeatAt.set(from.id, this.#now);
       }
     for (const member of this.#awake()) {
-      const heard = ids.filter((id) => this.#now - (member.heard.get(id) ?? -watchMs) < watchMs);
-      if (heard.length === member.watched.size && heard.every((id) => member.watched.has(id))) continue;
-      member.watched = new Set(heard);
+      const reachable = ids.filter((id) => this.#now - (member.heartbeatAt.get(id) ?? -watchMs) < watchMs);
+      if (reachable.length === member.watched.size && reachable.every((id) => member.watched.has(id)))
+        continue;
+      member.watched = new Set(reachable);
       this.#step(member, { kind: "watched", members: member.watched });
     }
   }
@@ -360,7 +361,7 @@ export class SimulatedGroup {
     this.#checker.observe(member.machine.status());
     this.#mix(effects.length * 31 + member.machine.status().term);
     member.queue.push(...effects);
-    while (member.queue.length > 0 && member.queue[0]?.kind !== "persist") this.#carryOut(member);
+    while (member.queue.length > 0 && member.queue[0]?.kind !== "persist") this.#execute(member);
   }
 
   /** Completes the disk write at the head of the queue. */
@@ -370,11 +371,11 @@ export class SimulatedGroup {
     member.queue.shift();
     member.stored = storedAfter(member.stored, head);
     this.#checker.observeStored(member.id, head);
-    while (member.queue.length > 0 && member.queue[0]?.kind !== "persist") this.#carryOut(member);
+    while (member.queue.length > 0 && member.queue[0]?.kind !== "persist") this.#execute(member);
     this.#step(member, { kind: "persisted", upTo: head.sequence });
   }
 
-  #carryOut(member: Member): void {
+  #execute(member: Member): void {
     const effect = defined(member.queue.shift(), "an effect");
     switch (effect.kind) {
       case "send":

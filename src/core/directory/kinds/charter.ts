@@ -17,7 +17,7 @@ export const charter: Kind<Charter> = {
   fault: ({ deployment }, key) =>
     deployment === key ? undefined : "the directory record belongs to another deployment",
   isTombstone: ({ deleted }) => deleted,
-  founding: ({ epoch, group }) => ({ epoch, lineage: group }),
+  creation: ({ epoch, group }) => ({ epoch, lineage: group }),
 };
 
 /**

@@ -30,7 +30,7 @@ export interface Kind<Entry> {
    * Identifies the creation that an entry comes from. Only for kinds that are claimed before they are put
    * (D8).
    */
-  readonly founding?: (entry: Entry) => Creation;
+  readonly creation?: (entry: Entry) => Creation;
 }
 
 export interface Creation {

@@ -47,5 +47,5 @@ export const volumeHome: Kind<VolumeHome> = {
   text: ({ volume, node, epoch, reach, isMade, isGivenUp }) =>
     JSON.stringify([volume, node, epoch, reach, isMade, isGivenUp]),
   isTombstone: ({ isGivenUp }) => isGivenUp,
-  founding: ({ epoch, reach, node }) => ({ epoch, lineage: `${epoch}.${reach}.${node}` }),
+  creation: ({ epoch, reach, node }) => ({ epoch, lineage: `${epoch}.${reach}.${node}` }),
 };

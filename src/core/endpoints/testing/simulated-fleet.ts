@@ -84,7 +84,7 @@ export class SimulatedFleet {
 
   feed(node: Node, input: EndpointsInput): void {
     if (!node.isUp) return;
-    this.#carryOut(node, node.machine.step(input, this.now));
+    this.#execute(node, node.machine.step(input, this.now));
     this.#arm(node);
   }
 
@@ -166,7 +166,7 @@ export class SimulatedFleet {
   }
 
   publish(cohort: Cohort): void {
-    const listing = { ...listingOf(cohort), isFounded: cohort.index === 1 };
+    const listing = { ...listingOf(cohort), isNewlyCreated: cohort.index === 1 };
     if (cohort.steward !== undefined) this.feed(cohort.steward, { kind: "leading", listings: [listing] });
   }
 
@@ -261,7 +261,7 @@ export class SimulatedFleet {
     });
   }
 
-  #carryOut(node: Node, effects: readonly EndpointsEffect[]): void {
+  #execute(node: Node, effects: readonly EndpointsEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "send") for (const to of effect.to) this.#send(node, to, effect.message);
       else if (effect.kind === "find") this.#find(node, effect.deployment);
@@ -288,11 +288,11 @@ export class SimulatedFleet {
     this.messages += from === to ? 0 : 1;
     const { life } = to;
     if (from !== to && this.rng.next() < this.lossShare) return;
-    const way = `${from.id} ${id}`;
+    const link = `${from.id} ${id}`;
     const arrival = this.now + (from === to ? 0 : 0.2 + this.rng.next() * 5);
     const isOvertaking = this.reorders && this.rng.int(10) === 0;
-    const at = isOvertaking ? arrival : Math.max(arrival, this.#lastArrival.get(way) ?? 0);
-    this.#lastArrival.set(way, at);
+    const at = isOvertaking ? arrival : Math.max(arrival, this.#lastArrival.get(link) ?? 0);
+    this.#lastArrival.set(link, at);
     this.after(at - this.now, () => {
       if (life !== to.life || (from !== to && (from.isCut || to.isCut))) return;
       this.feed(to, { kind: "message", from: from.id, message });

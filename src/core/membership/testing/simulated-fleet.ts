@@ -160,7 +160,7 @@ export class SimulatedFleet {
       node.inbox.push(input);
       return;
     }
-    for (const effect of node.machine.step(input, this.now)) this.#carryOut(node, effect);
+    for (const effect of node.machine.step(input, this.now)) this.#execute(node, effect);
     this.#arm(node);
   }
 
@@ -255,7 +255,7 @@ export class SimulatedFleet {
     });
   }
 
-  #carryOut(node: SimulatedNode, effect: MembershipEffect): void {
+  #execute(node: SimulatedNode, effect: MembershipEffect): void {
     if (this.#isTraced) this.#mix(`${this.now}|${node.index}|${JSON.stringify(effect)}`);
     switch (effect.kind) {
       case "send": {

@@ -104,16 +104,16 @@ export function probeBegun(instance: Instance, part: Part, run: ProbeRun, now: I
 }
 
 /** Applies a probe result. The caller has checked that it belongs to the current run. */
-export function probed(instance: Instance, part: Part, answer: Probed, now: Instant): void {
-  const run = part.probes.find(({ purpose }) => purpose === answer.purpose);
+export function probed(instance: Instance, part: Part, result: Probed, now: Instant): void {
+  const run = part.probes.find(({ purpose }) => purpose === result.purpose);
   if (run === undefined || !run.isInFlight) return;
   run.isInFlight = false;
   if (part.state.kind !== "running" || part.ending !== undefined) return;
-  run.successes = answer.isWell ? run.successes + 1 : 0;
-  run.failures = answer.isWell ? 0 : run.failures + 1;
+  run.successes = result.isHealthy ? run.successes + 1 : 0;
+  run.failures = result.isHealthy ? 0 : run.failures + 1;
   if (run.purpose === "port") portProbed(instance, part, run, now);
   else if (run.successes >= run.probe.successThreshold) succeeded(instance, part, run.purpose);
-  else if (run.failures >= run.probe.failureThreshold) failed(instance, part, answer, now);
+  else if (run.failures >= run.probe.failureThreshold) failed(instance, part, result, now);
   if (isHealthCheck(run.purpose, run.probe)) run.nextAt = now + periodOf(instance, part, run, now);
 }
 

@@ -207,8 +207,8 @@ export function setExit(
     ...(end.oomKilled ? { oomKilled: true } : {}),
   });
   if (isSidecar(part) || (part.isInit && end.exitCode === 0)) return;
-  const { exitCode: _, ...whole } = instance.entry;
-  instance.entry = end.exitCode === undefined ? whole : { ...whole, exitCode: end.exitCode };
+  const { exitCode: _, ...rest } = instance.entry;
+  instance.entry = end.exitCode === undefined ? rest : { ...rest, exitCode: end.exitCode };
 }
 
 /** Returns true if the promise has no container, endpoint or step left on the node. */

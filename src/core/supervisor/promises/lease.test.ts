@@ -16,7 +16,7 @@ function exclusive(): Harness {
 
 /** Returns a harness with a running instance whose lease starts at time 0. */
 function running(): Harness {
-  const harness = exclusive().settle().feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle();
+  const harness = exclusive().settle().feed({ kind: "leased", promise: "g/1", requestedAt: 0 }).settle();
   expect(harness.requested).toEqual(["ensure-image main", "attach", "create main", "start main"]);
   return harness;
 }
@@ -28,9 +28,9 @@ describe("K12: an exclusive instance", () => {
     harness.at(leaseWordMs);
     expect(harness.report.message).toContain("waits for its lease");
     // A lease counts from the time of the request, so this one has almost expired.
-    harness.at(leaseMs).feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs });
+    harness.at(leaseMs).feed({ kind: "leased", promise: "g/1", requestedAt: leaseEndMs });
     expect(harness.requested).toEqual([]);
-    harness.feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs + 1 }).settle();
+    harness.feed({ kind: "leased", promise: "g/1", requestedAt: leaseEndMs + 1 }).settle();
     expect(harness.requested).toEqual(["create main", "start main"]);
     expect(harness.report.message).toBeUndefined();
   });
@@ -40,7 +40,7 @@ describe("K12: an exclusive instance", () => {
     for (let now = leaseAskMs; now < 10 * leaseMs; now += leaseAskMs) {
       harness.at(now);
       expect(harness.leaseRequests).toEqual([now]);
-      harness.feed({ kind: "leased", promise: "g/1", askedAt: now });
+      harness.feed({ kind: "leased", promise: "g/1", requestedAt: now });
     }
     expect(harness.phases).toEqual(["main running ready"]);
   });
@@ -57,7 +57,7 @@ describe("K12: an exclusive instance", () => {
     expect(harness.report.message).toContain("its lease ended");
     harness.at(3 * leaseMs).settle();
     expect(harness.requested).toEqual([]);
-    harness.feed({ kind: "leased", promise: "g/1", askedAt: 3 * leaseMs }).settle();
+    harness.feed({ kind: "leased", promise: "g/1", requestedAt: 3 * leaseMs }).settle();
     expect(harness.requested).toEqual(["create main", "start main"]);
   });
 
@@ -74,7 +74,7 @@ describe("K12: an exclusive instance", () => {
   test("requests no lease after it has completed", () => {
     const job = singleContainer({ image: "job" }, { restart: "never" });
     const harness = new Harness(job, { guarantee: "exclusive" }).settle();
-    harness.feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle().ended("main", 0);
+    harness.feed({ kind: "leased", promise: "g/1", requestedAt: 0 }).settle().ended("main", 0);
     expect(harness.leaseRequests).toEqual([0]);
     harness.at(leaseAskMs).at(leaseMs);
     expect(harness.leaseRequests).toEqual([]);

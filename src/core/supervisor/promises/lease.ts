@@ -17,14 +17,14 @@ export interface Lease {
    * have been granted.
    */
   readonly endsAt: Instant;
-  readonly askAt: Instant;
+  readonly requestAt: Instant;
   /** The time of the first request since the last grant. */
-  readonly askingSince: Instant | undefined;
+  readonly requestingSince: Instant | undefined;
 }
 
 /** Returns an instance's initial lease state in this agent run, before any request. */
 export function initialLease(now: Instant): Lease {
-  return { until: undefined, endsAt: now + leaseMs, askAt: now, askingSince: undefined };
+  return { until: undefined, endsAt: now + leaseMs, requestAt: now, requestingSince: undefined };
 }
 
 const cause = "its lease ended: no majority of its deployment's voters could be asked whether it may run on";
@@ -42,18 +42,27 @@ export function mayStart(
  * Records a grant, which counts from the time of the request. A late response to an earlier request never
  * shortens the lease.
  */
-export function applyGrant(instance: Instance, askedAt: Instant, options: SupervisorOptions): void {
+export function applyGrant(instance: Instance, requestedAt: Instant, options: SupervisorOptions): void {
   const { lease } = instance;
   if (lease === undefined) return;
-  const until = Math.max(lease.until ?? 0, askedAt + leaseMs);
-  instance.lease = { until, endsAt: until, askAt: askedAt + options.leaseRenewMs, askingSince: undefined };
+  const until = Math.max(lease.until ?? 0, requestedAt + leaseMs);
+  instance.lease = {
+    until,
+    endsAt: until,
+    requestAt: requestedAt + options.leaseRenewMs,
+    requestingSince: undefined,
+  };
 }
 
 /** Returns true if a lease request is due, and schedules a retry in case the leader does not respond. */
 export function takeDueRequest(instance: Instance, now: Instant, options: SupervisorOptions): boolean {
   const { lease } = instance;
-  if (lease === undefined || !isNeeded(instance) || now < lease.askAt) return false;
-  instance.lease = { ...lease, askAt: now + options.leaseRetryMs, askingSince: lease.askingSince ?? now };
+  if (lease === undefined || !isNeeded(instance) || now < lease.requestAt) return false;
+  instance.lease = {
+    ...lease,
+    requestAt: now + options.leaseRetryMs,
+    requestingSince: lease.requestingSince ?? now,
+  };
   return true;
 }
 
@@ -72,7 +81,7 @@ export function leaseDueAt(
   const { lease } = instance;
   if (lease === undefined || !isNeeded(instance)) return undefined;
   const ends = [lease.endsAt - leaseStopMarginMs, lease.endsAt].filter((at) => at > now);
-  return Math.min(lease.askAt, ...ends);
+  return Math.min(lease.requestAt, ...ends);
 }
 
 /**
@@ -101,7 +110,7 @@ export function stopIfLeaseExpiring(
 
 /** Sets a status message once the instance has waited for its lease for `leaseMessageDelayMs`. */
 export function noteWaiting(instance: Instance, now: Instant, options: SupervisorOptions): void {
-  const since = instance.lease?.askingSince;
+  const since = instance.lease?.requestingSince;
   const isLong = since !== undefined && now >= since + options.leaseMessageDelayMs;
   if (isLong && !mayStart(instance, now, options) && instance.entry.desired === "running")
     setMessage(instance, "waits for its lease: no majority of its deployment's voters has answered");

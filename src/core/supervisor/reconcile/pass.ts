@@ -110,7 +110,7 @@ export class ReconcilePass {
         if (ending?.cause === cause)
           effects.event({ name: "ending", promise: terms.id, container: name, cause });
     if (takeDueRequest(instance, now, this.#options))
-      effects.beforePersist({ kind: "ask-lease", terms, cohort, askedAt: now });
+      effects.beforePersist({ kind: "ask-lease", terms, cohort, requestedAt: now });
     noteWaiting(instance, now, this.#options);
     wakeAt(instance, leaseDueAt(instance, now, this.#options));
   }
@@ -171,20 +171,20 @@ export class ReconcilePass {
     }
   }
 
-  #begin(instance: Instance, part: Part | undefined, underWay: StepInFlight, effects: Effects): void {
-    if (part === undefined) networkStepBegun(instance, underWay);
-    else partStepBegun(instance, part, underWay, this.#now);
+  #begin(instance: Instance, part: Part | undefined, inFlight: StepInFlight, effects: Effects): void {
+    if (part === undefined) networkStepBegun(instance, inFlight);
+    else partStepBegun(instance, part, inFlight, this.#now);
     const serial = this.#ports.nextSerial();
     if (part !== undefined) part.touched = serial;
     const { entry, networkNamespace } = instance;
     const effect: SupervisorEffect = {
       kind: "step",
-      step: underWay.step,
+      step: inFlight.step,
       promise: entry.terms.id,
       terms: entry.terms,
       endpointId: instance.endpointId,
       ...(part === undefined ? {} : { container: runOf(instance, part) }),
-      ...(underWay.step === "create" && networkNamespace !== undefined ? { networkNamespace } : {}),
+      ...(inFlight.step === "create" && networkNamespace !== undefined ? { networkNamespace } : {}),
     };
     // A clean entry is already on disk, or will be before this effect is executed.
     if (instance.isDirty) effects.afterPersist(effect);

@@ -20,9 +20,9 @@ import { failureDelayMs } from "../containers/restart-policy.ts";
 
 type StepDone = Extract<SupervisorInput, { readonly kind: "step-done" }>;
 
-export function networkStepBegun(instance: Instance, underWay: StepInFlight): void {
-  instance.inFlight = underWay;
-  if (underWay.step !== "attach") return;
+export function networkStepBegun(instance: Instance, inFlight: StepInFlight): void {
+  instance.inFlight = inFlight;
+  if (inFlight.step !== "attach") return;
   setMessage(instance, undefined);
   instance.endpoint = "unsure";
   // Init containers run again for a new network, because their work may have been lost with the old one.
@@ -41,9 +41,9 @@ export function networkStepBegun(instance: Instance, underWay: StepInFlight): vo
   }
 }
 
-export function partStepBegun(instance: Instance, part: Part, underWay: StepInFlight, now: Instant): void {
-  const { step } = underWay;
-  part.inFlight = underWay;
+export function partStepBegun(instance: Instance, part: Part, inFlight: StepInFlight, now: Instant): void {
+  const { step } = inFlight;
+  part.inFlight = inFlight;
   part.isAborting = false;
   if (step === "pre-stop" || step === "stop" || step === "kill") {
     sent(instance, part, step, now);

@@ -83,10 +83,18 @@ export class Harness {
     return { id, labels, phase, ...process, ...omitUndefined({ exitCode }) };
   }
 
-  probed(container: string, purpose: ProbePurpose, isWell: boolean, attempt = 0): this {
+  probed(container: string, purpose: ProbePurpose, isHealthy: boolean, attempt = 0): this {
     const { id } = this.observed(container, "running", attempt);
-    const detail = isWell ? "fine" : "refused";
-    return this.feed({ kind: "probed", promise: "g/1", container, containerId: id, purpose, isWell, detail });
+    const detail = isHealthy ? "fine" : "refused";
+    return this.feed({
+      kind: "probed",
+      promise: "g/1",
+      container,
+      containerId: id,
+      purpose,
+      isHealthy,
+      detail,
+    });
   }
 
   at(now: number): this {
@@ -123,7 +131,7 @@ export class Harness {
   /** Returns the times of the lease requests since the last read, and discards all other recorded effects. */
   get leaseRequests(): number[] {
     const leaseRequests = this.#effects.flatMap((effect) =>
-      effect.kind === "ask-lease" ? [effect.askedAt] : [],
+      effect.kind === "ask-lease" ? [effect.requestedAt] : [],
     );
     this.#effects = [];
     return leaseRequests;

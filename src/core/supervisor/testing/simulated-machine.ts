@@ -143,9 +143,9 @@ export class SimulatedMachine {
   /** Returns true if the container is healthy. */
   probe({ containerId }: ProbeEffect): boolean {
     assert(this.#started.has(containerId), `K10: ${containerId} is probed although it never ran`);
-    const isWell = !this.#chance(this.faults.sickens);
-    if (!isWell) this.#stoppable.add(containerId);
-    return isWell;
+    const isHealthy = !this.#chance(this.faults.sickens);
+    if (!isHealthy) this.#stoppable.add(containerId);
+    return isHealthy;
   }
 
   /** Allows the supervisor to stop the promise's running containers, or only the named one. */

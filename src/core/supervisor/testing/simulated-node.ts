@@ -277,7 +277,7 @@ export class SimulatedNode {
 
   #probe(agent: Agent, effect: ProbeEffect): void {
     const { promise, container, containerId, purpose } = effect;
-    const isWell = this.machine.probe(effect);
+    const isHealthy = this.machine.probe(effect);
     this.#after(this.#rng.int(this.#isFaulty && this.#chance(0.1) ? effect.timeoutMs : 30), () =>
       this.#feed(agent, {
         kind: "probed",
@@ -285,8 +285,8 @@ export class SimulatedNode {
         container,
         containerId,
         purpose,
-        isWell,
-        detail: isWell ? "answered" : "refused",
+        isHealthy,
+        detail: isHealthy ? "answered" : "refused",
       }),
     );
   }

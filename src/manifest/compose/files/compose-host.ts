@@ -16,7 +16,7 @@ export interface ComposeHost {
   /** Reads a file. All methods take absolute paths. */
   read(path: string): Outcome<Uint8Array, Unread>;
   /** Returns the file's type and mode, or undefined if it does not exist. */
-  look(path: string): FileStat | undefined;
+  stat(path: string): FileStat | undefined;
   /**
    * Lists a directory's files recursively, as relative paths. Returns undefined if there are too many, or if
    * one is not a regular file.

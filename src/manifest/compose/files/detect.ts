@@ -12,13 +12,13 @@ const partKeys = [...ownKeys, "networks", "volumes", "configs", "secrets"];
 /** Returns whether the text is a Compose file. Set `isPart` if it accompanies another Compose file. */
 export function isComposeText(text: string | Uint8Array, isPart = false): boolean {
   const keys = isPart ? partKeys : ownKeys;
-  const { text: words } = readText(text);
+  const { text: content } = readText(text);
   // Most files can be ruled out without parsing.
-  if (!keys.some((key) => words.includes(key))) return false;
+  if (!keys.some((key) => content.includes(key))) return false;
   const { parsed } = parseDocuments(text, undefined);
   // On syntax errors, guess from the raw text. The matching reader reports the errors later.
   if (parsed.length === 0 || parsed.some(({ errors }) => errors.length > 0)) {
-    const top = new Set([...words.matchAll(/^([\w-]+)[^\S\n]*:/gm)].map(([, key = ""]) => key));
+    const top = new Set([...content.matchAll(/^([\w-]+)[^\S\n]*:/gm)].map(([, key = ""]) => key));
     return hasKeys(top, keys);
   }
   return parsed.some(({ contents }) => {

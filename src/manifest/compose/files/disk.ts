@@ -49,7 +49,7 @@ export function surroundingsOf(env: ComposeHost["env"], folder = ".", within?: s
         return refused({ isMissing: false, message: `cannot be read${code === "" ? "" : `: ${code}`}` });
       }
     },
-    look(path) {
+    stat(path) {
       if (isHidden(path)) return undefined;
       try {
         const stat = statSync(path);

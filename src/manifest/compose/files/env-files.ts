@@ -18,12 +18,12 @@ export interface EnvFile {
 }
 
 /** Returns a hint for a missing env file. Projects often ship an example file to copy. */
-function missingFileHint(path: string, { look: stat }: ComposeHost): string {
+function missingFileHint(path: string, { stat }: ComposeHost): string {
   const folder = dirname(path);
   const name = basename(path);
   const plain = name.replace(/^\./, "");
-  const words = ["example", "sample", "template", "dist", "default"];
-  const examples = words.flatMap((word) => [`${name}.${word}`, `${plain}.${word}`, `${word}.${plain}`]);
+  const suffixes = ["example", "sample", "template", "dist", "default"];
+  const examples = suffixes.flatMap((word) => [`${name}.${word}`, `${plain}.${word}`, `${word}.${plain}`]);
   const example = examples.find((other) => stat(join(folder, other))?.isFile === true);
   return example === undefined
     ? ": create it, with one NAME=value per line; it may be empty"

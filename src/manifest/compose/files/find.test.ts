@@ -16,7 +16,7 @@ function found(
         ? refused({ isMissing: true, message: "is not there" })
         : ok(new TextEncoder().encode(text));
     },
-    look: (path) => (files[path] === undefined ? undefined : { isFile: true, mode: 0o644 }),
+    stat: (path) => (files[path] === undefined ? undefined : { isFile: true, mode: 0o644 }),
     filesBelow: () => undefined,
   });
 }

@@ -29,7 +29,7 @@ export function findFiles(surroundings: ComposeHost, { searchesParents = true } 
     const firstOf = (some: readonly string[]): readonly string[] =>
       some
         .map((name) => join(at, name))
-        .filter((path) => surroundings.look(path)?.isFile === true)
+        .filter((path) => surroundings.stat(path)?.isFile === true)
         .slice(0, 1);
     const found = firstOf(composeNames);
     if (found.length > 0) return [...found, ...firstOf(overrideNames)].map((path) => relative(folder, path));

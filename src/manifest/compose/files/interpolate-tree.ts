@@ -34,13 +34,13 @@ export function interpolateTree(tree: Tree, report: Report): Tree {
       );
     if (filled.value.text === text.value) return text;
     const { values, unset } = filled.value;
-    const whole: TextTree = {
+    const interpolated: TextTree = {
       ...text,
       value: filled.value.text,
       filled: { written: text.value, values, unset },
     };
-    report.hideValues(whole);
-    return whole;
+    report.hideValues(interpolated);
+    return interpolated;
   };
   const fill = (one: Tree): Tree => {
     if (one.kind === "text") return isInlineContent(one.at.path) ? one : fillText(one);

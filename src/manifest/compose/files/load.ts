@@ -57,7 +57,7 @@ export class Loader {
 
   /** Merges the documents. Later ones override earlier ones. */
   load(documents: readonly Tree[], chain: Chain = { including: [] }): MapTree | undefined {
-    let whole: MapTree | undefined;
+    let merged: MapTree | undefined;
     for (const document of documents) {
       const filled = interpolateTree(document, this.#report);
       if (filled.kind !== "map") {
@@ -65,9 +65,9 @@ export class Loader {
         continue;
       }
       const own = this.#withIncluded(this.#withBases(filled), chain);
-      whole = whole === undefined ? own : mergedMaps(whole, own, [], this.#report);
+      merged = merged === undefined ? own : mergedMaps(merged, own, [], this.#report);
     }
-    return whole;
+    return merged;
   }
 
   /** Reads a referenced file. `home` gives its base directory and its variables. */
@@ -104,14 +104,14 @@ export class Loader {
       this.#report.refuse(include.at, `include must be a list of files, found ${formatKind(include)}`);
       return file;
     }
-    let whole = withMember(file, "include", undefined);
+    let merged = withMember(file, "include", undefined);
     for (const item of include.items) {
       const included = this.#included(item, chain);
       if (included === undefined) continue;
       const sections = [...included.entries].filter(([name]) => includedSections.has(name));
-      whole = mergedMaps(mapOf(included.at, sections), whole, [], this.#report);
+      merged = mergedMaps(mapOf(included.at, sections), merged, [], this.#report);
     }
-    return whole;
+    return merged;
   }
 
   #included(item: Tree, chain: Chain): MapTree | undefined {
@@ -156,7 +156,7 @@ class Bases {
   readonly #report: Report;
   readonly #files = new Map<string, MapTree>();
   /** Cache of resolved services, keyed by the `services` map of their file. */
-  readonly #whole = new WeakMap<MapTree, Map<string, Tree>>();
+  readonly #merged = new WeakMap<MapTree, Map<string, Tree>>();
 
   constructor(loader: Loader, report: Report) {
     this.#loader = loader;
@@ -165,11 +165,11 @@ class Bases {
 
   /** Returns the service with `extends` resolved. `chainSoFar` is the chain so far, used to detect cycles. */
   extended(name: string, service: Tree, services: MapTree, chainSoFar: readonly string[]): Tree {
-    const done = this.#whole.get(services) ?? new Map<string, Tree>();
-    this.#whole.set(services, done);
-    const whole = done.get(name) ?? this.#joined(name, service, services, chainSoFar);
-    done.set(name, whole);
-    return whole;
+    const done = this.#merged.get(services) ?? new Map<string, Tree>();
+    this.#merged.set(services, done);
+    const merged = done.get(name) ?? this.#joined(name, service, services, chainSoFar);
+    done.set(name, merged);
+    return merged;
   }
 
   #joined(name: string, service: Tree, services: MapTree, chainSoFar: readonly string[]): Tree {
@@ -202,8 +202,8 @@ class Bases {
         );
       return own;
     }
-    const whole = this.extended(target.value, base, others ?? services, [...chainSoFar, here]);
-    return whole.kind === "nothing" ? own : merged(whole, own, ["services", name], this.#report);
+    const combined = this.extended(target.value, base, others ?? services, [...chainSoFar, here]);
+    return combined.kind === "nothing" ? own : merged(combined, own, ["services", name], this.#report);
   }
 
   #servicesOf(file: TextTree): MapTree | undefined {

@@ -55,9 +55,9 @@ export function readProject(
   const withName: Lookup = (variable) => (variable === "COMPOSE_PROJECT_NAME" ? name : lookup(variable));
   const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup: withName }, budget, report));
   name = projectName(documents, folder, lookup, report);
-  const whole = new Loader(surroundings, budget, report).load(documents);
-  if (whole === undefined) return undefined;
-  const tree = withoutResets(whole);
+  const merged = new Loader(surroundings, budget, report).load(documents);
+  if (merged === undefined) return undefined;
+  const tree = withoutResets(merged);
   if (tree.kind !== "map") return undefined;
   checkKeys(tree, report);
   noteIgnoredExtensions(tree, report);

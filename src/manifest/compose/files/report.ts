@@ -92,8 +92,8 @@ export class Report {
  */
 const partLengthMin = 4;
 
-function isPartOf(part: Origin, whole: Origin): boolean {
-  return part.source === whole.source && whole.path.every((key, index) => part.path[index] === key);
+function isPartOf(part: Origin, parent: Origin): boolean {
+  return part.source === parent.source && parent.path.every((key, index) => part.path[index] === key);
 }
 
 function keyOf({ source, offset }: Origin): string {

@@ -32,9 +32,9 @@ export function checkAddresses({ tree, services }: Pick<Project, "tree" | "servi
   if (first === undefined) return;
   for (const { value } of services.values())
     for (const text of textsOf(value)) {
-      const asked = placesIn(text.value).find(({ address }) => fixed.check(address, familyOf(address)));
-      if (asked !== undefined)
-        report.refuse(text.at, `${asked.written} ${asked.isRange ? rangeMessage : addressMessage}`);
+      const referenced = placesIn(text.value).find(({ address }) => fixed.check(address, familyOf(address)));
+      if (referenced !== undefined)
+        report.refuse(text.at, `${referenced.written} ${referenced.isRange ? rangeMessage : addressMessage}`);
     }
   report.note(
     first.at,

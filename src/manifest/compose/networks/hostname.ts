@@ -58,9 +58,9 @@ function plainName(hostname: TextTree, report: Report): string {
 function refuseSelfCheck(name: string, test: Tree | undefined, report: Report): void {
   const texts = test?.kind === "list" ? test.items : [test];
   const host = RegExp.escape(name);
-  const asked = new RegExp(`(?:^|[@\\s"']|/dev/(?:tcp|udp)/)${host}(?::\\d|/| \\d)|//${host}(?![\\w.-])`);
+  const reference = new RegExp(`(?:^|[@\\s"']|/dev/(?:tcp|udp)/)${host}(?::\\d|/| \\d)|//${host}(?![\\w.-])`);
   for (const text of texts)
-    if (text?.kind === "text" && asked.test(text.value))
+    if (text?.kind === "text" && reference.test(text.value))
       report.refuse(
         text.at,
         `the health check cannot connect to ${name}, which is reachable only once the service is healthy: use localhost`,

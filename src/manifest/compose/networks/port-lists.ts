@@ -23,9 +23,9 @@ export function portsOf(tree: Tree | undefined, report: Report): readonly DraftV
   // Deduplicates entries with the same address, ports and protocol.
   const ports = new Map<string, DraftValue>();
   for (const item of expectList(tree, "ports", report)) {
-    const words = item.kind === "map" ? longPort(item, report) : shortPort(item, report);
-    if (words === undefined) continue;
-    for (const value of writtenPorts(words, item, report))
+    const parts = item.kind === "map" ? longPort(item, report) : shortPort(item, report);
+    if (parts === undefined) continue;
+    for (const value of writtenPorts(parts, item, report))
       ports.set(JSON.stringify(value), { value, from: item });
   }
   return [...ports.values()];
@@ -68,12 +68,12 @@ function longPort(item: Tree, report: Report): PortParts | undefined {
 
 /** Expands a port range into one entry per port. */
 function writtenPorts(
-  words: PortParts,
+  parts: PortParts,
   item: Tree,
   report: Report,
 ): readonly { readonly [key: string]: Written }[] {
-  const targets = rangeOf(words.target);
-  const range = /^0*$/.test(words.published) ? undefined : rangeOf(words.published);
+  const targets = rangeOf(parts.target);
+  const range = /^0*$/.test(parts.published) ? undefined : rangeOf(parts.published);
   // Docker would pick the first free port of the range.
   const [first = ""] = range ?? [];
   const published = targets.length === 1 && range !== undefined ? [first] : range;
@@ -92,10 +92,10 @@ function writtenPorts(
   return targets.map((container, index) => ({
     container,
     published: published?.[index] ?? "auto",
-    ...placeOfHost(words.host.replace(/^\[(.*)\]$/, "$1")),
+    ...placeOfHost(parts.host.replace(/^\[(.*)\]$/, "$1")),
     // An `auto` port is always direct.
-    ...(words.isDirect === true && published !== undefined ? { direct: "true" } : {}),
-    protocol: words.protocol.toLowerCase(),
+    ...(parts.isDirect === true && published !== undefined ? { direct: "true" } : {}),
+    protocol: parts.protocol.toLowerCase(),
   }));
 }
 

@@ -8,8 +8,8 @@ import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
 export function setProgram(service: MapTree, draft: Draft, report: Report): void {
   for (const key of ["entrypoint", "command"]) {
     const tree = memberOf(service, key);
-    const words = argumentsIn(tree, key, report);
-    if (tree !== undefined && words !== undefined) draft.set(key, words, tree);
+    const args = argumentsIn(tree, key, report);
+    if (tree !== undefined && args !== undefined) draft.set(key, args, tree);
   }
   setStopHook(memberOf(service, "pre_stop"), draft, report);
 }
@@ -18,11 +18,11 @@ export function setProgram(service: MapTree, draft: Draft, report: Report): void
 function argumentsIn(tree: Tree | undefined, key: string, report: Report): readonly string[] | undefined {
   if (tree === undefined || tree.kind === "nothing") return undefined;
   if (tree.kind === "list") return expectTexts(tree, "strings", report).map(({ value }) => value);
-  const words = tree.kind === "text" ? splitArguments(tree.value) : undefined;
-  if (words?.ok === true) return words.value;
+  const args = tree.kind === "text" ? splitArguments(tree.value) : undefined;
+  if (args?.ok === true) return args.value;
   report.refuse(
     tree.at,
-    words === undefined ? "expected a string or a list of strings, found a map" : `${key} ${words.error}`,
+    args === undefined ? "expected a string or a list of strings, found a map" : `${key} ${args.error}`,
   );
   return undefined;
 }
@@ -41,7 +41,7 @@ function setStopHook(tree: Tree | undefined, draft: Draft, report: Report): void
       report.refuse(entry.key, `the hook runs with the service's own settings: remove ${key}`);
   }
   const command = memberOf(hook, "command");
-  const words = argumentsIn(command, "command", report);
+  const args = argumentsIn(command, "command", report);
   if (command === undefined || command.kind === "nothing") report.refuse(hook.at, "command is missing");
-  else if (words !== undefined) draft.set("preStop", { exec: words }, command);
+  else if (args !== undefined) draft.set("preStop", { exec: args }, command);
 }

@@ -15,10 +15,10 @@ export class Draft {
   readonly #origins = new Map<string, Tree>();
   /** Maps each position returned by `document()` back to its source. */
   readonly #sourceByPlace = new Map<string, Tree>();
-  readonly #whole: Tree;
+  readonly #root: Tree;
 
-  constructor(whole: Tree) {
-    this.#whole = whole;
+  constructor(root: Tree) {
+    this.#root = root;
   }
 
   set(field: string, value: Written, from: Tree): void {
@@ -70,7 +70,7 @@ export class Draft {
       const from = this.#origins.get(keyOf(path.slice(0, length)));
       if (from !== undefined) return from;
     }
-    return this.#whole;
+    return this.#root;
   }
 }
 

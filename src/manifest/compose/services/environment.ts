@@ -28,7 +28,7 @@ export function variablesOf(service: MapTree, context: ServiceContext): Readonly
   for (const item of expectList(listed, "files", report, { orText: true })) {
     const file = envFileOf(item, context);
     if (file === undefined) continue;
-    if (!file.isRequired && surroundings.look(file.path) === undefined)
+    if (!file.isRequired && surroundings.stat(file.path) === undefined)
       report.missingEnvFile(item.at, shownPath(file.path, surroundings.folder));
     const lookup: Lookup = (name) => item.at.source.lookup(name) ?? own.get(name)?.value;
     const earlier: Lookup = (name) => variables.get(name)?.value;

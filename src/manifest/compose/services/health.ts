@@ -32,12 +32,12 @@ export function readinessOf(service: MapTree, report: Report): DraftValue | unde
   }
   const command = commandOf(test, report);
   if (command === undefined) return undefined;
-  const intervalMs = spanOf(map, "interval", report);
-  const timeoutMs = spanOf(map, "timeout", report);
+  const intervalMs = durationOf(map, "interval", report);
+  const timeoutMs = durationOf(map, "timeout", report);
   const retries = retriesOf(map, report);
   // These values are validated but not used.
-  spanOf(map, "start_period", report);
-  spanOf(map, "start_interval", report);
+  durationOf(map, "start_period", report);
+  durationOf(map, "start_interval", report);
   const probe = probeOf({
     command,
     ...omitUndefined({ intervalMs, timeoutMs }),
@@ -49,11 +49,11 @@ export function readinessOf(service: MapTree, report: Report): DraftValue | unde
 /** Returns the check's command, or undefined if it is disabled or invalid. */
 function commandOf(test: Tree, report: Report): readonly string[] | undefined {
   if (test.kind === "text") return ["/bin/sh", "-c", test.value];
-  const [kind, ...words] = expectTexts(test, "strings", report).map(({ value }) => value);
+  const [kind, ...args] = expectTexts(test, "strings", report).map(({ value }) => value);
   if (kind === "NONE") return undefined;
-  if (kind === "CMD" && words.length > 0) return words;
+  if (kind === "CMD" && args.length > 0) return args;
   // Extra items become arguments of the shell command, as in Docker.
-  if (kind === "CMD-SHELL" && words.length > 0) return ["/bin/sh", "-c", ...words];
+  if (kind === "CMD-SHELL" && args.length > 0) return ["/bin/sh", "-c", ...args];
   report.refuse(
     test.at,
     "expected a string, or a list that begins with CMD, CMD-SHELL or NONE, followed by the command",
@@ -70,10 +70,10 @@ function retriesOf(map: MapTree, report: Report): string {
 }
 
 /** Returns a duration in milliseconds, or undefined for the default if it is 0 or absent. */
-function spanOf(map: MapTree, key: string, report: Report): number | undefined {
+function durationOf(map: MapTree, key: string, report: Report): number | undefined {
   const text = expectText(memberOf(map, key), "a duration such as 30s", report);
   if (text === undefined) return undefined;
-  const span = durationMsOf(text.value);
-  if (!span.ok) report.refuse(text.at, `${describe(text.value)} ${span.error}`);
-  return span.ok && span.value > 0 ? span.value : undefined;
+  const duration = durationMsOf(text.value);
+  if (!duration.ok) report.refuse(text.at, `${describe(text.value)} ${duration.error}`);
+  return duration.ok && duration.value > 0 ? duration.value : undefined;
 }

@@ -31,12 +31,12 @@ function ulimitsOf(tree: Tree | undefined, report: Report): ReadonlyMap<string, 
     report.refuse(tree.at, "expected a map such as {nofile: 1024}");
   for (const [name, { value: limit }] of tree?.kind === "map" ? tree.entries : []) {
     const both = limit.kind === "map" ? expectMap(limit, ["soft", "hard"], report) : undefined;
-    const words =
+    const text =
       both === undefined
         ? [expectText(limit, "a number", report)?.value]
         : [textOf(memberOf(both, "soft")), textOf(memberOf(both, "hard"))];
-    if (words.includes(undefined)) report.refuse(limit.at, "has no value: write a number, or soft and hard");
-    else ulimits.set(name, { value: words.join(":"), from: limit });
+    if (text.includes(undefined)) report.refuse(limit.at, "has no value: write a number, or soft and hard");
+    else ulimits.set(name, { value: text.join(":"), from: limit });
   }
   return ulimits;
 }

@@ -85,10 +85,10 @@ function isDefaultValue(value: Tree, key: string): boolean {
 
 function setStopTimeout(service: MapTree, draft: Draft, report: Report): void {
   const grace = expectText(memberOf(service, "stop_grace_period"), "a duration", report);
-  const span = grace === undefined ? undefined : writtenDuration(grace.value);
-  if (grace !== undefined && span?.ok === true) draft.set("stopTimeout", span.value, grace);
-  else if (grace !== undefined && span?.ok === false)
-    report.refuse(grace.at, `${describe(grace.value)} ${span.error}`);
+  const duration = grace === undefined ? undefined : writtenDuration(grace.value);
+  if (grace !== undefined && duration?.ok === true) draft.set("stopTimeout", duration.value, grace);
+  else if (grace !== undefined && duration?.ok === false)
+    report.refuse(grace.at, `${describe(grace.value)} ${duration.error}`);
 }
 
 function setPull(service: MapTree, draft: Draft, report: Report): void {

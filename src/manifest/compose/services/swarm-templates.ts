@@ -27,6 +27,6 @@ export function templateMessage(text: string): string | undefined {
 
 /** Adds a note for a template in a value that is still usable literally, as it is with `docker compose`. */
 export function noteTemplate(text: string, at: Origin, report: Report): void {
-  const words = templateMessage(text);
-  if (words !== undefined) report.note(at, words);
+  const message = templateMessage(text);
+  if (message !== undefined) report.note(at, message);
 }

@@ -71,12 +71,12 @@ export function traefikLabelsOf(service: MapTree, report: Report): TraefikLabels
   let isEnabled: boolean | undefined;
   for (const tree of [memberOf(memberOf(service, "deploy"), "labels"), memberOf(service, "labels")])
     for (const [name, text, from] of expectNamed(tree, report)) {
-      const [whole, value] = [name.trim(), text?.value.trim() ?? ""];
-      if (!/^traefik\./i.test(whole) || idle.test(`${whole}=${value}`)) continue;
-      const [, layer, sort, own, key] = ofPart.exec(whole) ?? [];
-      if (whole.toLowerCase() === "traefik.enable") isEnabled = isEnabled !== false && isTrue(value);
+      const [label, value] = [name.trim(), text?.value.trim() ?? ""];
+      if (!/^traefik\./i.test(label) || idle.test(`${label}=${value}`)) continue;
+      const [, layer, sort, own, key] = ofPart.exec(label) ?? [];
+      if (label.toLowerCase() === "traefik.enable") isEnabled = isEnabled !== false && isTrue(value);
       else if (layer === undefined || sort === undefined || own === undefined || key === undefined)
-        strays.push({ key: whole, value, from });
+        strays.push({ key: label, value, from });
       else {
         const id = `${layer}.${sort}.${own}`.toLowerCase();
         const part = parts.get(id) ?? {
@@ -88,7 +88,7 @@ export function traefikLabelsOf(service: MapTree, report: Report): TraefikLabels
         };
         // For conflicting duplicates, Traefik's choice depends on how it is run.
         if ((part.labels.get(key.toLowerCase())?.value ?? value) !== value)
-          strays.push({ key: whole, value, from });
+          strays.push({ key: label, value, from });
         parts.set(id, part).get(id)?.labels.set(key.toLowerCase(), { key, value, from });
       }
     }

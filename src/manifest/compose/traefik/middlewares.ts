@@ -186,10 +186,10 @@ function passwordsOf(
  */
 function rateOf(average: number, burst: number, period: string): Converted {
   if (average === 0) return ok({});
-  const span = durationMsOf(/^\d+$/.test(period) ? `${period}s` : period);
-  const spanMs = span.ok ? span.value : Number.NaN;
-  const periods = Math.ceil(Math.max(1, burst / average, 1000 / spanMs));
-  const rateLimit = `${average * periods}/${(spanMs * periods) / 1000}s`;
+  const duration = durationMsOf(/^\d+$/.test(period) ? `${period}s` : period);
+  const durationMs = duration.ok ? duration.value : Number.NaN;
+  const periods = Math.ceil(Math.max(1, burst / average, 1000 / durationMs));
+  const rateLimit = `${average * periods}/${(durationMs * periods) / 1000}s`;
   return siteValues.rateLimit(rateLimit).ok
     ? ok({ fields: { rateLimit } })
     : ok({ remark: "is ignored: the ingress counts whole requests within 1s to 24h" });

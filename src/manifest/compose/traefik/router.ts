@@ -131,7 +131,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
       );
     const target = targetOf(part, services, context);
     const isPlain = !hasTls && !sendsOn && plain.length > 0;
-    const ways = layer === "tcp" ? passedOn(entries) : [isPlain ? { redirect: "false" } : {}];
+    const variants = layer === "tcp" ? passedOn(entries) : [isPlain ? { redirect: "false" } : {}];
     const found: Fields[] = [];
     for (const match of rule.matches) {
       const converted = convertMiddlewares(middlewares.value, match);
@@ -146,13 +146,15 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
       differences.push(...converted.value.differences);
       if (leads)
         differences.push(...target.value.differences, { from: part.from, message: timeoutNotes[layer] });
-      found.push(...ways.map((way) => ({ host: match.host, path: pathOf(match), ...way, ...rest })));
+      found.push(
+        ...variants.map((variant) => ({ host: match.host, path: pathOf(match), ...variant, ...rest })),
+      );
     }
     const [fault] = found.flatMap((item) => readSites([JSON.parse(JSON.stringify(item))], somePort).faults);
     if (fault === undefined) return ok(found);
-    const words = formatSiteError({ ...fault, at: fault.at.slice(1) });
+    const message = formatSiteError({ ...fault, at: fault.at.slice(1) });
     return refused(
-      fault.at[1] === "users" ? at("middlewares", `${words}; ${passwordHint}`) : at("rule", words),
+      fault.at[1] === "users" ? at("middlewares", `${message}; ${passwordHint}`) : at("rule", message),
     );
   };
   const isGuarded = doubt !== undefined || !middlewares.ok || middlewares.value.some(isGuard);

@@ -16,7 +16,7 @@ function read(lines: readonly string[], others: object = {}) {
       env: {},
       folder: "/srv/shop",
       architecture: "amd64",
-      look: () => undefined,
+      stat: () => undefined,
       filesBelow: () => undefined,
       read: () => refused({ isMissing: true, message: "is not there" }),
     },

@@ -8,7 +8,9 @@ import { memberOf, textOf, type TextTree, type Tree } from "../files/tree.ts";
 export function boundFolderOf(volume: Tree | undefined): TextTree | undefined {
   const options = memberOf(volume, "driver_opts");
   const device = memberOf(options, "device");
-  const ways = (textOf(memberOf(options, "o")) ?? "").split(",");
-  const isBound = ways.some((way) => /^r?bind$/.test(way)) && ways.every((way) => /^(r?bind|rw)$/.test(way));
+  const mountOptions = (textOf(memberOf(options, "o")) ?? "").split(",");
+  const isBound =
+    mountOptions.some((option) => /^r?bind$/.test(option)) &&
+    mountOptions.every((option) => /^(r?bind|rw)$/.test(option));
   return isBound && device?.kind === "text" ? device : undefined;
 }

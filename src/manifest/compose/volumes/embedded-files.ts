@@ -26,8 +26,8 @@ export function embeddedFiles(
   bytesMax: number,
   surroundings: ComposeHost,
 ): readonly EmbeddedFile[] | undefined {
-  const look = surroundings.look(source);
-  const names = look?.isFile === true ? [""] : (surroundings.filesBelow(source) ?? []);
+  const stat = surroundings.stat(source);
+  const names = stat?.isFile === true ? [""] : (surroundings.filesBelow(source) ?? []);
   const texts: EmbeddedFile[] = [];
   let bytes = 0;
   for (const name of names) {
@@ -44,10 +44,10 @@ export function bytesOf(text: EmbeddedFile | undefined): number {
 }
 
 function textAt(path: string, target: string, surroundings: ComposeHost): EmbeddedFile | undefined {
-  const look = surroundings.look(path);
+  const stat = surroundings.stat(path);
   const read = surroundings.read(path);
-  if (look === undefined || !read.ok) return undefined;
+  if (stat === undefined || !read.ok) return undefined;
   const { text, unreadable } = readText(read.value);
   if (unreadable !== undefined) return undefined;
-  return { path: target, content: text, mode: look.mode.toString(8).padStart(4, "0") };
+  return { path: target, content: text, mode: stat.mode.toString(8).padStart(4, "0") };
 }

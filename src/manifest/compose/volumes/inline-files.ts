@@ -37,10 +37,10 @@ export function inlineFileOf(volume: MapTree | undefined, report: Report): Inlin
 
 /** Returns a file system view in which the inline file exists. An existing file takes precedence. */
 export function withFile(surroundings: ComposeHost, path: string, file: InlineFile): ComposeHost {
-  if (surroundings.look(path) !== undefined) return surroundings;
+  if (surroundings.stat(path) !== undefined) return surroundings;
   return {
     ...surroundings,
-    look: (other) => (other === path ? { isFile: true, mode: file.mode } : surroundings.look(other)),
+    stat: (other) => (other === path ? { isFile: true, mode: file.mode } : surroundings.stat(other)),
     read: (other) => (other === path ? ok(new TextEncoder().encode(file.content)) : surroundings.read(other)),
   };
 }

@@ -55,14 +55,14 @@ export function mountsOf(
   context: ServiceContext,
 ): { readonly mounts: readonly DraftValue[]; readonly files: readonly DraftValue[] } {
   const { report } = context;
-  const all = new Map<string, { readonly words: MountParts; readonly from: Tree }>();
-  const add = (words: MountParts | undefined, from: Tree): void => {
-    if (words === undefined) return;
-    const target = posix.resolve("/", words.target);
-    if (words.source === "/sys" && target === "/sys") {
+  const all = new Map<string, { readonly parts: MountParts; readonly from: Tree }>();
+  const add = (parts: MountParts | undefined, from: Tree): void => {
+    if (parts === undefined) return;
+    const target = posix.resolve("/", parts.target);
+    if (parts.source === "/sys" && target === "/sys") {
       report.note(from.at, `the container keeps its own /sys; only the host's ${controlGroups} is mounted`);
-      all.set(controlGroups, { words: { ...words, source: controlGroups, target: controlGroups }, from });
-    } else all.set(target, { words, from });
+      all.set(controlGroups, { parts: { ...parts, source: controlGroups, target: controlGroups }, from });
+    } else all.set(target, { parts, from });
   };
   for (const item of expectList(memberOf(service, "volumes"), "volumes", report))
     add(item.kind === "map" ? longMount(item, report) : shortMount(item, report), item);
@@ -72,8 +72,8 @@ export function mountsOf(
   const files: DraftValue[] = [];
   const volumes = new Map<string, string>();
   let carried = 0;
-  for (const [place, { words, from }] of all) {
-    const texts = textsOf(words, from, embeddedBytesMax - carried, context);
+  for (const [place, { parts, from }] of all) {
+    const texts = textsOf(parts, from, embeddedBytesMax - carried, context);
     let isFile = false;
     for (const text of texts ?? []) {
       carried += bytesOf(text);
@@ -85,9 +85,9 @@ export function mountsOf(
     if (isFile) continue;
     // An embedded directory gets a tmpfs, so that it hides the image's content as a bind mount would.
     const value =
-      texts === undefined ? writtenMount(words, from, context) : { target: words.target, tmpfs: "0" };
+      texts === undefined ? writtenMount(parts, from, context) : { target: parts.target, tmpfs: "0" };
     const own = value !== undefined && "perReplica" in value ? String(value["volume"]) : "";
-    const { target } = words;
+    const { target } = parts;
     const other = own === "" ? target : (volumes.get(own) ?? target);
     if (other !== target)
       report.refuse(
@@ -208,7 +208,7 @@ const tmpfsModeNote = "mode and owner are ignored: a tmpfs is writable by all us
 /** Parses `TARGET[:size=64m,mode=1777]`. */
 function memoryMount(text: TextTree, report: Report): MountParts {
   const [target = "", options = ""] = text.value.split(":");
-  const words: MountParts = { type: "tmpfs", source: "", target, isReadOnly: false };
+  const parts: MountParts = { type: "tmpfs", source: "", target, isReadOnly: false };
   let size: string | undefined;
   for (const option of options.split(",")) {
     const [name = "", value = ""] = option.split("=");
@@ -218,7 +218,7 @@ function memoryMount(text: TextTree, report: Report): MountParts {
     else if (!/^(|rw|nosuid|nodev|noexec|mode=0?1?777)$/.test(option))
       report.refuse(text.at, `the tmpfs option ${describe(name)} is not supported; only size is`);
   }
-  return size === undefined ? words : { ...words, size };
+  return size === undefined ? parts : { ...parts, size };
 }
 
 function sizeOf(text: TextTree | undefined, report: Report): string | undefined {
@@ -230,12 +230,12 @@ function sizeOf(text: TextTree | undefined, report: Report): string | undefined 
 }
 
 function writtenMount(
-  words: MountParts,
+  parts: MountParts,
   from: Tree,
   context: ServiceContext,
 ): { readonly [key: string]: Written } | undefined {
   const { report, project } = context;
-  const { type, source, target, isReadOnly, size, subpath, propagation, mustExist, brought } = words;
+  const { type, source, target, isReadOnly, size, subpath, propagation, mustExist, brought } = parts;
   const readOnly = `${isReadOnly}`;
   noteTemplate(type === "bind" ? source : "", from.at, report);
   if (type === "tmpfs" && isReadOnly)
@@ -264,7 +264,7 @@ function writtenMount(
         from.at,
         `${source} is a host directory: mount its ${describe(subpath)} by the full path, with type: bind`,
       );
-    return writtenMount({ ...words, type: "bind", source: folder.value, mustExist: true }, from, context);
+    return writtenMount({ ...parts, type: "bind", source: folder.value, mustExist: true }, from, context);
   }
   // Pass `propagation` through, so that the manifest schema rejects it for a volume.
   const passed = propagation === undefined ? {} : { propagation };
@@ -295,7 +295,7 @@ function boundPath(
     checkFromOutside({ source, brought }, from, report);
     return path;
   }
-  const isThere = surroundings.look(path) !== undefined;
+  const isThere = surroundings.stat(path) !== undefined;
   if (/\/docker\.sock$/.test(path)) checkSocket(isThere, from, report);
   else if (!isThere && mustExist !== true) {
     missing.set(path, brought === undefined ? { path } : { path, file: brought });
@@ -322,14 +322,17 @@ function checkFromOutside(
   from: Tree,
   report: Report,
 ): void {
-  const ways =
+  const alternatives =
     "mount text files from the project directory with :ro to embed them, use a volume, or use an absolute path on the node";
   if (brought !== undefined)
-    report.refuse(from.at, `${describe(source)} cannot be created on a node from this computer: ${ways}`);
+    report.refuse(
+      from.at,
+      `${describe(source)} cannot be created on a node from this computer: ${alternatives}`,
+    );
   else if (!source.startsWith("/"))
     report.refuse(
       from.at,
-      `${describe(source)} is on this computer, and the service runs on another: ${ways}`,
+      `${describe(source)} is on this computer, and the service runs on another: ${alternatives}`,
     );
   else
     report.note(

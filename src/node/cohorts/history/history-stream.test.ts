@@ -10,9 +10,9 @@ const charter: Charter = {
 
 /** Opens the history from a node outside the cohort. A voter that is missing from `needsMs` is dead. */
 async function opened(needsMs: Readonly<Record<NodeId, number>>) {
-  const asked: NodeId[] = [];
+  const requests: NodeId[] = [];
   const open = async (voter: NodeId, _method: string, _header: unknown, timeoutMs: number) => {
-    asked.push(voter);
+    requests.push(voter);
     if (timeoutMs < (needsMs[voter] ?? Infinity)) throw new Error("no answer");
     return {};
   };
@@ -25,7 +25,7 @@ async function opened(needsMs: Readonly<Record<NodeId, number>>) {
     sinceIndex: 0,
     signal: new AbortController().signal,
   });
-  return { asked, isOk: outcome?.ok };
+  return { asked: requests, isOk: outcome?.ok };
 }
 
 test("a slow voter is skipped when another voter responds", async () => {

@@ -15,7 +15,7 @@ export interface Deciders {
 interface PendingRequest {
   readonly node: NodeId;
   readonly promises: readonly PromiseId[];
-  readonly answer: (granted: readonly PromiseId[]) => void;
+  readonly resolve: (granted: readonly PromiseId[]) => void;
 }
 
 /** The caller has timed out by then. */
@@ -33,13 +33,13 @@ export class LeaseRequests {
   }
 
   /** Returns the subset of `promises` for which `node` is granted a lease. */
-  async ask(node: NodeId, promises: readonly PromiseId[]): Promise<readonly PromiseId[]> {
+  async request(node: NodeId, promises: readonly PromiseId[]): Promise<readonly PromiseId[]> {
     const clock = this.#clock;
-    const ask = this.#next++;
+    const request = this.#next++;
     const { promise, resolve } = Promise.withResolvers<readonly PromiseId[]>();
-    const cancel = clock.at(clock.now() + requestTimeoutMs, () => this.granted({ ask, promises: [] }));
-    this.#pending.set(ask, { node, promises, answer: resolve });
-    this.#deciders.confirm(contextOf(ask));
+    const cancel = clock.at(clock.now() + requestTimeoutMs, () => this.granted({ request, promises: [] }));
+    this.#pending.set(request, { node, promises, resolve });
+    this.#deciders.confirm(contextOf(request));
     return promise.finally(cancel);
   }
 
@@ -50,17 +50,23 @@ export class LeaseRequests {
     readonly kind: "read-ready" | "read-dropped";
     readonly context: string;
   }): void {
-    const ask = requestNumberOf(context);
-    const pending = this.#pending.get(ask);
+    const request = requestNumberOf(context);
+    const pending = this.#pending.get(request);
     if (pending === undefined) return;
     const { node, promises } = pending;
-    if (kind === "read-dropped") this.granted({ ask, promises: [] });
-    else this.#deciders.decide({ kind: "lease-asked", ask, node, promises });
+    if (kind === "read-dropped") this.granted({ request, promises: [] });
+    else this.#deciders.decide({ kind: "lease-asked", request, node, promises });
   }
 
-  granted({ ask, promises }: { readonly ask: number; readonly promises: readonly PromiseId[] }): void {
-    this.#pending.get(ask)?.answer(promises);
-    this.#pending.delete(ask);
+  granted({
+    request,
+    promises,
+  }: {
+    readonly request: number;
+    readonly promises: readonly PromiseId[];
+  }): void {
+    this.#pending.get(request)?.resolve(promises);
+    this.#pending.delete(request);
   }
 }
 

@@ -24,7 +24,7 @@ export class LockClaims {
   readonly #deciders: Deciders;
   readonly #pending = new Map<
     number,
-    { claim: Claim; resolve: (answer: ClaimResponse | undefined) => void }
+    { claim: Claim; resolve: (response: ClaimResponse | undefined) => void }
   >();
   /** Waiting claims, keyed by claim ID. */
   readonly #waiting = new Map<string, AbortController>();
@@ -37,13 +37,15 @@ export class LockClaims {
   }
 
   /** Resolves to undefined if no quorum has confirmed that this member leads. */
-  async ask(claim: Claim, isWaiting: boolean): Promise<ClaimResponse | undefined> {
+  async request(claim: Claim, isWaiting: boolean): Promise<ClaimResponse | undefined> {
     if (isWaiting) await this.#waitForLock(claim);
-    const ask = this.#next++;
+    const request = this.#next++;
     const { promise, resolve } = Promise.withResolvers<ClaimResponse | undefined>();
-    const cancel = this.#clock.at(this.#clock.now() + requestTimeoutMs, () => this.answered({ ask }));
-    this.#pending.set(ask, { claim, resolve });
-    this.#deciders.confirm(`${contextPrefix}${ask}`);
+    const cancel = this.#clock.at(this.#clock.now() + requestTimeoutMs, () =>
+      this.handleResponse({ request }),
+    );
+    this.#pending.set(request, { claim, resolve });
+    this.#deciders.confirm(`${contextPrefix}${request}`);
     return promise.finally(cancel);
   }
 
@@ -56,16 +58,22 @@ export class LockClaims {
     readonly context: string;
   }): boolean {
     if (!context.startsWith(contextPrefix)) return false;
-    const ask = Number(context.slice(contextPrefix.length));
-    const claim = this.#pending.get(ask)?.claim;
-    if (claim === undefined || kind === "read-dropped") this.answered({ ask });
-    else this.#deciders.decide({ kind: "lock-claimed", ask, claim });
+    const request = Number(context.slice(contextPrefix.length));
+    const claim = this.#pending.get(request)?.claim;
+    if (claim === undefined || kind === "read-dropped") this.handleResponse({ request });
+    else this.#deciders.decide({ kind: "lock-claimed", request, claim });
     return true;
   }
 
-  answered({ ask, answer }: { readonly ask: number; readonly answer?: ClaimResponse }): void {
-    this.#pending.get(ask)?.resolve(answer);
-    this.#pending.delete(ask);
+  handleResponse({
+    request,
+    response,
+  }: {
+    readonly request: number;
+    readonly response?: ClaimResponse;
+  }): void {
+    this.#pending.get(request)?.resolve(response);
+    this.#pending.delete(request);
   }
 
   /** Wakes the waiting claims that have acquired their lock. */

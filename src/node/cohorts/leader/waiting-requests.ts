@@ -6,7 +6,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 type WriteResult = Outcome<WriteReceipt, Problem>;
 
 export class WaitingRequests {
-  readonly #waiting = new Map<string, ((answer: WriteResult) => void)[]>();
+  readonly #waiting = new Map<string, ((result: WriteResult) => void)[]>();
 
   async waitFor(requestId: string): Promise<WriteResult> {
     return new Promise((resolve) => {
@@ -20,14 +20,14 @@ export class WaitingRequests {
     return this.#waiting.has(requestId);
   }
 
-  answer(requestId: string, answer: WriteResult): void {
-    for (const resolve of this.#waiting.get(requestId) ?? []) resolve(answer);
+  resolve(requestId: string, result: WriteResult): void {
+    for (const resolve of this.#waiting.get(requestId) ?? []) resolve(result);
     this.#waiting.delete(requestId);
   }
 
   /** Fails all waiting requests with `no-steward`. */
   fail(message: string): void {
     for (const requestId of this.#waiting.keys())
-      this.answer(requestId, { ok: false, error: { code: "no-steward", message } });
+      this.resolve(requestId, { ok: false, error: { code: "no-steward", message } });
   }
 }

@@ -19,7 +19,7 @@ const beat = (term: number, more: Partial<typeof rest> = {}): Message => ({
   readSequence: 0,
   ...more,
 });
-const answer = (term: number, more: Partial<typeof rest> = {}): Message => ({
+const response = (term: number, more: Partial<typeof rest> = {}): Message => ({
   kind: "heartbeat-response",
   from: self,
   to: peer,
@@ -102,9 +102,9 @@ test("heartbeats of many groups are batched into one message soon after the shar
 
 test("heartbeat responses are sent immediately, and only the newest one per group", () => {
   const { sender, posts, delivered, advanceTo } = rig();
-  sender.tryQueue(groupOf(1), answer(4));
-  sender.tryQueue(groupOf(1), answer(5));
-  sender.tryQueue(groupOf(2), answer(5));
+  sender.tryQueue(groupOf(1), response(4));
+  sender.tryQueue(groupOf(1), response(5));
+  sender.tryQueue(groupOf(2), response(5));
   advanceTo(1_234);
   expect(posts.length).toBe(1);
   expect(delivered.map(({ group, message }) => [group, message.term])).toEqual([
@@ -125,7 +125,7 @@ test("large batches are split, and messages other than heartbeats are not batche
 test("close flushes pending responses and sends nothing afterwards", () => {
   const { sender, posts, delivered, timers, advanceTo } = rig();
   sender.tryQueue(groupOf(1), beat(1));
-  sender.tryQueue(groupOf(1), answer(1));
+  sender.tryQueue(groupOf(1), response(1));
   sender.close();
   expect(delivered.map(({ message }) => message.kind)).toEqual(["heartbeat-response"]);
   advanceTo(2_000);
@@ -137,11 +137,11 @@ test("the quiescence flag survives batching", () => {
   const { sender, delivered, advanceTo } = rig();
   sender.tryQueue(groupOf(1), beat(1, rest));
   sender.tryQueue(groupOf(2), beat(1));
-  sender.tryQueue(groupOf(1), answer(1, rest));
-  sender.tryQueue(groupOf(2), answer(1));
+  sender.tryQueue(groupOf(1), response(1, rest));
+  sender.tryQueue(groupOf(2), response(1));
   advanceTo(1_305);
-  const told = delivered.map(({ group, message }) => [message.kind, group, "rests" in message]);
-  expect(told.toSorted()).toEqual([
+  const reported = delivered.map(({ group, message }) => [message.kind, group, "rests" in message]);
+  expect(reported.toSorted()).toEqual([
     ["heartbeat", groupOf(1), true],
     ["heartbeat", groupOf(2), false],
     ["heartbeat-response", groupOf(1), true],

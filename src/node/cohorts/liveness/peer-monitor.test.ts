@@ -51,10 +51,10 @@ function rig() {
     { self },
   );
   /** Advances time in steps of 50 ms. Each node in `received` is probed at every step. */
-  const pass = (ms: number, ...heard: readonly NodeId[]): void => {
+  const pass = (ms: number, ...received: readonly NodeId[]): void => {
     for (const until = now + ms; now < until;) {
       now += 50;
-      for (const id of heard) probed.set(id, now);
+      for (const id of received) probed.set(id, now);
       const due = timers.filter(({ when }) => when <= now);
       timers = timers.filter((timer) => !due.includes(timer));
       for (const { callback } of due) callback();

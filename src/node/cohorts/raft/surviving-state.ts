@@ -30,7 +30,7 @@ export function survivingStateOf(
 }
 
 /** Returns true if the log has more than the bootstrap snapshot and the empty entries of elected leaders. */
-export function isBeyondFounding({ snapshot, entries }: Pick<StoredState, "snapshot" | "entries">): boolean {
+export function isPastBootstrap({ snapshot, entries }: Pick<StoredState, "snapshot" | "entries">): boolean {
   if ((snapshot?.index ?? 0) > bootstrapIndex) return true;
   return entries.some((entry) => entry.kind !== "normal" || entry.data.byteLength > 0);
 }

@@ -29,14 +29,14 @@ export async function requestChange(
   timeoutMs: number,
 ): Promise<StewardResponse<Outcome<WriteResponse, Problem>>> {
   try {
-    const answer = await peers.call(node, methods.change, { ...request, isRelayed: false }, timeoutMs);
-    switch (answer.kind) {
+    const response = await peers.call(node, methods.change, { ...request, isRelayed: false }, timeoutMs);
+    switch (response.kind) {
       case "receipt":
-        return { kind: "done", value: ok(answer.receipt) };
+        return { kind: "done", value: ok(response.receipt) };
       case "problem":
-        return { kind: "done", value: refused(answer.problem) };
+        return { kind: "done", value: refused(response.problem) };
       default:
-        return answer;
+        return response;
     }
   } catch (error) {
     return failedCall(error);

@@ -1,6 +1,6 @@
 /** Polls a cohort's voters to learn whether the group has a leader and whether they know it. */
 import type { VoterResponse } from "../../../core/bootstrap/recovery/protocol.ts";
-import { isLedBy } from "../../../core/bootstrap/recovery/voter-responses.ts";
+import { anyHasLeader } from "../../../core/bootstrap/recovery/voter-responses.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { requestView } from "./view-request.ts";
@@ -12,7 +12,7 @@ const pollTimeoutMs = 300;
  * member that is still waiting for confirmation does not count as a leader.
  */
 export async function hasLeader(peers: Peers, group: GroupId, voters: readonly NodeId[]): Promise<boolean> {
-  return isLedBy(await pollVoters(peers, { group, voters }));
+  return anyHasLeader(await pollVoters(peers, { group, voters }));
 }
 
 /** Returns one result per voter. Never rejects. */
@@ -22,12 +22,12 @@ export async function pollVoters(
   timeoutMs = pollTimeoutMs,
 ): Promise<readonly VoterResponse[]> {
   const results = voters.map(async (node): Promise<VoterResponse> => {
-    const answer = await requestView(peers, node, { group, what: "cohort" }, timeoutMs).catch(
+    const response = await requestView(peers, node, { group, what: "cohort" }, timeoutMs).catch(
       () => undefined,
     );
-    if (answer === undefined || answer.kind === "failed") return "silent";
-    if (answer.kind !== "done") return answer.kind;
-    const roles = answer.value.members.find((member) => member.node === peers.self)?.roles ?? [];
+    if (response === undefined || response.kind === "failed") return "silent";
+    if (response.kind !== "done") return response.kind;
+    const roles = response.value.members.find((member) => member.node === peers.self)?.roles ?? [];
     return roles.some((role) => role === "voter" || role === "learner") ? "leads" : "leads-without-asker";
   });
   return Promise.all(results);

@@ -39,7 +39,7 @@ class QuickClock implements Clock {
 
 async function route(
   steward: NodeId | undefined,
-  answers: (node: NodeId, asked: number) => StewardResponse<string>,
+  responses: (node: NodeId, asked: number) => StewardResponse<string>,
 ): Promise<{ asked: NodeId[]; outcome: Awaited<ReturnType<typeof callSteward<string>>> }> {
   const clock = new QuickClock();
   const asked: NodeId[] = [];
@@ -52,7 +52,7 @@ async function route(
       expect(timeoutMs).toBeGreaterThan(0);
       clock.time += 10;
       asked.push(node);
-      return answers(node, asked.length);
+      return responses(node, asked.length);
     },
   );
   return { asked, outcome };

@@ -55,10 +55,10 @@ type Routed<T> =
 export function callStewardForUser<T>(
   ports: StewardRoutePorts & { readonly view: Pick<FleetView, "member"> },
   charter: Route,
-  ask: Call<T>,
+  send: Call<T>,
 ): Promise<Routed<T>> {
   const { voters } = charter;
-  return callSteward(ports, charter, ports.clock.now() + userDeadlineMs, ask, ({ tried, mayBeDone }) => {
+  return callSteward(ports, charter, ports.clock.now() + userDeadlineMs, send, ({ tried, mayBeDone }) => {
     const isElecting = voters.filter((node) => tried.get(node) === "not-steward").length > voters.length / 2;
     const isSlow = mayBeDone && voters.length === 1 && voters.every((node) => mayRespond(ports.view, node));
     return isElecting || isSlow ? electionGraceMs : 0;
@@ -67,14 +67,14 @@ export function callStewardForUser<T>(
 
 /**
  * Retries until a leader responds or the deadline passes. `extensionMs` extends the deadline based on the
- * responses so far. `ask` receives the remaining time and must be idempotent. The deadline and the attempt
+ * responses so far. `send` receives the remaining time and must be idempotent. The deadline and the attempt
  * timeout both grow by `leewayMs`, because the leader's voters may be on high-latency links.
  */
 export async function callSteward<T>(
   ports: StewardRoutePorts,
   charter: Route,
   baseDeadline: number,
-  ask: Call<T>,
+  send: Call<T>,
   extensionMs: (soFar: Omit<RouteFailure, "isStale">) => number = () => 0,
 ): Promise<Routed<T>> {
   const { leewayMs } = ports.peers;
@@ -85,21 +85,21 @@ export async function callSteward<T>(
   for (;;) {
     const local = ports.groups.get(charter.group);
     const queue = [...(local?.steward === undefined ? [] : [local.steward]), ...charter.voters];
-    const asked = new Set<NodeId>();
+    const queried = new Set<NodeId>();
     let unknownGroupCount = 0;
     for (let node = queue.shift(); node !== undefined; node = queue.shift()) {
-      if (asked.has(node)) continue;
-      asked.add(node);
+      if (queried.has(node)) continue;
+      queried.add(node);
       const leftMs = timeLeftMs();
       if (leftMs <= 0) return { ok: false, error: { tried, isStale: false, mayBeDone } };
-      const answer = await ask(node, Math.min(leftMs, attemptTimeoutMs + leewayMs));
-      if (answer.kind === "done") return { ok: true, value: answer.value };
-      if (answer.kind === "unknown-group") unknownGroupCount += 1;
-      if (answer.kind === "not-steward" && answer.steward !== undefined) queue.unshift(answer.steward);
-      if (answer.kind === "failed" && answer.mayBeDone === true) mayBeDone = true;
-      tried.set(node, answer.kind === "failed" ? answer.reason : answer.kind);
+      const response = await send(node, Math.min(leftMs, attemptTimeoutMs + leewayMs));
+      if (response.kind === "done") return { ok: true, value: response.value };
+      if (response.kind === "unknown-group") unknownGroupCount += 1;
+      if (response.kind === "not-steward" && response.steward !== undefined) queue.unshift(response.steward);
+      if (response.kind === "failed" && response.mayBeDone === true) mayBeDone = true;
+      tried.set(node, response.kind === "failed" ? response.reason : response.kind);
     }
-    if (unknownGroupCount === asked.size) return { ok: false, error: { tried, isStale: true, mayBeDone } };
+    if (unknownGroupCount === queried.size) return { ok: false, error: { tried, isStale: true, mayBeDone } };
     if (timeLeftMs() <= retryPauseMs) return { ok: false, error: { tried, isStale: false, mayBeDone } };
     await pause(ports.clock, retryPauseMs);
   }

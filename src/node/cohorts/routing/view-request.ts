@@ -16,8 +16,8 @@ export async function requestView<What extends keyof typeof schemas>(
   request: { readonly group: GroupId; readonly what: What },
   timeoutMs: number,
 ): Promise<StewardResponse<v.InferOutput<(typeof schemas)[What]>>> {
-  const answer = await peers.call(node, methods.view, request, timeoutMs);
-  return answer.kind === "view"
-    ? { kind: "done", value: jsonAs(schemas[request.what], answer.json) }
-    : answer;
+  const response = await peers.call(node, methods.view, request, timeoutMs);
+  return response.kind === "view"
+    ? { kind: "done", value: jsonAs(schemas[request.what], response.json) }
+    : response;
 }

@@ -39,7 +39,7 @@ function promise(ordinal: number, changes: Partial<PromiseRecord> = {}): Promise
 
 function stateWith(replicas: number, promises: readonly PromiseRecord[]): CohortState {
   const template = singleContainer({ image: "web" }, { stopTimeoutMs: 0 });
-  const founded = initialCohortState({
+  const created = initialCohortState({
     group,
     deployment,
     epoch: 1,
@@ -50,7 +50,7 @@ function stateWith(replicas: number, promises: readonly PromiseRecord[]): Cohort
     requestId: "r1",
     atMs: 0,
   });
-  return { ...founded, promises: new Map(promises.map((one) => [one.id, one])) };
+  return { ...created, promises: new Map(promises.map((one) => [one.id, one])) };
 }
 
 const freshness = { source: "steward", node: a, index: 1 } as const;

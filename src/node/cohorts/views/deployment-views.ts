@@ -15,7 +15,7 @@ import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import { replicaAddress } from "../../../model/network/address.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
-import type { NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
 import { keepingNumber } from "../../../model/deployment/autoscaling.ts";
 import { demandOf, limitsOf } from "../../../model/quota/quota.ts";
 import { constraintParts, misfit } from "../../../model/scheduling/constraints.ts";
@@ -57,7 +57,7 @@ export function nodeNameOf(fleet: FleetView, id: NodeId): string {
   return fleet.member(id)?.name ?? shortId(id);
 }
 
-export function nodeView(member: MemberRecord, self: NodeId, own: NodeMarks): NodeView {
+export function nodeView(member: MemberRecord, self: NodeId, own: LabelsAndTaints): NodeView {
   const { meta } = member;
   const { labels = {}, taints = [] } = member.id === self ? own : meta;
   return {
@@ -121,7 +121,7 @@ function misfitOf({ spec }: CohortState, member: MemberRecord | undefined): stri
     id: member.id,
     name: member.name,
     ...omitUndefined({ zone, architecture }),
-    ...(labels === undefined ? {} : { marks: { labels, taints } }),
+    ...(labels === undefined ? {} : { labelsAndTaints: { labels, taints } }),
   });
 }
 

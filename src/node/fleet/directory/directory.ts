@@ -59,14 +59,14 @@ export interface Found<Entry> {
   /** Includes tombstones. Empty if no responding directory node has the record. */
   readonly entries: readonly Entry[];
   /** True if all directory nodes responded. */
-  readonly isWhole: boolean;
-  readonly heard: readonly NodeId[];
+  readonly isComplete: boolean;
+  readonly respondents: readonly NodeId[];
 }
 
 export interface LookedUp {
   readonly charter: Charter | undefined;
   /** The nodes that responded. */
-  readonly heard: readonly NodeId[];
+  readonly respondents: readonly NodeId[];
 }
 
 /** The entry that may be published: the caller's own, or the entry of an earlier claim. */
@@ -130,10 +130,10 @@ export class Directory {
 
   /** Reads a record from its directory nodes. */
   async get<K extends RecordKind>({ kind, key }: RecordRef<K>): Promise<Found<Entries[K]>> {
-    const { record, isWhole, heard } = await this.#request(this.#gets, (requestId) =>
+    const { record, isComplete, respondents } = await this.#request(this.#gets, (requestId) =>
       this.#lane.feed({ kind: "get", requestId, ref: { kind, key } }),
     );
-    return { entries: entriesIn(kind, record), isWhole, heard };
+    return { entries: entriesIn(kind, record), isComplete, respondents };
   }
 
   /**
@@ -158,13 +158,13 @@ export class Directory {
     own: Entries[K],
   ): Promise<Claimed<Entries[K]> | undefined> {
     const { clock } = this.#ports;
-    const askedAt = clock.now();
+    const requestedAt = clock.now();
     const { record, isCertain } = await this.#request(this.#claims, (requestId) =>
       this.#lane.feed({ kind: "claim", requestId, record: recordOf<RecordKind>(ref, [own]) }),
     );
     const [entry] = entriesIn(ref.kind, record);
     // After a late response, the directory nodes may already have granted another claim.
-    const isLate = clock.now() - askedAt > directoryDefaults.claimMs / 2;
+    const isLate = clock.now() - requestedAt > directoryDefaults.claimMs / 2;
     return isLate || entry === undefined ? undefined : { entry, isCertain };
   }
 
@@ -202,8 +202,8 @@ export class Directory {
 
   /** Like `charterOf`, but also returns the nodes that responded. */
   async lookUp(deployment: DeploymentId): Promise<LookedUp> {
-    const { entries, heard } = await this.get({ kind: "charter", key: deployment });
-    return { charter: entries[0], heard };
+    const { entries, respondents } = await this.get({ kind: "charter", key: deployment });
+    return { charter: entries[0], respondents };
   }
 
   /** Calls `claimEntry` for a deployment record. */
@@ -293,17 +293,17 @@ export class Directory {
     return this.#request(this.#puts, (requestId) => this.#lane.feed({ kind: "put", requestId, record }));
   }
 
-  async #request<Answer>(
-    waiting: Map<number, (resolve: Answer) => void>,
-    ask: (requestId: number) => void,
-  ): Promise<Answer> {
+  async #request<Reply>(
+    waiting: Map<number, (resolve: Reply) => void>,
+    send: (requestId: number) => void,
+  ): Promise<Reply> {
     const { leewayMs } = this.#ports.peers;
     if (leewayMs !== this.#leewayMs) this.#lane.feed({ kind: "leeway", leewayMs });
     this.#leewayMs = leewayMs;
     const requestId = this.#nextRequest++;
-    const resolve = new Promise<Answer>((resolve) => {
+    const resolve = new Promise<Reply>((resolve) => {
       waiting.set(requestId, resolve);
-      ask(requestId);
+      send(requestId);
     });
     const { clock, turn } = this.#ports;
     // A store that has refused one commit rarely accepts the next, so use a shorter timeout.
@@ -354,11 +354,7 @@ export class Directory {
     }
   }
 
-  #resolve<Answer>(
-    waiting: Map<number, (resolve: Answer) => void>,
-    requestId: number,
-    resolve: Answer,
-  ): void {
+  #resolve<Reply>(waiting: Map<number, (resolve: Reply) => void>, requestId: number, resolve: Reply): void {
     // The state machine also responds to requests that have already timed out.
     waiting.get(requestId)?.(resolve);
     waiting.delete(requestId);

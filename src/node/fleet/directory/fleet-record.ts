@@ -134,10 +134,10 @@ export class FleetRecord<K extends RecordKind> {
   async read(): Promise<void> {
     const { isSettled } = this.#ports.membership;
     const directoryNodes = this.#directoryNodes().filter((id) => id !== this.#ports.peers.self);
-    const answers = await Promise.all(directoryNodes.map((directoryNode) => this.#compare(directoryNode)));
+    const responses = await Promise.all(directoryNodes.map((directoryNode) => this.#compare(directoryNode)));
     if (this.hasCaughtUp || !isSettled) return;
     this.#initialPollsLeft =
-      answers.includes(true) || directoryNodes.length === 0 ? 0 : this.#initialPollsLeft - 1;
+      responses.includes(true) || directoryNodes.length === 0 ? 0 : this.#initialPollsLeft - 1;
     if (this.hasCaughtUp) this.#changed();
   }
 
@@ -171,7 +171,7 @@ export class FleetRecord<K extends RecordKind> {
     const live = this.#ports.membership
       .allKnownMembers()
       .filter(({ status }) => status === "alive" || status === "suspect");
-    return nearestIds(this.#ref.key, live.map(({ id }) => id).toSorted(), directoryDefaults.guardians);
+    return nearestIds(this.#ref.key, live.map(({ id }) => id).toSorted(), directoryDefaults.directoryNodes);
   }
 
   /**
@@ -183,9 +183,9 @@ export class FleetRecord<K extends RecordKind> {
     timeoutMs: number,
   ): Promise<readonly Entries[K][] | undefined> {
     const request = { hash: this.#ownHash(), entries };
-    const answer = await this.#ports.peers.call(node, this.#method, request, timeoutMs);
-    this.#merge(answer.entries ?? []);
-    return answer.entries;
+    const response = await this.#ports.peers.call(node, this.#method, request, timeoutMs);
+    this.#merge(response.entries ?? []);
+    return response.entries;
   }
 
   /**

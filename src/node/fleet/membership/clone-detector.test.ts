@@ -8,23 +8,23 @@ const id = "a".repeat(32);
 
 /** Creates one of two machines with the same identity, with an uptime of `upForMs`. */
 function machine(address: string, upForMs: number, call: (payload: Uint8Array) => Uint8Array) {
-  const said: string[] = [];
+  const output: string[] = [];
   let now = 0;
   const clock: Clock = { now: () => now, wallMs: () => now, at: () => () => {} };
-  const say = (message: string): void => void said.push(message);
+  const say = (message: string): void => void output.push(message);
   const logger: Logger = { error: say, warn: say, info: say, debug: () => {}, child: () => logger };
   const twins = new CloneDetector(
     {
       clock,
       logger,
       transport: { call: async (_to, _method, payload) => call(payload) },
-      isCopy: (of) => said.push(`copy of ${of}`),
-      isOriginal: () => said.push("original"),
+      isCopy: (of) => output.push(`copy of ${of}`),
+      isOriginal: () => output.push("original"),
     },
     { id, addresses: [address] },
   );
   now = upForMs;
-  return { twins, said };
+  return { twins, said: output };
 }
 
 test.each([

@@ -23,12 +23,12 @@ export class Deaths {
     return this.#last.get(id) ?? {};
   }
 
-  /** `heardAt` is the time of the last datagram received directly from the member. */
-  note({ id, status }: MemberRecord, heardAt: Instant | undefined): void {
+  /** `receivedAt` is the time of the last datagram received directly from the member. */
+  note({ id, status }: MemberRecord, receivedAt: Instant | undefined): void {
     const last = this.#last.get(id);
     const wasDead = last !== undefined && last.returnedMs === undefined;
     if (status === "dead" && !wasDead)
-      this.#last.set(id, heardAt === undefined ? {} : { heardMs: this.#wallMsAt(heardAt) });
+      this.#last.set(id, receivedAt === undefined ? {} : { heardMs: this.#wallMsAt(receivedAt) });
     if (status === "alive" && wasDead) this.#last.set(id, { returnedMs: this.#wallMsAt(this.#clock.now()) });
   }
 

@@ -5,7 +5,7 @@
 import type { Candidate, Members, NamedNode } from "../../../core/cohort/messages.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberCondition, MemberMeta, MemberRecord } from "../../../model/fleet/member.ts";
-import { marksBytesMax, type NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import { labelsAndTaintsBytesMax, type LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
 import { isBehind, isOutdated } from "../../../model/fleet/protocol.ts";
 import type { Resources } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -32,10 +32,10 @@ export function withEffectiveStatus<Found extends MemberRecord | undefined>(
 export interface OwnState {
   readonly self: NodeId;
   readonly condition: MemberCondition | undefined;
-  readonly marks: NodeMarks;
+  readonly labelsAndTaints: LabelsAndTaints;
   /** Forgotten nodes. Membership may have no record of them, while a cohort still counts them as voters. */
   readonly forgotten: readonly Pick<NamedNode, "id" | "name">[];
-  readonly lastHeardMs?: (id: NodeId) => number | undefined;
+  readonly lastSeenMs?: (id: NodeId) => number | undefined;
 }
 
 /**
@@ -53,16 +53,16 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
     const node = { id, name, ...(isOutdated(protocol) ? {} : { protocol }), ...zone };
     const free = { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes };
     const condition = id === own.self ? own.condition : meta.condition;
-    const marks = id === own.self ? own.marks : meta;
+    const labelsAndTaints = id === own.self ? own.labelsAndTaints : meta;
     if (status === "alive")
       alive.push({
         ...node,
         free,
         ...capacityOf(meta),
         ...omitUndefined({ promises: meta.promises, architecture: meta.architecture }),
-        ...(marks.labels === undefined
+        ...(labelsAndTaints.labels === undefined
           ? {}
-          : { marks: { labels: marks.labels, taints: marks.taints ?? [] } }),
+          : { labelsAndTaints: { labels: labelsAndTaints.labels, taints: labelsAndTaints.taints ?? [] } }),
         ...(condition === "leaving" || condition === "draining" ? { isLeaving: true } : {}),
         ...(condition === "cordoned" || condition === "draining" ? { isClosed: true } : {}),
         ...omitUndefined({ life: meta.life }),
@@ -70,7 +70,10 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
     else if (status === "suspect")
       suspect.push({ ...node, ...(meta.condition === "stalled" ? { isStalled: true } : {}) });
     else
-      dead.push({ ...node, ...(status === "left" ? { hasLeft: true } : heardField(own.lastHeardMs?.(id))) });
+      dead.push({
+        ...node,
+        ...(status === "left" ? { hasLeft: true } : lastSeenField(own.lastSeenMs?.(id))),
+      });
   }
   const known = new Set(members.map(({ id }) => id));
   for (const { id, name } of own.forgotten) if (!known.has(id)) dead.push({ id, name, hasLeft: true });
@@ -82,7 +85,7 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
   };
 }
 
-function heardField(heardMs: number | undefined): { readonly heardMs?: number } {
+function lastSeenField(heardMs: number | undefined): { readonly heardMs?: number } {
   return heardMs === undefined ? {} : { heardMs };
 }
 
@@ -103,9 +106,11 @@ export function membersBehind(members: readonly MemberRecord[], version: number)
 }
 
 /** Returns the labels and taints to gossip, or nothing if they do not fit in a datagram. */
-export function gossipedMarks(marks: NodeMarks): Pick<MemberMeta, "labels" | "taints"> {
-  if (bytesOf(marks) > marksBytesMax) return {};
-  const { labels, taints } = marks;
+export function gossipedLabelsAndTaints(
+  labelsAndTaints: LabelsAndTaints,
+): Pick<MemberMeta, "labels" | "taints"> {
+  if (bytesOf(labelsAndTaints) > labelsAndTaintsBytesMax) return {};
+  const { labels, taints } = labelsAndTaints;
   return { labels, ...(taints.length === 0 ? {} : { taints }) };
 }
 

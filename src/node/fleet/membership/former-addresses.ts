@@ -69,11 +69,11 @@ export class FormerAddresses {
     const known = new Set(members().flatMap(({ addresses }) => addresses));
     const open = this.#addresses.filter((address) => !known.has(address));
     const isFewer = open.length < this.#addresses.length;
-    const asked = open.slice(0, probedMax);
-    this.#addresses = [...open.slice(probedMax), ...asked];
+    const probed = open.slice(0, probedMax);
+    this.#addresses = [...open.slice(probedMax), ...probed];
     if (isFewer) this.#record.saveInBackground(() => this.#toStore());
     await Promise.all(
-      asked.map(async (address) => {
+      probed.map(async (address) => {
         const id = await transport.whoIsAt(address, { timeoutMs: probeTimeoutMs });
         if (id !== undefined && !this.#isClosed) join({ id, addresses: [address] });
       }),

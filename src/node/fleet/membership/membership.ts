@@ -408,12 +408,12 @@ export class Membership {
       member ?? this.#seeds.get(to) ?? (await transport.whoIsAt(to, { timeoutMs: pushPullTimeoutMs }));
     if (id === undefined || id === this.#options.id) return;
     try {
-      const answer = await transport.call({ id, addresses: [to] }, pushPullMethod, encode(state), {
+      const response = await transport.call({ id, addresses: [to] }, pushPullMethod, encode(state), {
         timeoutMs: pushPullTimeoutMs,
       });
       this.#hasMet = true;
       this.#refusal = undefined;
-      const theirs = this.outdated.state(decodeAs(fullStateSchema, answer));
+      const theirs = this.outdated.state(decodeAs(fullStateSchema, response));
       this.#lane.feed({ kind: "push-pull-response", state: theirs });
     } catch (error) {
       // The address may have been reassigned to another machine, so the next attempt looks up the node ID

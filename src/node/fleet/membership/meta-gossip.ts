@@ -9,11 +9,11 @@ import {
   type MemberMeta,
   type HostNetworkMeta,
 } from "../../../model/fleet/member.ts";
-import type { NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
-import { gossipedMeta, gossipedMarks } from "./fleet-state.ts";
+import { gossipedMeta, gossipedLabelsAndTaints } from "./fleet-state.ts";
 import type { Membership } from "./membership.ts";
 import type { AgentOptions } from "../../options.ts";
 
@@ -24,7 +24,7 @@ export interface MetaGossipPorts {
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly free: () => Resources;
-  readonly marks: () => NodeMarks;
+  readonly labelsAndTaints: () => LabelsAndTaints;
   /** How many replicas are promised here. */
   readonly promises: () => number;
   readonly gossip: (meta: MemberMeta) => void;
@@ -101,12 +101,12 @@ export class MetaGossip {
   }
 
   #gossip(): void {
-    const { free, marks, promises, membership, gossip } = this.#ports;
+    const { free, labelsAndTaints, promises, membership, gossip } = this.#ports;
     const { metricsListen } = this.#options;
     const block = this.#block;
     const meta = gossipedMeta(this.#options, free(), {
       ...omitUndefined({ condition: this.#condition }),
-      ...gossipedMarks(marks()),
+      ...gossipedLabelsAndTaints(labelsAndTaints()),
       promises: promises(),
       ...(block === undefined ? {} : block < usualBlocks ? { block } : { farBlock: block }),
       ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),

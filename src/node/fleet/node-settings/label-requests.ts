@@ -1,6 +1,6 @@
 /** Forwards a change of labels and taints to the node concerned. Each node stores its own. */
 import type { MarkedNode } from "../../../api/fleet.ts";
-import type { MarksChange } from "../../../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaintsChange } from "../../../model/fleet/labels-and-taints.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -8,7 +8,7 @@ import type { OwnLabels } from "./own-labels.ts";
 import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./run-on-node.ts";
 
 export interface NodeLabelRequestsPorts extends RunOnNodePorts {
-  readonly marks: OwnLabels;
+  readonly labelsAndTaints: OwnLabels;
 }
 
 export class NodeLabelRequests {
@@ -16,18 +16,20 @@ export class NodeLabelRequests {
 
   constructor(ports: NodeLabelRequestsPorts) {
     this.#ports = ports;
-    ports.peers.handle(methods.marks, async (_from, change) => ports.marks.change(change));
+    ports.peers.handle(methods.labelsAndTaints, async (_from, change) =>
+      ports.labelsAndTaints.change(change),
+    );
   }
 
   /** `wanted` is the node's name or a prefix of its ID. */
-  async change(wanted: string, change: MarksChange): Promise<Outcome<MarkedNode, Problem>> {
-    const { peers, marks } = this.#ports;
+  async change(wanted: string, change: LabelsAndTaintsChange): Promise<Outcome<MarkedNode, Problem>> {
+    const { peers, labelsAndTaints } = this.#ports;
     const result = await runOnNode(this.#ports, wanted, {
-      here: async () => marks.change(change),
-      there: async (node) => peers.call(node, methods.marks, change, nodeRequestTimeoutMs),
+      here: async () => labelsAndTaints.change(change),
+      there: async (node) => peers.call(node, methods.labelsAndTaints, change, nodeRequestTimeoutMs),
     });
     if (!result.ok) return result;
-    const { member, answer } = result.value;
-    return answer.ok ? ok({ node: member.id, name: member.name, ...answer.value }) : answer;
+    const { member, response } = result.value;
+    return response.ok ? ok({ node: member.id, name: member.name, ...response.value }) : response;
   }
 }

@@ -3,28 +3,28 @@
  * store.
  */
 import type { MemberCondition } from "../../../model/fleet/member.ts";
-import type { NodeMarks } from "../../../model/fleet/labels-and-taints.ts";
+import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
 import { OwnAvailability, type OwnAvailabilityPorts } from "./own-availability.ts";
 import { OwnLabels } from "./own-labels.ts";
 import { StoreStall } from "./store-stall.ts";
 
 export class OwnCondition {
   readonly availability: OwnAvailability;
-  readonly marks: OwnLabels;
+  readonly labelsAndTaints: OwnLabels;
   readonly #ports: OwnAvailabilityPorts;
   readonly #standstill: StoreStall;
   #isLeaving = false;
 
-  constructor(ports: OwnAvailabilityPorts, settings: { readonly labels: NodeMarks["labels"] }) {
+  constructor(ports: OwnAvailabilityPorts, settings: { readonly labels: LabelsAndTaints["labels"] }) {
     this.#ports = ports;
     this.availability = new OwnAvailability(ports);
-    this.marks = new OwnLabels(ports, settings);
+    this.labelsAndTaints = new OwnLabels(ports, settings);
     this.#standstill = new StoreStall(ports);
   }
 
   /** Reads what is on disk. */
   async start(): Promise<void> {
-    await Promise.all([this.availability.start(), this.marks.start()]);
+    await Promise.all([this.availability.start(), this.labelsAndTaints.start()]);
   }
 
   /** The condition that users have requested: cordoned, draining or leaving. */

@@ -4,19 +4,19 @@
  */
 import * as v from "valibot";
 import {
-  changedMarks,
+  changedLabelsAndTaints,
   joinedChanges,
-  marksBytesMax,
+  labelsAndTaintsBytesMax,
   noChange,
-  type MarksChange,
-  type NodeMarks,
+  type LabelsAndTaintsChange,
+  type LabelsAndTaints,
 } from "../../../model/fleet/labels-and-taints.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { marksChangeSchema } from "../../../wire/membership/messages.ts";
+import { labelsAndTaintsChangeSchema } from "../../../wire/membership/messages.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 
-const recordSchema = v.object({ change: marksChangeSchema });
+const recordSchema = v.object({ change: labelsAndTaintsChangeSchema });
 
 export interface OwnLabelsPorts extends PersistedRecordPorts {
   /** Called when the labels or taints change. */
@@ -25,14 +25,14 @@ export interface OwnLabelsPorts extends PersistedRecordPorts {
 
 export class OwnLabels {
   readonly #ports: OwnLabelsPorts;
-  readonly #record: PersistedRecord<{ readonly change: MarksChange }>;
-  readonly #settings: NodeMarks["labels"];
+  readonly #record: PersistedRecord<{ readonly change: LabelsAndTaintsChange }>;
+  readonly #settings: LabelsAndTaints["labels"];
   #change = noChange;
-  #current: NodeMarks;
+  #current: LabelsAndTaints;
   /** Serializes changes, because each builds on the previous one. */
   #lastChange: Promise<unknown> = Promise.resolve();
 
-  constructor(ports: OwnLabelsPorts, { labels }: { readonly labels: NodeMarks["labels"] }) {
+  constructor(ports: OwnLabelsPorts, { labels }: { readonly labels: LabelsAndTaints["labels"] }) {
     this.#ports = ports;
     this.#record = new PersistedRecord(ports, {
       key: "marks",
@@ -40,52 +40,55 @@ export class OwnLabels {
       subject: "label and taint changes",
     });
     this.#settings = labels;
-    this.#current = changedMarks(labels, noChange);
+    this.#current = changedLabelsAndTaints(labels, noChange);
   }
 
-  get current(): NodeMarks {
+  get current(): LabelsAndTaints {
     return this.#current;
   }
 
   async start(): Promise<void> {
     this.#change = (await this.#record.read())?.change ?? noChange;
-    this.#current = changedMarks(this.#settings, this.#change);
+    this.#current = changedLabelsAndTaints(this.#settings, this.#change);
     const bytes = bytesOf(this.#current);
-    if (bytes > marksBytesMax)
+    if (bytes > labelsAndTaintsBytesMax)
       this.#ports.logger.warn("this node's labels are too large to gossip: the scheduler ignores them", {
         bytes,
-        max: marksBytesMax,
+        max: labelsAndTaintsBytesMax,
       });
   }
 
   /** Resolves once the change is on disk. */
-  async change(wanted: MarksChange): Promise<Outcome<NodeMarks, Problem>> {
+  async change(wanted: LabelsAndTaintsChange): Promise<Outcome<LabelsAndTaints, Problem>> {
     const changing = this.#lastChange.then(async () => this.#changeNow(wanted));
     this.#lastChange = changing.catch(() => undefined);
     return changing;
   }
 
-  async #changeNow(wanted: MarksChange): Promise<Outcome<NodeMarks, Problem>> {
+  async #changeNow(wanted: LabelsAndTaintsChange): Promise<Outcome<LabelsAndTaints, Problem>> {
     const change = normalizeChange(this.#settings, joinedChanges(this.#change, wanted));
-    const marks = changedMarks(this.#settings, change);
-    const bytes = bytesOf(marks);
-    if (bytes > marksBytesMax && bytes > bytesOf(this.#current))
+    const labelsAndTaints = changedLabelsAndTaints(this.#settings, change);
+    const bytes = bytesOf(labelsAndTaints);
+    if (bytes > labelsAndTaintsBytesMax && bytes > bytesOf(this.#current))
       return refused({
         code: "invalid-request",
-        message: `a node's labels and taints are limited to ${marksBytesMax} bytes, and these would take ${bytes}`,
+        message: `a node's labels and taints are limited to ${labelsAndTaintsBytesMax} bytes, and these would take ${bytes}`,
         next: "remove some, or shorten them",
       });
     await this.#record.save({ change });
     this.#change = change;
-    this.#current = marks;
-    this.#ports.logger.info("labels of this node have changed", { marks: JSON.stringify(marks) });
+    this.#current = labelsAndTaints;
+    this.#ports.logger.info("labels of this node have changed", { marks: JSON.stringify(labelsAndTaints) });
     this.#ports.changed();
-    return ok(marks);
+    return ok(labelsAndTaints);
   }
 }
 
 /** Returns the change without removals of labels and taints that do not exist. */
-function normalizeChange(settings: NodeMarks["labels"], { labels, taints }: MarksChange): MarksChange {
+function normalizeChange(
+  settings: LabelsAndTaints["labels"],
+  { labels, taints }: LabelsAndTaintsChange,
+): LabelsAndTaintsChange {
   return {
     labels: Object.fromEntries(
       Object.entries(labels).filter(([name, value]) => value !== null || settings[name] !== undefined),
@@ -94,6 +97,6 @@ function normalizeChange(settings: NodeMarks["labels"], { labels, taints }: Mark
   };
 }
 
-export function bytesOf(marks: NodeMarks): number {
-  return Buffer.byteLength(JSON.stringify(marks));
+export function bytesOf(labelsAndTaints: LabelsAndTaints): number {
+  return Buffer.byteLength(JSON.stringify(labelsAndTaints));
 }

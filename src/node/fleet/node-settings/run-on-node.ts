@@ -19,14 +19,14 @@ export async function runOnNode<Result>(
   { membership, peers }: RunOnNodePorts,
   wanted: string,
   handlers: { readonly here: () => Promise<Result>; readonly there: (node: string) => Promise<Result> },
-): Promise<Outcome<{ readonly member: MemberRecord; readonly answer: Result }, Problem>> {
+): Promise<Outcome<{ readonly member: MemberRecord; readonly response: Result }, Problem>> {
   const found = findMember(membership.allKnownMembers(), wanted);
   if (!found.ok) return found;
   const member = found.value;
   try {
     return ok({
       member,
-      answer: await (member.id === peers.self ? handlers.here() : handlers.there(member.id)),
+      response: await (member.id === peers.self ? handlers.here() : handlers.there(member.id)),
     });
   } catch (error) {
     return refused({

@@ -97,11 +97,11 @@ export class ForgottenNodes {
     const alive = staying.filter(({ status }) => status === "alive");
     if (!force && alive.length * 2 <= staying.length) return refused(minorityProblem(alive, staying));
     const wanted = Math.floor((force ? alive.length : staying.length) / 2) + 1;
-    const asked = alive.map(({ id }) => id);
-    if (!(await this.#untilAgreed(asked, wanted))) return refused(concurrentRotationProblem);
+    const queried = alive.map(({ id }) => id);
+    if (!(await this.#untilAgreed(queried, wanted))) return refused(concurrentRotationProblem);
     if (keyring.isForgotten(forgotten.id)) {
       // Another node has forgotten the machine in the meantime.
-      await this.#requestAgreement(asked, true);
+      await this.#requestAgreement(queried, true);
       return ok([]);
     }
     const members = membership.knownNodes().filter(({ id }) => id !== forgotten.id);
@@ -117,14 +117,14 @@ export class ForgottenNodes {
    * Retries until `wanted` members agree. This serializes concurrent rotations, because a fleet must have a
    * single newest key.
    */
-  async #untilAgreed(asked: readonly NodeId[], wanted: number): Promise<boolean> {
+  async #untilAgreed(queried: readonly NodeId[], wanted: number): Promise<boolean> {
     const { clock, peers } = this.#ports;
     const end = clock.now() + agreementTimeoutMs;
     // The pause depends on the node ID, so that two nodes do not collide repeatedly.
     const pauseMs = 100 + Number.parseInt(peers.self.slice(0, 2), 16) * 2;
     for (;;) {
-      if ((await this.#requestAgreement(asked, false)) >= wanted) return true;
-      await this.#requestAgreement(asked, true);
+      if ((await this.#requestAgreement(queried, false)) >= wanted) return true;
+      await this.#requestAgreement(queried, true);
       if (clock.now() >= end || this.#isClosed) return false;
       await pause(clock, pauseMs);
     }
@@ -134,14 +134,14 @@ export class ForgottenNodes {
    * Returns how many members agree that this node rotates the keys. With `isOver`, releases their agreement
    * instead.
    */
-  async #requestAgreement(asked: readonly NodeId[], isOver: boolean): Promise<number> {
+  async #requestAgreement(queried: readonly NodeId[], isOver: boolean): Promise<number> {
     const { keyring, peers } = this.#ports;
     const { mark } = keyring;
-    const question = { ...omitUndefined({ mark }), ...(isOver ? { isOver } : {}) };
-    const answers = await Promise.allSettled(
-      peers.callEach(asked, methods.agreeOnKeys, question, requestTimeoutMs),
+    const request = { ...omitUndefined({ mark }), ...(isOver ? { isOver } : {}) };
+    const responses = await Promise.allSettled(
+      peers.callEach(queried, methods.agreeOnKeys, request, requestTimeoutMs),
     );
-    return answers.filter((answer) => answer.status === "fulfilled" && answer.value.isAgreed).length;
+    return responses.filter((response) => response.status === "fulfilled" && response.value.isAgreed).length;
   }
 
   /**
@@ -158,8 +158,8 @@ export class ForgottenNodes {
     const others = alive.filter(({ id }) => id !== peers.self);
     const taking = others.map(async ({ id, name }) => {
       try {
-        const answer = await peers.call(id, methods.keys, { chain }, distributeTimeoutMs);
-        if (answer.chain.changes.length >= chain.changes.length) return;
+        const response = await peers.call(id, methods.keys, { chain }, distributeTimeoutMs);
+        if (response.chain.changes.length >= chain.changes.length) return;
         throw new Error("the member did not accept the keys");
       } catch (error) {
         logger.warn("a member has not received the fleet's new keys yet", {

@@ -61,10 +61,12 @@ export class FleetInvites {
 
   async list(): Promise<InvitesView> {
     const { membership } = this.#ports;
-    const { answers, unreachable } = await queryMembers(membership.allKnownMembers(), async ({ id, name }) =>
-      (await this.#knownTo(id)).good.map((one) => ({ ...one, node: id, nodeName: name })),
+    const { responses, unreachable } = await queryMembers(
+      membership.allKnownMembers(),
+      async ({ id, name }) =>
+        (await this.#knownTo(id)).good.map((one) => ({ ...one, node: id, nodeName: name })),
     );
-    return { invites: answers.flat().toSorted((a, b) => a.madeAtMs - b.madeAtMs), unreachable };
+    return { invites: responses.flat().toSorted((a, b) => a.madeAtMs - b.madeAtMs), unreachable };
   }
 
   /** Revokes an invite. `wanted` is its ID, or an ID prefix of a listed invite. Rejects with ProblemError. */
@@ -88,8 +90,8 @@ export class FleetInvites {
       .filter((one) => one.id !== peers.self && one.status === "alive")
       // The invite ID selects the members to query, so every member queries the same ones for a given invite.
       .toSorted((a, b) => Number(b.id > id) - Number(a.id > id) || (a.id < b.id ? -1 : 1));
-    const { answers } = await queryMembers(others.slice(0, queriedMax), (one) => this.#knownTo(one.id));
-    const found = answers.flatMap(({ takenBack }) => takenBack).find((one) => one.id === id);
+    const { responses } = await queryMembers(others.slice(0, queriedMax), (one) => this.#knownTo(one.id));
+    const found = responses.flatMap(({ takenBack }) => takenBack).find((one) => one.id === id);
     if (found !== undefined) await inviteStore.revoke(found, clock.wallMs());
     return found !== undefined;
   }

@@ -4,7 +4,7 @@ import { createRng, type Rng } from "../../../core/rng.ts";
 import { BlockClaim, youngMs, yieldMs, type OtherClaim } from "./block-claim.ts";
 import { defaultRange } from "./address-blocks.ts";
 
-const room = { range: defaultRange, avoided: [] };
+const constraints = { range: defaultRange, avoided: [] };
 const tickMs = 200;
 const fanout = 3;
 /** Enough ticks for an update to reach every node. */
@@ -47,11 +47,18 @@ class Fleet {
           .padStart(8, "0"),
       );
       const id = digits.join("");
-      const heard = new Uint16Array(this.#max);
+      const received = new Uint16Array(this.#max);
       this.nodes.slice(0, knows).forEach((node, index) => {
-        if (node.side === side) heard[index] = node.told.length;
+        if (node.side === side) received[index] = node.told.length;
       });
-      return { id, claim: new BlockClaim(id, undefined, this.now), told: [], heard, news: gossipTicks, side };
+      return {
+        id,
+        claim: new BlockClaim(id, undefined, this.now),
+        told: [],
+        heard: received,
+        news: gossipTicks,
+        side,
+      };
     });
     this.nodes.push(...added);
     return added;
@@ -81,10 +88,10 @@ class Fleet {
   #look(node: Node, index: number): void {
     const others: OtherClaim[] = [];
     node.heard.forEach((version, other) => {
-      const told = version === 0 || other === index ? undefined : this.nodes[other]?.told[version - 1];
-      if (told !== undefined) others.push(told);
+      const reported = version === 0 || other === index ? undefined : this.nodes[other]?.told[version - 1];
+      if (reported !== undefined) others.push(reported);
     });
-    node.claim.evaluate({ others, room }, this.now);
+    node.claim.evaluate({ others, constraints }, this.now);
     const { block } = node.claim;
     if (block === undefined || node.told.at(-1)?.block === block) return;
     node.told.push({ id: node.id, block, isPresent: true });
@@ -160,32 +167,32 @@ const high = "f".repeat(32);
 test("between two old claims the lower node ID wins, and the other yields after a delay", () => {
   const [first, second] = [new BlockClaim(low, 7, 0), new BlockClaim(high, 7, 0)];
   const now = youngMs;
-  first.evaluate({ others: [other(high, 7)], room }, now);
-  second.evaluate({ others: [other(low, 7)], room }, now);
+  first.evaluate({ others: [other(high, 7)], constraints }, now);
+  second.evaluate({ others: [other(low, 7)], constraints }, now);
   expect([first.block, second.block, first.deadline, second.deadline]).toEqual([
     7,
     7,
     undefined,
     now + yieldMs,
   ]);
-  second.evaluate({ others: [other(low, 7)], room }, now + yieldMs);
+  second.evaluate({ others: [other(low, 7)], constraints }, now + yieldMs);
   expect(second.block).not.toBe(7);
 });
 
 test("a forgotten node that returns does not take its block back from the current owner", () => {
   const returned = new BlockClaim(low, 7, 0);
-  returned.evaluate({ others: [other(high, 7)], room }, 100);
+  returned.evaluate({ others: [other(high, 7)], constraints }, 100);
   expect(returned.block).not.toBe(7);
 });
 
 test("a dead member's block is not chosen, but its current owner does not yield it", () => {
   const dead = { ...other(low, 7), isPresent: false };
   const claim = new BlockClaim(high, 7, 0);
-  claim.evaluate({ others: [dead], room }, youngMs + yieldMs);
+  claim.evaluate({ others: [dead], constraints }, youngMs + yieldMs);
   expect(claim.block).toBe(7);
   const fresh = new BlockClaim(high, undefined, 0);
-  fresh.evaluate({ others: [], room }, 0);
+  fresh.evaluate({ others: [], constraints }, 0);
   const next = new BlockClaim(high, undefined, 0);
-  next.evaluate({ others: [{ ...dead, block: fresh.block ?? 0 }], room }, 0);
+  next.evaluate({ others: [{ ...dead, block: fresh.block ?? 0 }], constraints }, 0);
   expect(next.block).not.toBe(fresh.block);
 });

@@ -28,7 +28,7 @@ export interface OtherClaim {
 
 export interface ClaimContext {
   readonly others: readonly OtherClaim[];
-  readonly room: BlockConstraints;
+  readonly constraints: BlockConstraints;
 }
 
 export class BlockClaim {
@@ -54,15 +54,15 @@ export class BlockClaim {
     return this.#disputedSince === undefined ? undefined : this.#disputedSince + yieldMs;
   }
 
-  evaluate({ others, room }: ClaimContext, now: Instant): void {
+  evaluate({ others, constraints }: ClaimContext, now: Instant): void {
     const held = this.#block === undefined || this.#isLost(others, now) ? undefined : this.#block;
-    if (held !== undefined && fits(held, room)) return;
+    if (held !== undefined && fits(held, constraints)) return;
     const claimed = new Set(others.map(({ block }) => block));
     const bestIn = (where: BlockConstraints): number | undefined =>
       held !== undefined && fits(held, where)
         ? held
         : chooseBlock(this.#self, (block) => claimed.has(block), where);
-    const block = bestIn(room) ?? bestIn({ ...room, avoided: [] }) ?? held;
+    const block = bestIn(constraints) ?? bestIn({ ...constraints, avoided: [] }) ?? held;
     if (block !== undefined && block === held) return;
     this.#block = block;
     this.#since = now;

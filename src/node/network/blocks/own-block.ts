@@ -70,7 +70,7 @@ export class OwnBlock {
     if (block === before) return;
     if (before !== undefined)
       logger.warn(
-        fits(before, context.room)
+        fits(before, context.constraints)
           ? "another node claims the same address block; giving it up"
           : "this node's address block overlaps a host network or is outside the configured range; giving it up",
         { block: formatBlock(before) },

@@ -20,7 +20,7 @@ const findTimeoutMs = 2_000;
 export interface FollowedNamesPorts {
   readonly clock: Clock;
   readonly following: Pick<Following, "current" | "listen">;
-  readonly resolved: Pick<ResolvedDeployments, "ask">;
+  readonly resolved: Pick<ResolvedDeployments, "request">;
   readonly reach: Pick<KnownReach, "aliased" | "hasAliasBelow">;
   readonly namespaces: Pick<Namespaces, "has" | "isInUse">;
   readonly networks: NameDirectory["networks"];
@@ -36,7 +36,7 @@ export interface FollowedNamesPorts {
    */
   readonly beginning: () => Promise<void> | undefined;
   /** Resolves when the network has applied all known changes. */
-  readonly told: () => Promise<void>;
+  readonly untilApplied: () => Promise<void>;
 }
 
 interface Known {
@@ -82,7 +82,7 @@ export class FollowedNames implements NameDirectory {
     const known = following.current(deployment) === undefined ? undefined : this.#named(deployment);
     if (known === undefined && !(await namespaces.has(namespace))) return undefined;
     if (known === undefined) return this.#follow(deployment, `${namespace}/${name}`);
-    resolved.ask(deployment);
+    resolved.request(deployment);
     return known;
   }
 
@@ -91,8 +91,8 @@ export class FollowedNames implements NameDirectory {
    * used in the error message.
    */
   async #follow(deployment: DeploymentId, title: string): Promise<NamedDeployment | undefined> {
-    const { following, resolved, told, clock } = this.#ports;
-    resolved.ask(deployment);
+    const { following, resolved, untilApplied, clock } = this.#ports;
+    resolved.request(deployment);
     const timeoutError = (): Error => new Error(`timed out looking up ${title}`);
     const beginning = this.#ports.beginning();
     if (beginning !== undefined) await withTimeout(clock, findTimeoutMs, beginning, timeoutError);
@@ -102,7 +102,7 @@ export class FollowedNames implements NameDirectory {
     };
     if (!isKnown())
       await withTimeout(clock, findTimeoutMs, this.#whenKnown(deployment, isKnown), timeoutError);
-    await told();
+    await untilApplied();
     return this.#named(deployment);
   }
 

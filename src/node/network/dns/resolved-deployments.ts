@@ -40,7 +40,7 @@ export class ResolvedDeployments {
   }
 
   async start(): Promise<void> {
-    for (const id of (await this.#record.read()) ?? []) this.ask(id);
+    for (const id of (await this.#record.read()) ?? []) this.request(id);
     this.#scheduleSweep();
   }
 
@@ -50,7 +50,7 @@ export class ResolvedDeployments {
   }
 
   /** Records a lookup, and starts following the deployment if necessary. */
-  ask(deployment: DeploymentId): void {
+  request(deployment: DeploymentId): void {
     const { clock, following } = this.#ports;
     if (!this.#resolvedAt.delete(deployment)) following.follow(deployment);
     this.#resolvedAt.set(deployment, clock.now());

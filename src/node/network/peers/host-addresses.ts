@@ -15,7 +15,7 @@ export interface HostAddressesPorts {
 
 export class HostAddresses {
   readonly #ports: HostAddressesPorts;
-  readonly #known = new Map<string, { askedAt: Instant; address: string | undefined }>();
+  readonly #known = new Map<string, { requestedAt: Instant; address: string | undefined }>();
 
   constructor(ports: HostAddressesPorts) {
     this.#ports = ports;
@@ -23,7 +23,7 @@ export class HostAddresses {
 
   /** The time of the next lookup, or undefined if the cache is empty. */
   get deadline(): Instant | undefined {
-    const times = [...this.#known.values()].map(({ askedAt }) => askedAt + lookUpIntervalMs);
+    const times = [...this.#known.values()].map(({ requestedAt }) => requestedAt + lookUpIntervalMs);
     return times.length === 0 ? undefined : Math.min(...times);
   }
 
@@ -33,9 +33,9 @@ export class HostAddresses {
   of(host: string): string | undefined {
     const { clock, lookUp, changed } = this.#ports;
     const now = clock.now();
-    const known = this.#known.get(host) ?? { askedAt: -Infinity, address: undefined };
-    if (now < known.askedAt + lookUpIntervalMs) return known.address;
-    known.askedAt = now;
+    const known = this.#known.get(host) ?? { requestedAt: -Infinity, address: undefined };
+    if (now < known.requestedAt + lookUpIntervalMs) return known.address;
+    known.requestedAt = now;
     this.#known.set(host, known);
     void lookUp(host).then((address) => {
       // Keep the old address after a failed lookup, so that a DNS outage does not disconnect the node.

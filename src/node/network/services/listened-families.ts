@@ -38,7 +38,7 @@ interface Watched {
   /** The families found by the last poll. */
   seen: string;
   pauseMs: number;
-  lookAt: Instant;
+  pollAt: Instant;
 }
 
 export class ListenedFamilies {
@@ -62,7 +62,7 @@ export class ListenedFamilies {
         ports: portsOf(terms.template),
         seen: "",
         pauseMs: firstIntervalMs,
-        lookAt: now,
+        pollAt: now,
       };
       watched.set(terms.id, known);
     }
@@ -78,18 +78,18 @@ export class ListenedFamilies {
   #schedule(): void {
     this.#cancel();
     if (this.#isClosed || this.#watched.size === 0) return;
-    const at = Math.min(...Array.from(this.#watched.values(), ({ lookAt: pollAt }) => pollAt));
+    const at = Math.min(...Array.from(this.#watched.values(), ({ pollAt }) => pollAt));
     this.#cancel = this.#ports.clock.at(at, () => void this.#poll());
   }
 
   async #poll(): Promise<void> {
     const now = this.#ports.clock.now();
     const due = [...this.#watched].filter(
-      ([, { lookAt: pollAt, pauseMs }]) => pollAt <= now + pauseMs * coalesceFraction,
+      ([, { pollAt, pauseMs }]) => pollAt <= now + pauseMs * coalesceFraction,
     );
     for (const [promise, watched] of due) {
       watched.pauseMs = Math.min(watched.pauseMs * 2, maxIntervalMs);
-      watched.lookAt = now + watched.pauseMs;
+      watched.pollAt = now + watched.pauseMs;
       try {
         const { fabric } = this.#ports;
         const held = await fabric.families(watched.endpoint);
@@ -115,7 +115,7 @@ export class ListenedFamilies {
     if (seen !== watched.seen) {
       watched.seen = seen;
       watched.pauseMs = firstIntervalMs;
-      watched.lookAt = this.#ports.clock.now() + firstIntervalMs;
+      watched.pollAt = this.#ports.clock.now() + firstIntervalMs;
       return;
     }
     const { network } = this.#ports.promiseTable.get(promise)?.report ?? {};

@@ -28,10 +28,10 @@ export function serveTraceRequests(ports: TraceHandlerPorts): void {
       request.part === "arriving" ? request.to : request.part === "tunnel" ? undefined : request.from;
     if (own !== undefined && at(own) === undefined)
       return [failedStep("the replica is no longer on this node")];
-    const question = await questionOf(request, at, network);
-    return question === undefined
+    const traceRequest = await traceRequestOf(request, at, network);
+    return traceRequest === undefined
       ? [failedStep("the deployment's endpoints are unknown")]
-      : network.trace(question);
+      : network.trace(traceRequest);
   });
 }
 
@@ -44,7 +44,7 @@ function failedStep(detail: string): PacketStep {
   };
 }
 
-async function questionOf(
+async function traceRequestOf(
   request: TraceCall,
   at: (ipv6: string) => Endpoint | undefined,
   { names }: Pick<Network, "names">,

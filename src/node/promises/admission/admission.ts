@@ -15,7 +15,7 @@ import type { Reservations } from "./reservations.ts";
 export interface AdmissionTerms {
   /** Returns the current summary of the promise table, without the promises that this call admits. */
   readonly summary: () => PromiseTableSummary;
-  readonly rooms: Reservations;
+  readonly reservations: Reservations;
   /** The refusals known so far. New refusals are added to this map. */
   readonly refusals: Map<PromiseId, Refusal>;
   /** Whether lower-priority replicas may be preempted if capacity is short. */
@@ -25,7 +25,7 @@ export interface AdmissionTerms {
 export function admissible(
   promises: readonly PromiseTerms[],
   { place }: Pick<CohortRef, "place">,
-  { summary, rooms, refusals, makesRoom }: AdmissionTerms,
+  { summary, reservations, refusals, makesRoom }: AdmissionTerms,
 ): readonly PromiseTerms[] {
   const admitted: PromiseRow[] = [];
   const where = place === undefined ? {} : { place };
@@ -36,15 +36,15 @@ export function admissible(
     const { images: _images, access: _access, ...needs } = needsOf(terms.template);
     const refusal = refusals.get(id) ?? admit(promiseTable, terms, place);
     if (refusal !== undefined) {
-      const mayMakeRoom = makesRoom || rooms.has(id);
-      const displaced = mayMakeRoom
+      const mayPreempt = makesRoom || reservations.has(id);
+      const displaced = mayPreempt
         ? displacedBy(promiseTable, refusal, { ...needs, ...where, promise: id })
         : undefined;
-      const isMakingRoom = displaced !== undefined && rooms.keep(terms, displaced);
+      const isMakingRoom = displaced !== undefined && reservations.keep(terms, displaced);
       refusals.set(id, isMakingRoom ? { ...refusal, isMakingRoom } : refusal);
       return false;
     }
-    rooms.end(id);
+    reservations.end(id);
     if (!promiseTable.lines.some((line) => line.promise === id))
       admitted.push({ promise: id, deployment, holder: deploymentName(terms), epoch, ...needs, ...where });
     return true;

@@ -31,7 +31,7 @@ export interface AwardPorts {
 /** The part of the promise table that awards need. */
 export interface AwardedTable {
   readonly node: NodeId;
-  readonly rooms: Reservations;
+  readonly reservations: Reservations;
   readonly has: (promise: PromiseId) => boolean;
   readonly summary: (taken?: readonly TakenPort[]) => PromiseTableSummary;
   /** Queues an input that is built just before the supervisor processes it. */
@@ -64,7 +64,7 @@ export class Awards {
     cohort: CohortRef,
     makesRoom = false,
   ): Promise<readonly Admission[]> {
-    const { rooms } = this.#promiseTable;
+    const { reservations } = this.#promiseTable;
     const ports = promises.flatMap(({ template }) => portNeedsOf(template).ports);
     const programs = await takenPorts(this.#ports.fabric, this.#promiseTable.summary(), ports);
     const deployment = promises[0]?.deployment;
@@ -79,7 +79,7 @@ export class Awards {
           if (refusal !== undefined) refusals.set(one.id, refusal);
         }
         const summary = (): PromiseTableSummary => this.#promiseTable.summary(taken);
-        const terms = admissible(promises, cohort, { summary, rooms, refusals, makesRoom });
+        const terms = admissible(promises, cohort, { summary, reservations, refusals, makesRoom });
         this.#waiting.push(resolve);
         return { kind: "admit", terms, cohort, wallMs: this.#ports.clock.wallMs() };
       });

@@ -1,5 +1,5 @@
 /** Pre-pulls a replica's images before the replica is awarded to this node. */
-import type { PreparationAnswer } from "../../../core/cohort/messages.ts";
+import type { PreparationResponse } from "../../../core/cohort/messages.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pinFor, type Pin } from "../../../model/images/pin.ts";
@@ -36,7 +36,7 @@ export class Preparations {
     this.#self = self;
   }
 
-  async images(template: ReplicaTemplate, pins: readonly Pin[] = []): Promise<PreparationAnswer> {
+  async images(template: ReplicaTemplate, pins: readonly Pin[] = []): Promise<PreparationResponse> {
     if (!needsImages(template)) return { kind: "ready" };
     const { images, clock } = this.#ports;
     const needed = new Map<string, Promise<unknown>>();
@@ -58,7 +58,7 @@ export class Preparations {
     return this.#outcome(keys);
   }
 
-  #outcome(keys: ReadonlySet<string>): PreparationAnswer {
+  #outcome(keys: ReadonlySet<string>): PreparationResponse {
     const states = [...keys].flatMap((key) => this.#pulls.get(key) ?? []);
     if (states.some(({ isOver }) => !isOver)) return { kind: "pulling" };
     for (const key of keys) this.#pulls.delete(key);

@@ -1,5 +1,5 @@
 /** Responds to requests for offers. Offers are computed from the promise table, and reserve nothing. */
-import type { PreparationAnswer } from "../../../core/cohort/messages.ts";
+import type { PreparationResponse } from "../../../core/cohort/messages.ts";
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 import { isFixed, type PromiseTableSummary, type TakenPort } from "../../../core/placement/promise-table.ts";
 import { quote } from "../../../core/placement/quote.ts";
@@ -74,7 +74,7 @@ export class Offers {
     readonly volumes?: readonly SharedVolume[];
     readonly name?: DeploymentName;
     readonly place?: Place;
-  }): Promise<PreparationAnswer> {
+  }): Promise<PreparationResponse> {
     const unfit = await this.#missingMount({ volumes, paths: boundPathsOf(template) });
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const needs = needsOf(template);
@@ -85,8 +85,8 @@ export class Offers {
     // A replica that must stay on this node is replaced in place, even if the node is cordoned.
     const isClosed = summary.isClosed === true && lines.length === summary.lines.length;
     const where = omitUndefined({ name, place });
-    const answer = quote({ ...summary, lines, isClosed }, { deployment, count: 1, ...needs, ...where }, true);
-    return answer.kind === "refusal" ? answer : this.#preparations.images(template, pins);
+    const result = quote({ ...summary, lines, isClosed }, { deployment, count: 1, ...needs, ...where }, true);
+    return result.kind === "refusal" ? result : this.#preparations.images(template, pins);
   }
 
   /** Returns a refusal if this node lacks a host path or shared volume that the replica mounts. */

@@ -43,13 +43,14 @@ export class InstanceProbes {
     const cancel = clock.at(clock.now() + target.timeoutMs, () => abort.abort());
     const timedOut = new Promise<ProbeResult>((resolve) => {
       // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
-      const onTimeout = (): void => resolve({ isWell: false, detail: `no answer in ${target.timeoutMs} ms` });
+      const onTimeout = (): void =>
+        resolve({ isHealthy: false, detail: `no answer in ${target.timeoutMs} ms` });
       abort.signal.addEventListener("abort", onTimeout, { once: true });
     });
     try {
       return await Promise.race([this.#run(action, target, abort.signal), timedOut]);
     } catch (error) {
-      return { isWell: false, detail: oneLine(errorMessage(error)) };
+      return { isHealthy: false, detail: oneLine(errorMessage(error)) };
     } finally {
       cancel();
       abort.abort();
@@ -75,7 +76,7 @@ export class InstanceProbes {
     // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
     const detailText =
       printed.trim() === "" ? `exited with ${code}` : `exited with ${code}: ${oneLine(printed)}`;
-    return { isWell: code === 0, detail: detailText };
+    return { isHealthy: code === 0, detail: detailText };
   }
 
   /** Returns the endpoint's addresses with IPv4 first, because some processes do not support IPv6. */

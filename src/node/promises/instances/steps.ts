@@ -207,8 +207,8 @@ export class InstanceSteps {
     const { id, template } = defined(container, "the container of a step");
     const action = defined(template.preStop, "a hook");
     const timeoutMs = terms.template.stopTimeoutMs;
-    const answer = await this.#ports.probes.probe(action, { containerId: id, endpointId, timeoutMs });
-    if (!answer.isWell) throw new Error(`the hook before the stop failed: ${answer.detail}`);
+    const result = await this.#ports.probes.probe(action, { containerId: id, endpointId, timeoutMs });
+    if (!result.isHealthy) throw new Error(`the hook before the stop failed: ${result.detail}`);
   }
 
   async #pull({ promise, terms }: StepEffect, { template, pin }: ContainerRun): Promise<PinnedImage> {

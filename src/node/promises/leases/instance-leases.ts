@@ -16,25 +16,28 @@ export interface InstanceLeasePorts {
   readonly guard: Guard;
   readonly logger: Logger;
   /** Returns the promises whose leases the cohort's leader renews. Empty if no leader responds. */
-  readonly askLeases: (cohort: CohortRef, promises: readonly PromiseId[]) => Promise<readonly PromiseId[]>;
+  readonly requestLeases: (
+    cohort: CohortRef,
+    promises: readonly PromiseId[],
+  ) => Promise<readonly PromiseId[]>;
 }
 
 type LeaseRequest = Extract<SupervisorEffect, { readonly kind: "ask-lease" }>;
 
 export class InstanceLeases {
   readonly #ports: InstanceLeasePorts;
-  readonly #leased: (promise: PromiseId, askedAt: Instant) => void;
+  readonly #leased: (promise: PromiseId, requestedAt: Instant) => void;
   /** The lease requests of this turn, batched by cohort. */
   readonly #requests = new Map<GroupId, LeaseRequest[]>();
   /** The deadlines that were passed to the guard. */
   readonly #until = new Map<PromiseId, number>();
 
-  constructor(ports: InstanceLeasePorts, leased: (promise: PromiseId, askedAt: Instant) => void) {
+  constructor(ports: InstanceLeasePorts, leased: (promise: PromiseId, requestedAt: Instant) => void) {
     this.#ports = ports;
     this.#leased = leased;
   }
 
-  ask(leaseRequest: LeaseRequest): void {
+  request(leaseRequest: LeaseRequest): void {
     const { cohort } = leaseRequest;
     const requests = this.#requests.get(cohort.group);
     if (requests !== undefined) {
@@ -60,18 +63,18 @@ export class InstanceLeases {
   }
 
   async #send(cohort: CohortRef): Promise<void> {
-    const { guard, logger, askLeases } = this.#ports;
+    const { guard, logger, requestLeases } = this.#ports;
     const requests = this.#requests.get(cohort.group) ?? [];
     this.#requests.delete(cohort.group);
     const until = guard.now() + leaseMs;
     try {
       const ids = requests.map(({ terms }) => terms.id);
-      const granted = new Set(await askLeases(cohort, ids));
-      for (const { terms, askedAt } of requests) {
+      const granted = new Set(await requestLeases(cohort, ids));
+      for (const { terms, requestedAt } of requests) {
         if (!granted.has(terms.id) || guard.now() >= until) continue;
         await guard.hold(endpointIdOf(terms), until);
         this.#until.set(terms.id, until);
-        this.#leased(terms.id, askedAt);
+        this.#leased(terms.id, requestedAt);
       }
     } catch (error) {
       logger.warn("failed to renew leases", { group: cohort.group, error: String(error) });

@@ -13,12 +13,12 @@ export interface LeaseRequestPorts extends StewardRoutePorts {
 /** Request timeout. The supervisor retries at the same interval. */
 const requestTimeoutMs = 1_000;
 
-export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["askLeases"] {
+export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["requestLeases"] {
   return async ({ group, voters }, promises) => {
     if (ports.mayBeCopy()) return [];
     const deadline = ports.clock.now() + requestTimeoutMs;
     const request = { group, promises: [...promises] };
-    const answer = await callSteward(ports, { group, voters }, deadline, async (node, timeoutMs) => {
+    const response = await callSteward(ports, { group, voters }, deadline, async (node, timeoutMs) => {
       try {
         const response = await ports.peers.call(node, methods.lease, request, timeoutMs);
         return response.kind === "granted" ? { kind: "done", value: response.promises } : response;
@@ -26,6 +26,6 @@ export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["ask
         return { kind: "failed", reason: String(error) };
       }
     });
-    return answer.ok ? answer.value : [];
+    return response.ok ? response.value : [];
   };
 }

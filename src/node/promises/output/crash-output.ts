@@ -63,8 +63,8 @@ export class CrashOutput {
 
   async start(): Promise<void> {
     const stored = await readableRecords(this.#ports, "last-words", storedCrashOutputSchema);
-    for (const [key, words] of [...stored].toSorted(([, a], [, b]) => a.atMs - b.atMs))
-      this.#kept.set(key, words);
+    for (const [key, output] of [...stored].toSorted(([, a], [, b]) => a.atMs - b.atMs))
+      this.#kept.set(key, output);
     this.#scheduleSweep();
   }
 
@@ -94,7 +94,10 @@ export class CrashOutput {
    * Returns the latest matching crash output. Also checks the live containers in `held`, because a version
    * can fail through a replica that runs but never becomes ready.
    */
-  async answer(request: CrashOutputRequest, held: readonly PromiseEntryView[]): Promise<CrashOutputResponse> {
+  async respond(
+    request: CrashOutputRequest,
+    held: readonly PromiseEntryView[],
+  ): Promise<CrashOutputResponse> {
     await Promise.all(this.#readings.values());
     for (const view of request.templateHash === undefined ? [] : held)
       for (const { name, id } of view.containers) {
@@ -104,10 +107,10 @@ export class CrashOutput {
         const lines = await this.#read(id, 0);
         if (lines.length > 0) return { words: { replica: view.terms.replica, atMs: this.#wallMs(), lines } };
       }
-    const words = [...this.#kept.values()].findLast((one) => matches(one, request));
-    const lines = this.#decrypt(words);
-    if (words === undefined || lines.length === 0) return {};
-    return { words: { replica: words.replica, atMs: words.atMs, lines } };
+    const output = [...this.#kept.values()].findLast((one) => matches(one, request));
+    const lines = this.#decrypt(output);
+    if (output === undefined || lines.length === 0) return {};
+    return { words: { replica: output.replica, atMs: output.atMs, lines } };
   }
 
   /**
@@ -132,13 +135,13 @@ export class CrashOutput {
     const known = before?.promise === origin.promise ? this.#decrypt(before).at(-1) : undefined;
     const lines = await this.#read(containerId, known === undefined ? 0 : known.atMs + 1);
     if (lines.length === 0) return;
-    const words = {
+    const output = {
       ...origin,
       atMs: this.#wallMs(),
       sealed: this.#ports.seal.seal(JSON.stringify(lines), key),
     };
     this.#kept.delete(key);
-    this.#kept.set(key, words);
+    this.#kept.set(key, output);
     const { deployment, epoch, templateHash } = origin;
     const ofVersion = [...this.#kept.values()].filter((one) =>
       matches(one, { deployment, epoch, templateHash }),
@@ -146,7 +149,7 @@ export class CrashOutput {
     this.#commit([
       ...this.#drop(ofVersion.slice(0, -ofVersionMax)),
       ...this.#drop([...this.#kept.values()].slice(0, -keptMax)),
-      { kind: "put", table: "last-words", key, value: encode(words) },
+      { kind: "put", table: "last-words", key, value: encode(output) },
     ]);
     this.#scheduleSweep();
   }
@@ -173,8 +176,8 @@ export class CrashOutput {
     return lines.slice(lines.findLastIndex(({ text }) => (length += text.length) > lengthMax) + 1);
   }
 
-  #decrypt(words: StoredCrashOutput | undefined): LogLine[] {
-    const json = words === undefined ? undefined : this.#ports.seal.open(words.sealed);
+  #decrypt(output: StoredCrashOutput | undefined): LogLine[] {
+    const json = output === undefined ? undefined : this.#ports.seal.open(output.sealed);
     return json === undefined ? [] : jsonAs(logLinesSchema, json);
   }
 
@@ -191,7 +194,7 @@ export class CrashOutput {
   #commit(all: readonly StoreWrite[]): void {
     const { store, logger } = this.#ports;
     if (all.length === 0 || this.#isClosed) return;
-    const writes = store.hasRoom() ? all : all.filter(({ kind }) => kind === "delete");
+    const writes = store.hasFreeSpace() ? all : all.filter(({ kind }) => kind === "delete");
     store
       .commit(writes)
       .catch((error: unknown) => logger.debug("failed to store crash output", { error: String(error) }));

@@ -60,7 +60,7 @@ export class RunOutputs {
     const { clock, logger, seal, store } = this.#ports;
     const { run, deployment, namespace, name } = terms;
     const held = heldTryOf(terms);
-    if (run === undefined || held === undefined || !store.hasRoom()) return;
+    if (run === undefined || held === undefined || !store.hasFreeSpace()) return;
     try {
       const { lines, ...size } = await this.#read(containerId);
       const output: KeptOutput = {

@@ -98,12 +98,12 @@ export class TakenPorts {
     const members = membership
       .allKnownMembers()
       .filter(({ meta }) => !isBehind(meta.protocolVersions[1], portHoldersSince));
-    const { answers } = await queryMembers(members, async ({ id, name }) =>
+    const { responses } = await queryMembers(members, async ({ id, name }) =>
       (await takenAt(id))
         .filter(({ holder }) => holder.split(",")[0] !== deploymentName(key))
         .map((taken) => ({ ...taken, holder: `${taken.holder} on ${name}` })),
     );
-    return answers.flat();
+    return responses.flat();
   }
 
   async #takenHere(ports: readonly PortSpec[]): Promise<readonly PortHolder[]> {

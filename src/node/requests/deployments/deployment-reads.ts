@@ -42,8 +42,8 @@ export class DeploymentReads {
   /** Returns the leader's view, or undefined if no leader responds within the read deadline. */
   async fromLeader<What extends Subject>(charter: Charter, what: What) {
     const deadline = this.#ports.clock.now() + readDeadlineMs;
-    const answer = await callSteward(this.#ports, charter, deadline, this.#query(charter, what));
-    return answer.ok ? answer.value : undefined;
+    const response = await callSteward(this.#ports, charter, deadline, this.#query(charter, what));
+    return response.ok ? response.value : undefined;
   }
 
   /** Waits for the leader's view as long as a write waits for the leader. */
@@ -57,8 +57,8 @@ export class DeploymentReads {
 
   /** Like `read`, but waits through an election or a short stall of the leader. */
   async readAwaitingLeader(charter: Charter): Promise<ListedDeployment> {
-    const answer = await this.awaitLeader(charter);
-    return answer.ok ? answer.value : this.#withoutLeader(charter);
+    const response = await this.awaitLeader(charter);
+    return response.ok ? response.value : this.#withoutLeader(charter);
   }
 
   /**
@@ -72,9 +72,9 @@ export class DeploymentReads {
     if (known !== undefined) return known;
     const query = this.#query(charter, "deployment");
     const live = charter.voters.filter((node) => mayRespond(view, node));
-    const answers = await Promise.all(live.map((node) => query(node, readDeadlineMs + peers.leewayMs)));
-    if (answers.every(({ kind }) => kind === "unknown-group")) return undefined;
-    return answers.find((answer) => answer.kind === "done")?.value ?? this.#withoutLeader(charter);
+    const responses = await Promise.all(live.map((node) => query(node, readDeadlineMs + peers.leewayMs)));
+    if (responses.every(({ kind }) => kind === "unknown-group")) return undefined;
+    return responses.find((response) => response.kind === "done")?.value ?? this.#withoutLeader(charter);
   }
 
   /** Returns the leader's view of the cohort, or else the local member's. */

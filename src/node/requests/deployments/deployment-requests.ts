@@ -109,7 +109,7 @@ export class DeploymentRequests implements DeploymentsApi {
         const held = await this.#declaredIn(charter);
         return held.ok ? held.value.spec : undefined;
       },
-      change: (...asked) => this.#change(...asked),
+      change: (...input) => this.#change(...input),
     });
     const viewOf = (charter: Charter) => this.#reads.read(charter);
     this.gate = new QuotaGate({ ...ports, viewOf });
@@ -121,10 +121,10 @@ export class DeploymentRequests implements DeploymentsApi {
     const unfit = specAcceptanceProblem(spec, this.#ports.membership.allKnownMembers());
     if (unfit !== undefined) return refused(unfit);
     const sourced = await withSource(this.#ports, this, spec, options);
-    const whole = sourced.ok ? await this.#ports.withFirstCopies(this, sourced.value) : sourced;
-    if (!whole.ok) return whole;
+    const withCopies = sourced.ok ? await this.#ports.withFirstCopies(this, sourced.value) : sourced;
+    if (!withCopies.ok) return withCopies;
     const change = { kind: "declare", spec, createOnly: options.createOnly } as const;
-    return this.#admission.pass(spec, change, options, () => this.#declare(whole.value, options));
+    return this.#admission.pass(spec, change, options, () => this.#declare(withCopies.value, options));
   }
 
   async #declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
@@ -142,21 +142,21 @@ export class DeploymentRequests implements DeploymentsApi {
         const lookedUp = await lookup;
         const known = lookedUp.charter;
         if (known !== undefined && !known.deleted) return { known };
-        if (basis !== undefined) return { answer: refused(absenceProblem(this.#ports, spec, lookedUp)) };
+        if (basis !== undefined) return { result: refused(absenceProblem(this.#ports, spec, lookedUp)) };
         const barred = declarationProblem(options, spec, undefined);
-        if (barred !== undefined) return { answer: refused(barred) };
+        if (barred !== undefined) return { result: refused(barred) };
         const { requestId } = options;
         const epoch = (known?.epoch ?? 0) + 1;
         const sealed = sealedSpec(spec, undefined, this.#ports.seal, options);
-        if (!sealed.ok) return { answer: sealed };
+        if (!sealed.ok) return { result: sealed };
         await shareData(this.#ports, { deployment, spec });
         const templateHash = templateHashOf(sealed.value.template);
-        const founding = { deployment, spec: sealed.value, templateHash, requestId, epoch, volunteers };
+        const creation = { deployment, spec: sealed.value, templateHash, requestId, epoch, volunteers };
         if (options.isGivenUp !== undefined && (await options.isGivenUp()))
-          return { answer: refused(givenUpProblem) };
+          return { result: refused(givenUpProblem) };
         return {
-          answer: await bootstrapCohort(this.#ports, {
-            ...founding,
+          result: await bootstrapCohort(this.#ports, {
+            ...creation,
             ...firstPins(spec, options),
             ...orderOf(options),
             ...byField(options.by),
@@ -165,7 +165,7 @@ export class DeploymentRequests implements DeploymentsApi {
       });
       const outcome =
         charter.known === undefined
-          ? charter.answer
+          ? charter.result
           : await this.#declareExisting(charter.known, spec, options);
       // Retry a conflict: either the deployment was just deleted and its tombstone is in flight, or another
       // node created it concurrently.
@@ -270,10 +270,10 @@ export class DeploymentRequests implements DeploymentsApi {
   async #declaredIn(charter: Charter): Promise<Outcome<CurrentDeployment, Problem>> {
     const state = this.#ports.groups.get(charter.group)?.state;
     if (state !== undefined) return ok(state);
-    const answer = await this.#reads.awaitLeader(charter);
-    return answer.ok
-      ? answer
-      : refused(noSteward(charter, this.#ports.view, answer.error.tried, answer.error));
+    const response = await this.#reads.awaitLeader(charter);
+    return response.ok
+      ? response
+      : refused(noSteward(charter, this.#ports.view, response.error.tried, response.error));
   }
 
   /** Returns the current spec from the local member, or else from the leader. */
@@ -449,16 +449,16 @@ export class DeploymentRequests implements DeploymentsApi {
   async #change(
     charter: Charter,
     options: WriteOptions,
-    asked: UserChange,
+    input: UserChange,
   ): Promise<Outcome<WriteResponse, Problem>> {
     const { requestId, isGivenUp, isConfined } = options;
-    const change = isConfined === true ? { ...asked, isConfined } : asked;
+    const change = isConfined === true ? { ...input, isConfined } : input;
     if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);
     const request = { group: charter.group, requestId, change, ...byField(options.by) };
-    const answer = await callStewardForUser(this.#ports, charter, (node, timeoutMs) =>
+    const response = await callStewardForUser(this.#ports, charter, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs),
     );
-    if (answer.ok) return answer.value;
-    return refused(noSteward(charter, this.#ports.view, answer.error.tried, answer.error));
+    if (response.ok) return response.value;
+    return refused(noSteward(charter, this.#ports.view, response.error.tried, response.error));
   }
 }

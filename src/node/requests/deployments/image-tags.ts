@@ -47,11 +47,11 @@ export async function resolveTags(
     late.resolve({ message: `its registry did not respond within ${registryTimeoutMs / 1_000} s` }),
   );
   const resolveTag = async (image: string): Promise<ResolvedTag> => {
-    const asked = images.digestOf(image, abort.signal).then(
+    const pending = images.digestOf(image, abort.signal).then(
       (digest) => ({ digest }),
       (error: unknown) => ({ message: errorMessage(error) }),
     );
-    return { image, ...(await Promise.race([asked, late.promise])) };
+    return { image, ...(await Promise.race([pending, late.promise])) };
   };
   try {
     return ok(await Promise.all([...new Set(tags)].map(resolveTag)));

@@ -33,13 +33,13 @@ export async function runsOf(
   const { peers, groups, view, seal, clock } = ports;
   if (!isKnown(known)) return refused(noSteward(charter, view, new Map()));
   if (known.spec.job === undefined) return refused(noJobProblem(deploymentName(charter)));
-  const answer = await callSteward(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
+  const response = await callSteward(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
     peers.call(node, methods.runs, { group: charter.group }, timeoutMs).then(
-      (told) => (told.kind === "runs" ? { kind: "done" as const, value: told.job } : told),
+      (result) => (result.kind === "runs" ? { kind: "done" as const, value: result.job } : result),
       (error: unknown) => ({ kind: "failed" as const, reason: String(error) }),
     ),
   );
-  const job = answer.ok ? answer.value : groups.get(charter.group)?.state?.job;
+  const job = response.ok ? response.value : groups.get(charter.group)?.state?.job;
   if (job === undefined) return refused(noSteward(charter, view, new Map()));
   return ok(
     runsView(

@@ -29,16 +29,16 @@ export interface LookUpPorts {
 export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
   const group = ports.groups.of(deployment);
   // A follower's copy of the record may be older than the state that it has applied.
-  if (group?.steward !== undefined && isLiving(group)) return { charter: group.charter, heard: [] };
+  if (group?.steward !== undefined && isLiving(group)) return { charter: group.charter, respondents: [] };
   const published = await ports.directory.lookUp(deployment);
-  const { charter, heard } = published;
+  const { charter, respondents } = published;
   if (charter !== undefined && !charter.deleted) return published;
   // The directory nodes may be unreachable or not updated yet. A local member takes precedence over a missing
   // record, and over a predecessor's tombstone.
   const own = await ports.groups.createdOf(deployment);
   if (own?.state === undefined) return published;
   if (charter !== undefined && compareCharters(own.charter, charter) <= 0) return published;
-  return { charter: isLiving(own) ? own.charter : { ...own.charter, deleted: true }, heard };
+  return { charter: isLiving(own) ? own.charter : { ...own.charter, deleted: true }, respondents };
 }
 
 function isLiving({ charter, state }: Group): boolean {
@@ -64,12 +64,12 @@ export async function livingCharter(
 export function missingDirectoryNodes(
   membership: LookUpPorts["membership"],
   recordKey: string,
-  heard: LookedUp["heard"],
+  respondents: LookedUp["respondents"],
 ): readonly string[] {
   const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
   const ids = members.map(({ id }) => id).toSorted();
-  const witnesses = nearestIds(recordKey, ids, directoryDefaults.guardians);
-  const silent = members.filter(({ id }) => witnesses.includes(id) && !heard.includes(id));
+  const witnesses = nearestIds(recordKey, ids, directoryDefaults.directoryNodes);
+  const silent = members.filter(({ id }) => witnesses.includes(id) && !respondents.includes(id));
   return 2 * silent.length <= witnesses.length ? [] : silent.map(({ name }) => name).toSorted();
 }
 
@@ -80,10 +80,10 @@ export function missingDirectoryNodes(
 export function absenceProblem(
   { membership }: LookUpPorts,
   key: DeploymentKey,
-  { charter, heard }: LookedUp,
+  { charter, respondents }: LookedUp,
 ): Problem {
   if (charter !== undefined) return notFound(key);
-  const names = missingDirectoryNodes(membership, deploymentIdOf(key.namespace, key.name), heard);
+  const names = missingDirectoryNodes(membership, deploymentIdOf(key.namespace, key.name), respondents);
   if (names.length === 0) return notFound(key);
   return {
     code: "no-quorum",

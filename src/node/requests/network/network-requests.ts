@@ -67,7 +67,7 @@ export class NetworkRequests implements NetworkApi {
     const { membership, peers, namespaces } = this.#ports;
     const open = namespaces.open === undefined ? {} : { openNamespaces: namespaces.open };
     if (scope === "node") return { nodes: [await this.#own()], unreachable: [], ...open };
-    const { answers, unreachable } = await queryMembers(
+    const { responses, unreachable } = await queryMembers(
       membership.allKnownMembers(),
       async ({ id, name, addresses }) => {
         const address = addresses[0] === undefined ? {} : { address: addresses[0] };
@@ -76,9 +76,9 @@ export class NetworkRequests implements NetworkApi {
         return { ...jsonAs(nodeNetworkViewSchema, json), nodeName: name, ...address };
       },
     );
-    const ways = (await this.#ports.network?.overlayView())?.ways ?? [];
-    const trips = new Map(ways.map(({ node, roundTripMs }) => [node, roundTripMs]));
-    const nodes = answers.map((one) => {
+    const paths = (await this.#ports.network?.overlayView())?.paths ?? [];
+    const trips = new Map(paths.map(({ node, roundTripMs }) => [node, roundTripMs]));
+    const nodes = responses.map((one) => {
       const roundTripMs = trips.get(one.node);
       if (roundTripMs === undefined) return one;
       // The round trip just measured is newer than the other node's report that this node is unresponsive.
@@ -127,7 +127,7 @@ export class NetworkRequests implements NetworkApi {
       mtuBytes,
       repairs,
       problems = [],
-      ways = [],
+      paths = [],
       firewall = [],
     } = view;
     const { block } = network;
@@ -140,7 +140,7 @@ export class NetworkRequests implements NetworkApi {
       encryption,
       plain,
       mtuBytes,
-      silent: this.#unresponsivePeers(ways),
+      silent: this.#unresponsivePeers(paths),
       problems: [
         ...(why === undefined ? [] : [why]),
         ...problems,
@@ -155,8 +155,8 @@ export class NetworkRequests implements NetworkApi {
     };
   }
 
-  #unresponsivePeers(ways: readonly OverlayPath[]): readonly UnresponsivePeerView[] {
-    const unresponsivePeers = ways.filter(({ roundTripMs }) => roundTripMs === undefined);
+  #unresponsivePeers(paths: readonly OverlayPath[]): readonly UnresponsivePeerView[] {
+    const unresponsivePeers = paths.filter(({ roundTripMs }) => roundTripMs === undefined);
     if (unresponsivePeers.length === 0) return [];
     const { membership } = this.#ports;
     return unresponsivePeers.map(({ node, address, port, isHeard }) => {
@@ -168,8 +168,8 @@ export class NetworkRequests implements NetworkApi {
   #relayProblems(): readonly string[] {
     const { membership } = this.#ports;
     return membership.allKnownMembers().flatMap(({ id, name }) => {
-      const way = membership.through(id);
-      return way === undefined
+      const relay = membership.through(id);
+      return relay === undefined
         ? []
         : [`no direct connection to ${name}: its agent is reached through another machine`];
     });

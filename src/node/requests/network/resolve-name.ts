@@ -38,8 +38,8 @@ export async function resolveName(
   query: string,
   from: string,
 ): Promise<Outcome<NameView, Problem>> {
-  const asked = query.replace(/\.$/, "");
-  const name = isIP(asked) === 0 ? asked : reverseNameOf(asked);
+  const queryName = query.replace(/\.$/, "");
+  const name = isIP(queryName) === 0 ? queryName : reverseNameOf(queryName);
   const resolution = await lookUpName(ports.names, name, from);
   const { isUnavailable, records } = resolution;
   if (isUnavailable)

@@ -110,13 +110,13 @@ function installCohortHandlers(ports: HandlerPorts): void {
     const member = await groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
     if (!member.isCurrentSteward) return notSteward(member);
-    return { kind: "granted", promises: [...(await member.leases.ask(from, promises))] } as const;
+    return { kind: "granted", promises: [...(await member.leases.request(from, promises))] } as const;
   });
   peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
     const member = await groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
     if (!member.isCurrentSteward) return notSteward(member);
-    return (await member.locks.ask(claim, isWaiting)) ?? notSteward(member);
+    return (await member.locks.request(claim, isWaiting)) ?? notSteward(member);
   });
   peers.handle(methods.leaveLock, async (_from, { group, leaving }) => {
     const member = await groups.joined(group);
@@ -181,11 +181,11 @@ function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }
     if (member === undefined || state === undefined) return { kind: "unknown-group" } as const;
     if (!member.isCurrentSteward) return notSteward(member);
     const freshness = { source: "steward", node: peers.self, index: state.index } as const;
-    const answer =
+    const response =
       what === "deployment"
         ? deploymentView(state, view, member.steward, freshness, member.loadPercent)
         : cohortView(state, member.status(), view, freshness);
-    return { kind: "view", json: JSON.stringify(answer) } as const;
+    return { kind: "view", json: JSON.stringify(response) } as const;
   });
   peers.handle(methods.runs, async (_from, { group }) => {
     const member = await groups.joined(group);
@@ -228,7 +228,7 @@ async function serveEvents(
 /** Shorter than the caller's timeout for one node, so that a relayed response still arrives in time. */
 const relayTimeoutMs = 400;
 
-type ChangeAnswer = v.InferOutput<typeof methods.change.response>;
+type ChangeResponse = v.InferOutput<typeof methods.change.response>;
 
 /**
  * Forwards a change to the leader, for at most one hop. The caller may be partitioned from the leader while
@@ -238,7 +238,7 @@ async function relayed(
   { peers, logger }: HandlerPorts,
   member: Group,
   request: v.InferOutput<typeof methods.change.request>,
-): Promise<ChangeAnswer> {
+): Promise<ChangeResponse> {
   const { steward } = member;
   if (request.isRelayed || steward === undefined || steward === peers.self) return notSteward(member);
   try {

@@ -56,8 +56,8 @@ export class QuotaRequests implements QuotasApi {
     return ok({ name, isOpen, ...entered.value, withinMs: caughtUpWithinMs, ...bounds });
   }
 
-  restore(saved: readonly NamedQuota[], founded: ReadonlySet<string>): Promise<void> {
-    return this.#ports.quotas.restore(saved, founded);
+  restore(saved: readonly NamedQuota[], createdNamespaces: ReadonlySet<string>): Promise<void> {
+    return this.#ports.quotas.restore(saved, createdNamespaces);
   }
 
   plan(namespace: string, intent: Intent): Promise<Outcome<QuotaOrder, Problem>> {

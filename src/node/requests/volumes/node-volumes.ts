@@ -59,13 +59,13 @@ export class NodeVolumes implements VolumesApi {
   async listAll(): Promise<VolumesView> {
     const { peers, membership } = this.#ports;
     const members = membership.allKnownMembers();
-    const { answers, unreachable } = await queryMembers(members, async ({ id, name }) => {
+    const { responses, unreachable } = await queryMembers(members, async ({ id, name }) => {
       const [volumes, oldCopies] = await Promise.all(
         id === peers.self ? [this.list(), this.#oldCopies()] : [volumesOn(peers, id), oldCopiesOn(peers, id)],
       );
       return { node: id, nodeName: name, volumes, ...(oldCopies.length === 0 ? {} : { oldCopies }) };
     });
-    return { nodes: answers.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), unreachable };
+    return { nodes: responses.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), unreachable };
   }
 
   async list(): Promise<readonly VolumeView[]> {

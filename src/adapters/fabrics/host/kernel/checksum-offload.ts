@@ -151,15 +151,15 @@ function withChecksum(from: Buffer, to: Buffer, payload: Buffer): Buffer {
   const header = Buffer.alloc(8);
   from.copy(header, 0, 2, 4);
   to.copy(header, 2, 2, 4);
-  const whole = Buffer.concat([header, payload]);
-  whole.writeUInt16BE(whole.length, 4);
+  const packet = Buffer.concat([header, payload]);
+  packet.writeUInt16BE(packet.length, 4);
   // The checksum covers a pseudo-header of both addresses, the length and the protocol (RFC 8200, section
   // 8.1).
-  const rest = Buffer.from([0, 0, 0, whole.length, 0, 0, 0, udp]);
-  const summed = Buffer.concat([from.subarray(8, 24), to.subarray(8, 24), rest, whole]);
+  const rest = Buffer.from([0, 0, 0, packet.length, 0, 0, 0, udp]);
+  const summed = Buffer.concat([from.subarray(8, 24), to.subarray(8, 24), rest, packet]);
   let sum = 0;
   for (let at = 0; at < summed.length; at += 2) sum += summed.readUInt16BE(at);
   while (sum > 0xffff) sum = (sum & 0xffff) + (sum >>> 16);
-  whole.writeUInt16BE(~sum & 0xffff || 0xffff, 6);
-  return whole;
+  packet.writeUInt16BE(~sum & 0xffff || 0xffff, 6);
+  return packet;
 }

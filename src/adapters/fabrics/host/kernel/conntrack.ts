@@ -31,8 +31,8 @@ const addressParts: Readonly<Record<number, { readonly source: number; readonly 
  * ports.
  */
 function partOf(connection: Buffer, type: number, group: number, part: number): Buffer | undefined {
-  const whole = findAttribute(connection, headerBytes, type);
-  const parts = whole === undefined ? undefined : findAttribute(whole, 0, group);
+  const nested = findAttribute(connection, headerBytes, type);
+  const parts = nested === undefined ? undefined : findAttribute(nested, 0, group);
   return parts === undefined ? undefined : findAttribute(parts, 0, part);
 }
 

@@ -56,11 +56,11 @@ export const netlinkFlag = { replace: 0x100, exclusive: 0x200, create: 0x400, ap
 /** Encodes an attribute: length, type and payload, padded to four bytes. */
 export function attribute(type: number, ...payload: readonly Uint8Array[]): Buffer {
   const body = Buffer.concat(payload);
-  const whole = Buffer.alloc((4 + body.length + 3) & ~3);
-  whole.writeUInt16LE(4 + body.length, 0);
-  whole.writeUInt16LE(type, 2);
-  body.copy(whole, 4);
-  return whole;
+  const buffer = Buffer.alloc((4 + body.length + 3) & ~3);
+  buffer.writeUInt16LE(4 + body.length, 0);
+  buffer.writeUInt16LE(type, 2);
+  body.copy(buffer, 4);
+  return buffer;
 }
 
 export function uint32(value: number): Buffer {
@@ -149,7 +149,7 @@ export class NetlinkSocket {
   }
 
   /** Sends a query. Returns the response with its header, or undefined if the object does not exist. */
-  ask(what: string, type: number, ...body: readonly Uint8Array[]): Buffer | undefined {
+  query(what: string, type: number, ...body: readonly Uint8Array[]): Buffer | undefined {
     const reply = this.#exchange(what, type, 0, body);
     // Copy the response, because the next one overwrites the buffer while the caller may still read this one.
     if (reply.readUInt16LE(4) !== typeError) return Buffer.from(reply);
@@ -216,7 +216,7 @@ export class NetlinkSocket {
   /** Returns the link called `name`, or undefined if there is none. */
   link(name: string): Link | undefined {
     const body = [Buffer.alloc(16), attribute(3, cString(name))];
-    const reply = this.ask(`find link ${name}`, netlinkType.getLink, ...body);
+    const reply = this.query(`find link ${name}`, netlinkType.getLink, ...body);
     if (reply === undefined) return undefined;
     const mtu = findAttribute(reply, headerBytes + 16, 4);
     return { index: reply.readInt32LE(headerBytes + 4), mtuBytes: mtu?.readUInt32LE(0) ?? 0 };

@@ -68,7 +68,7 @@ export class PacketFilter {
    * prefix of replica interfaces.
    */
   stoppingChains(interfaces: string): readonly BlockingChain[] {
-    const response = this.#socket.ask(
+    const response = this.#socket.query(
       "get the nftables generation",
       getGeneration,
       family(familyUnspecified),
@@ -89,7 +89,7 @@ export class PacketFilter {
 
   hasTable(table: string): boolean {
     const name = attribute(1, cString(table));
-    return this.#socket.ask(`find table ${table}`, getTable, family(familyInet), name) !== undefined;
+    return this.#socket.query(`find table ${table}`, getTable, family(familyInet), name) !== undefined;
   }
 
   /**
@@ -105,7 +105,7 @@ export class PacketFilter {
     const names = [attribute(1, cString(table)), attribute(2, cString(map))];
     const what = `find port ${port} in table ${table}`;
     return (
-      this.#socket.ask(what, getElement, family(familyInet), ...names, attribute(3, element)) !== undefined
+      this.#socket.query(what, getElement, family(familyInet), ...names, attribute(3, element)) !== undefined
     );
   }
 

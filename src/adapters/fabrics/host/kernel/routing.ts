@@ -222,7 +222,7 @@ export interface FoundRoute {
 export function findRoute(socket: NetlinkSocket, address: Buffer): FoundRoute | undefined {
   const request = [headerOf(familyOf(address), address.length * 8), attribute(1, address)];
   const route = ignoring([ENETUNREACH, EHOSTUNREACH, EACCES, EINVAL], () =>
-    socket.ask("look up a route", netlinkType.getRoute, ...request),
+    socket.query("look up a route", netlinkType.getRoute, ...request),
   );
   const link = route && numberIn(route, 4);
   if (route === undefined || link === undefined) return undefined;

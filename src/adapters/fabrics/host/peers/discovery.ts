@@ -48,12 +48,12 @@ export class PeerDiscovery {
       }
       const unsecured = peers.unsecured();
       if (unsecured.length === 0) return;
-      const answered = await paths.secured(fleetPrefix, unsecured);
+      const replied = await paths.secured(fleetPrefix, unsecured);
       if (this.#isClosed) return;
-      peers.secure(answered, clock.now());
-      this.#tunnel.secured(answered.map(({ node }) => node));
+      peers.secure(replied, clock.now());
+      this.#tunnel.secured(replied.map(({ node }) => node));
       // Probe the MTU again, because WireGuard makes the packets larger on the same path.
-      if (answered.length > 0) await this.discover(answered);
+      if (replied.length > 0) await this.discover(replied);
     } catch (error) {
       log.warn("could not probe the paths to other machines", { error: String(error) });
     }

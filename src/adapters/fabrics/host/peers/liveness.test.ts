@@ -7,8 +7,8 @@ import { PeerPaths } from "./path-mtu.ts";
 import { PeerLiveness } from "./liveness.ts";
 
 test("failing to open a socket is logged and does not crash the agent", async () => {
-  const said: string[] = [];
-  const say = (words: string): void => void said.push(words);
+  const output: string[] = [];
+  const say = (text: string): void => void output.push(text);
   const log: Logger = { debug: say, info: say, warn: say, error: say, child: () => log };
   const within = (): never => {
     throw new Error("too many open files");
@@ -18,5 +18,5 @@ test("failing to open a socket is logged and does not crash the agent", async ()
   const peers = new PeerTable(new PeerPaths({ clock, machine, within }), () => {});
   await new PeerLiveness({ clock, log, peers, within }).beat("fd685dc9");
   machine.close();
-  expect(said).toEqual(["could not probe other machines"]);
+  expect(output).toEqual(["could not probe other machines"]);
 });

@@ -72,8 +72,8 @@ export class PeerLiveness {
     this.#listen(fleetPrefix);
     const silent = peers.unresponsive().slice(0, probesPerRound);
     const late = new AbortController();
-    const within = (asked: Promise<unknown>, milliseconds: number): Promise<unknown> =>
-      Promise.race([asked, pause(clock, milliseconds, late.signal)]);
+    const within = (pending: Promise<unknown>, milliseconds: number): Promise<unknown> =>
+      Promise.race([pending, pause(clock, milliseconds, late.signal)]);
     await Promise.all([
       within(
         this.#serialize(fleetPrefix, (now) => peers.due(now - freshMs)),
@@ -103,7 +103,7 @@ export class PeerLiveness {
     while (!this.#isClosed && clock.now() - since < listenMs) {
       await pause(clock, pollIntervalMs);
       this.#listen(fleetPrefix);
-      if (peers.isHeard(node, since)) return true;
+      if (peers.hasReceived(node, since)) return true;
     }
     return false;
   }
@@ -117,7 +117,7 @@ export class PeerLiveness {
   /** Runs exchanges one at a time. */
   #serialize(fleetPrefix: string, choose: (now: Instant) => readonly OverlayPeer[]): Promise<void> {
     const before = this.#last;
-    const asking = (async () => {
+    const pending = (async () => {
       await before;
       const { clock, log } = this.#ports;
       const due = choose(clock.now());
@@ -131,23 +131,23 @@ export class PeerLiveness {
       }
       this.#isProbing = false;
     })();
-    this.#last = asking;
-    return asking;
+    this.#last = pending;
+    return pending;
   }
 
   async #probe(echo: PeerEcho, fleetPrefix: string, due: readonly OverlayPeer[]): Promise<void> {
     const { clock, log, peers } = this.#ports;
-    const askedAt = clock.now();
-    const asked = new Map(
+    const requestedAt = clock.now();
+    const pending = new Map(
       due.map((peer) => [{ address: fabricAddress(fleetPrefix, peer.node), bytes: smallestBytes }, peer]),
     );
-    const answered = await echo.exchange([...asked.keys()], (request, roundTripMs) => {
-      const peer = asked.get(request);
-      if (peer !== undefined) peers.recordReply(peer, askedAt, roundTripMs);
+    const replied = await echo.exchange([...pending.keys()], (request, roundTripMs) => {
+      const peer = pending.get(request);
+      if (peer !== undefined) peers.recordReply(peer, requestedAt, roundTripMs);
     });
     if (this.#isClosed) return;
-    const silent = [...asked]
-      .filter(([request, peer]) => !answered.has(request) && peers.recordTimeout(peer, askedAt))
+    const silent = [...pending]
+      .filter(([request, peer]) => !replied.has(request) && peers.recordTimeout(peer, requestedAt))
       .map(([, { name, address }]) => `${name} (${address})`);
     if (silent.length === 0) return;
     const others = silent.length > namedMax ? `, and ${silent.length - namedMax} more` : "";
@@ -168,9 +168,9 @@ export class PeerLiveness {
     const type = Buffer.alloc(1);
     // Bound the loop, because a replica may send faster than this reads.
     for (let count = 0; count < readsMax; count += 1) {
-      const heard = requestSocket.receive(type);
-      if (heard === undefined) break;
-      sources.add(heard.source);
+      const received = requestSocket.receive(type);
+      if (received === undefined) break;
+      sources.add(received.source);
     }
     if (sources.size === 0) return;
     peers.recordReceived(({ node }) => sources.has(fabricAddress(fleetPrefix, node)), clock.now());

@@ -62,8 +62,8 @@ export class PeerPaths {
       };
     // Inside WireGuard, nodes use IPv6 addresses. If the WireGuard overhead does not fit as well, its packets
     // are fragmented.
-    const whole = peer.key === undefined ? overhead : overheadBytes[6] + securedBytes[family];
-    const mtuBytes = Math.max(mtuMinBytes, Math.min(path.mtuBytes - whole, mtuMaxBytes));
+    const totalOverhead = peer.key === undefined ? overhead : overheadBytes[6] + securedBytes[family];
+    const mtuBytes = Math.max(mtuMinBytes, Math.min(path.mtuBytes - totalOverhead, mtuMaxBytes));
     return { mtuBytes, source: path.source };
   }
 
@@ -72,8 +72,8 @@ export class PeerPaths {
     const echoes = new Map(
       peers.map((peer) => [peer, { address: securedAddress(fleetPrefix, peer.node), bytes: smallestBytes }]),
     );
-    const answered = await this.#serialize((echo) => echo.exchange([...echoes.values()]));
-    return [...echoes].filter(([, echo]) => answered?.has(echo)).map(([peer]) => peer);
+    const replied = await this.#serialize((echo) => echo.exchange([...echoes.values()]));
+    return [...echoes].filter(([, echo]) => replied?.has(echo)).map(([peer]) => peer);
   }
 
   /**
@@ -118,11 +118,11 @@ export class PeerPaths {
       addressBytes(nodeAddress(fleetPrefix, node, "fabric")) ?? "";
     const small = new Map(peers.map((peer) => [peer, { address: addressOf(peer), bytes: smallestBytes }]));
     const fullSize = new Map(peers.map((peer) => [peer, { address: addressOf(peer), bytes: mtuBytes }]));
-    const answered = await echo.exchange([...small.values(), ...fullSize.values()]);
+    const replied = await echo.exchange([...small.values(), ...fullSize.values()]);
     let lossy: OverlayPeer[] = [];
     for (const [peer, full] of fullSize)
-      if (answered.has(full)) found.set(peer, mtuBytes);
-      else if (answered.has(small.get(peer) ?? full)) lossy.push(peer);
+      if (replied.has(full)) found.set(peer, mtuBytes);
+      else if (replied.has(small.get(peer) ?? full)) lossy.push(peer);
       else found.set(peer, undefined);
     // A single local link may be the cause for all peers, so the size found for the first is tried on the
     // others.
@@ -149,8 +149,8 @@ export class PeerPaths {
       const step = Math.max(1, Math.ceil((fails - passes) / triesAtOnce));
       const tries: Echo[] = [];
       for (let bytes = passes + 1; bytes < fails; bytes += step) tries.push({ ...lost, bytes });
-      const answered = await echo.exchange(tries);
-      const best = Math.max(passes, ...[...answered.keys()].map(({ bytes }) => bytes));
+      const replied = await echo.exchange(tries);
+      const best = Math.max(passes, ...[...replied.keys()].map(({ bytes }) => bytes));
       if (best < mtuMinBytes) return 0;
       fails = Math.min(fails, best + step);
       passes = best;

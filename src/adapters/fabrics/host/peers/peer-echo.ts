@@ -49,7 +49,7 @@ export class PeerEcho {
     echoes: readonly Echo[],
     onReply: (echo: Echo, milliseconds: number) => void = () => {},
   ): Promise<ReadonlyMap<Echo, number>> {
-    const answered = new Map<Echo, number>();
+    const replied = new Map<Echo, number>();
     const token = Buffer.from(crypto.getRandomValues(new Uint8Array(tokenBytes)));
     this.#socket.filterByPrefix(token);
     /** Keyed by attempt and echo number, because a reply may belong to an earlier attempt. */
@@ -57,23 +57,23 @@ export class PeerEcho {
     let waiting = [...echoes.entries()];
     for (const [attempt, milliseconds] of pausesMs.entries()) {
       for (let at = 0; at < waiting.length; at += batchSize) {
-        if (this.#closed.signal.aborted) return answered;
+        if (this.#closed.signal.aborted) return replied;
         for (const [number, echo] of waiting.slice(at, at + batchSize))
           sent.set(`${attempt} ${number}`, { echo, atMs: this.#send(echo, attempt, number, token) });
         await pause(this.#clock, milliseconds, this.#closed.signal);
-        if (this.#closed.signal.aborted) return answered;
+        if (this.#closed.signal.aborted) return replied;
         for (const { key, atMs } of this.#receive(token)) {
           const one = sent.get(key);
-          if (one === undefined || answered.has(one.echo)) continue;
-          const tookMs = Math.max(0, Math.round((atMs - one.atMs) * 1_000) / 1_000);
-          answered.set(one.echo, tookMs);
-          onReply(one.echo, tookMs);
+          if (one === undefined || replied.has(one.echo)) continue;
+          const elapsedMs = Math.max(0, Math.round((atMs - one.atMs) * 1_000) / 1_000);
+          replied.set(one.echo, elapsedMs);
+          onReply(one.echo, elapsedMs);
         }
       }
-      waiting = waiting.filter(([, echo]) => !answered.has(echo));
+      waiting = waiting.filter(([, echo]) => !replied.has(echo));
       if (waiting.length === 0) break;
     }
-    return answered;
+    return replied;
   }
 
   close(): void {

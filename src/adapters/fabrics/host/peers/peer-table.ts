@@ -78,7 +78,7 @@ export class PeerTable {
     const gone = [...this.#peers.keys()].filter((node) => !wanted.has(node));
     for (const node of gone) this.#peers.delete(node);
     const changed = [...wanted.values()].filter(
-      (told) => !isSame(this.#peers.get(told.node)?.advertised, told),
+      (peer) => !isSame(this.#peers.get(peer.node)?.advertised, peer),
     );
     const fresh = changed.map((advertised) => {
       const known = this.#peers.get(advertised.node);
@@ -154,32 +154,32 @@ export class PeerTable {
       .map(({ peer }) => peer);
   }
 
-  recordReply(peer: OverlayPeer, askedAt: Instant, roundTripMs: number): void {
+  recordReply(peer: OverlayPeer, requestedAt: Instant, roundTripMs: number): void {
     const known = this.#peers.get(peer.node);
     if (known?.peer !== peer) return;
-    known.probedAt = askedAt;
+    known.probedAt = requestedAt;
     known.roundTripMs = roundTripMs;
     known.hasReplied = true;
     this.#setUnresponsive(known, undefined);
   }
 
   /** Records a failed probe. Returns true if the peer was not already unresponsive. */
-  recordTimeout(peer: OverlayPeer, askedAt: Instant): boolean {
+  recordTimeout(peer: OverlayPeer, requestedAt: Instant): boolean {
     const known = this.#peers.get(peer.node);
     if (known?.peer !== peer) return false;
     const isNews = known.unresponsiveSince === undefined;
-    known.probedAt = askedAt;
+    known.probedAt = requestedAt;
     known.roundTripMs = undefined;
-    this.#setUnresponsive(known, known.unresponsiveSince ?? askedAt);
+    this.#setUnresponsive(known, known.unresponsiveSince ?? requestedAt);
     return isNews;
   }
 
   /** Records that packets arrived from the peers that match `isHeard`. */
-  recordReceived(isHeard: (peer: OverlayPeer) => boolean, now: Instant): void {
-    for (const known of this.#peers.values()) if (isHeard(known.peer)) known.receivedAt = now;
+  recordReceived(hasReceived: (peer: OverlayPeer) => boolean, now: Instant): void {
+    for (const known of this.#peers.values()) if (hasReceived(known.peer)) known.receivedAt = now;
   }
 
-  isHeard(node: NodeId, since: Instant): boolean {
+  hasReceived(node: NodeId, since: Instant): boolean {
     return (this.#peers.get(node)?.receivedAt ?? -Infinity) > since;
   }
 
@@ -235,8 +235,8 @@ export class PeerTable {
   }
 
   #isUsable(peer: OverlayPeer, place: OverlayPlace): boolean {
-    const look = this.#paths.check(peer, place);
-    return !("problem" in look) && look.mtuBytes !== undefined;
+    const path = this.#paths.check(peer, place);
+    return !("problem" in path) && path.mtuBytes !== undefined;
   }
 
   /** Records the result of `PeerPaths.measure` for packets up to `mtuBytes`. */

@@ -58,7 +58,7 @@ export function ruleTable(table: string): string {
     `map TABLE ${ruleSets.allowed[version]} { type ${type} . ${type} : mark; }`,
     `set TABLE ${ruleSets.open[version]} { type ${type}; }`,
   ]);
-  const forEach = (rule: (words: string, version: 0 | 1) => string): readonly string[] => [
+  const forEach = (rule: (text: string, version: 0 | 1) => string): readonly string[] => [
     rule("ip", 0),
     rule("ip6", 1),
   ];

@@ -128,10 +128,10 @@ export class ServiceConnections {
       log.warn("could not delete conntrack entries of removed replicas", { detail: String(error) });
     }
     const pauseMs = this.#unanswered.size > 0 ? synAckTimeoutMs : scanIntervalMs;
-    const tookMs = clock.now() - began;
+    const elapsedMs = clock.now() - began;
     // Use the shorter of the last two scans, because a single slow one may only mean that the agent stalled.
-    const costMs = Math.min(tookMs, this.#lastScanMs);
-    this.#lastScanMs = tookMs;
+    const costMs = Math.min(elapsedMs, this.#lastScanMs);
+    this.#lastScanMs = elapsedMs;
     this.#scheduleScan(Math.max(pauseMs, costMs / scanTimeShare));
   }
 

@@ -158,7 +158,7 @@ export class ManagedTable {
   }
 
   #generationNow(): number {
-    const response = this.socket.ask("get the nftables generation", getGeneration, Buffer.alloc(4));
+    const response = this.socket.query("get the nftables generation", getGeneration, Buffer.alloc(4));
     // NFTA_GEN_ID is the first attribute.
     return response?.readUInt32BE(headerBytes + 4) ?? 0;
   }

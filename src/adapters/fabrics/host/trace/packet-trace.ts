@@ -147,14 +147,14 @@ export class PacketTrace {
   #fabric({ to }: RequestPart<"leaving">): PacketStep | undefined {
     const { kernel, problem } = this.#ports;
     const socket = kernel.space.routing;
-    const ways = [to.ipv6, ...(to.ipv4 === undefined ? [] : [to.ipv4])].flatMap((address) => {
+    const routes = [to.ipv6, ...(to.ipv4 === undefined ? [] : [to.ipv4])].flatMap((address) => {
       const link = socket && linkTowards(socket, bytesOf(address));
       const isRemote = Object.values<string | undefined>(tunnelLinks).includes(link);
       const isReplica = link?.startsWith(interfacePrefix) === true;
       return isRemote || isReplica || link === loopback ? [{ address, isRemote, isReplica }] : [];
     });
-    const [way] = ways;
-    if (way === undefined)
+    const [route] = routes;
+    if (route === undefined)
       return {
         at: "fabric",
         passes: false,
@@ -164,26 +164,26 @@ export class PacketTrace {
         ),
       };
     // The `arriving` part of the trace checks a local replica.
-    if (way.isReplica) return undefined;
-    const only = way.address === to.ipv6 ? "" : ", over IPv4 only while the replica is not ready";
+    if (route.isReplica) return undefined;
+    const only = route.address === to.ipv6 ? "" : ", over IPv4 only while the replica is not ready";
     return {
       at: "fabric",
       passes: true,
-      detail: `routes ${way.isRemote ? "into the tunnel" : "to this node"}${only}`,
+      detail: `routes ${route.isRemote ? "into the tunnel" : "to this node"}${only}`,
     };
   }
 
   async #tunnel({ to }: RequestPart<"leaving">): Promise<PacketStep | undefined> {
-    const way = await this.#ports.tunnel.probePath(to.node);
-    if (way === undefined && to.node === this.#ports.node) return undefined;
-    if (way === undefined)
+    const route = await this.#ports.tunnel.probePath(to.node);
+    if (route === undefined && to.node === this.#ports.node) return undefined;
+    if (route === undefined)
       return {
         at: "tunnel",
         passes: false,
         detail: "that machine is not a peer of this one: it is dead, or has not joined the network",
         ...stepAdvice(advise`${{ kind: "list-nodes" }} and ${{ kind: "look-at-network" }} show its state`),
       };
-    const { address, port, roundTripMs } = way;
+    const { address, port, roundTripMs } = route;
     const where = `UDP port ${port} of ${address}`;
     if (roundTripMs !== undefined)
       return { at: "tunnel", passes: true, detail: `${where} replied in ${inMilliseconds(roundTripMs)}` };
@@ -199,8 +199,9 @@ export class PacketTrace {
     const { tunnel } = this.#ports;
     if (!(await tunnel.receivesFrom(from)))
       return { at: "tunnel", passes: false, detail: "none of its packets arrive here" };
-    const way = tunnel.paths().find(({ node }) => node === from);
-    const advice = way && `allow UDP port ${way.port} on ${way.address}, and in any firewall in between`;
+    const route = tunnel.paths().find(({ node }) => node === from);
+    const advice =
+      route && `allow UDP port ${route.port} on ${route.address}, and in any firewall in between`;
     return { at: "tunnel", passes: true, detail: "its packets arrive here", ...(advice && { advice }) };
   }
 
@@ -239,12 +240,12 @@ async function connectionTo(
     tries.map(async ({ name, address }) => {
       const result = await tryConnection(source, address, port);
       if (typeof result === "number")
-        return { isTaken: true, words: `${name} accepted in ${inMilliseconds(result)}` };
-      return { isTaken: false, words: `${name} ${result === "silent" ? "timed out" : result}` };
+        return { isTaken: true, text: `${name} accepted in ${inMilliseconds(result)}` };
+      return { isTaken: false, text: `${name} ${result === "silent" ? "timed out" : result}` };
     }),
   );
   const passes = results.some(({ isTaken }) => isTaken);
-  return { passes, detail: `TCP connection: ${results.map(({ words }) => words).join(", ")}` };
+  return { passes, detail: `TCP connection: ${results.map(({ text }) => text).join(", ")}` };
 }
 
 function bytesOf(address: string): Buffer {

@@ -10,14 +10,14 @@ const headerBytes = 16;
 export function linkTowards(socket: NetlinkSocket, address: Buffer): string | undefined {
   const index = findRoute(socket, address)?.link;
   if (index === undefined) return undefined;
-  const link = socket.ask("look up a link", netlinkType.getLink, linkHeader(index));
+  const link = socket.query("look up a link", netlinkType.getLink, linkHeader(index));
   const name = link === undefined ? undefined : findAttribute(link, headerBytes + 16, linkAttribute.name);
   return name?.toString("latin1").replace(/\0$/, "");
 }
 
 /** Returns undefined if the link does not exist. */
 export function isLinkUp(socket: NetlinkSocket, name: string): boolean | undefined {
-  const reply = socket.ask(
+  const reply = socket.query(
     `find link ${name}`,
     netlinkType.getLink,
     linkHeader(),

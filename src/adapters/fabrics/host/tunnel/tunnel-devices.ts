@@ -160,16 +160,16 @@ export class TunnelDevices {
 
   #find(name: TunnelLink, shape: VxlanConfig): Found | undefined {
     const body = [linkHeader(), attribute(linkAttribute.name, cString(name))];
-    const reply = this.#ports.fabric.ask(`find link ${name}`, netlinkType.getLink, ...body);
+    const reply = this.#ports.fabric.query(`find link ${name}`, netlinkType.getLink, ...body);
     if (reply === undefined) return undefined;
-    const whole = findAttribute(reply, attributesFrom, linkAttribute.info) ?? Buffer.alloc(0);
-    const data = findAttribute(whole, 0, linkInfo.data) ?? Buffer.alloc(0);
+    const nested = findAttribute(reply, attributesFrom, linkAttribute.info) ?? Buffer.alloc(0);
+    const data = findAttribute(nested, 0, linkInfo.data) ?? Buffer.alloc(0);
     return {
       index: reply.readInt32LE(headerBytes + 4),
       isUp: (reply.readUInt32LE(headerBytes + 8) & linkIsUp) !== 0,
       mtuBytes: findAttribute(reply, attributesFrom, linkAttribute.mtu)?.readUInt32LE(0) ?? 0,
       isOfShape:
-        findAttribute(whole, 0, linkInfo.kind)?.toString("latin1").replace(/\0$/, "") === "vxlan" &&
+        findAttribute(nested, 0, linkInfo.kind)?.toString("latin1").replace(/\0$/, "") === "vxlan" &&
         findAttribute(reply, attributesFrom, linkAttribute.mac)?.toString("hex") === shape.mac &&
         findAttribute(data, 0, vxlan.network)?.readUInt32LE(0) === shape.network &&
         findAttribute(data, 0, vxlan.port)?.readUInt16BE(0) === shape.port &&

@@ -92,7 +92,7 @@ export interface TunnelState {
   readonly key: string | undefined;
   /** Human-readable descriptions of unreachable peers and rejected entries. */
   readonly problems: readonly string[];
-  readonly ways: readonly OverlayPath[];
+  readonly paths: readonly OverlayPath[];
 }
 
 /** Default MTU for ordinary Ethernet links, used until there are peers to measure. */
@@ -251,7 +251,7 @@ export class Tunnel {
     const peer = this.#peers.all().find((one) => one.node === node);
     if (peer === undefined) return undefined;
     await this.#liveness.probe(this.#joined().fleetPrefix, peer);
-    return this.paths().find((way) => way.node === node);
+    return this.paths().find((path) => path.node === node);
   }
 
   /** Returns the paths to all peers that have been probed. */
@@ -271,7 +271,7 @@ export class Tunnel {
     const plain = key === undefined ? [{ reason }] : this.#peers.plain();
     const isNone = key === undefined || plain.length === this.#peers.all().length;
     const encryption = plain.length === 0 ? "wireguard" : isNone ? "none" : "partly";
-    return { mtuBytes: this.#mtuBytes, encryption, plain, key, problems, ways: this.paths() };
+    return { mtuBytes: this.#mtuBytes, encryption, plain, key, problems, paths: this.paths() };
   }
 
   /** Removes the tunnel and all its entries. Used when the node leaves the fleet. */

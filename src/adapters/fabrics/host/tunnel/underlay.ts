@@ -26,7 +26,7 @@ export interface UnderlayPath {
  */
 export function pathTo(machine: NetlinkSocket, address: string): UnderlayPath | undefined {
   const route = findRoute(machine, Buffer.from(address, "hex"));
-  const link = route && machine.ask("look up a link", netlinkType.getLink, linkHeader(route.link));
+  const link = route && machine.query("look up a link", netlinkType.getLink, linkHeader(route.link));
   const ofLink = link && findAttribute(link, headerBytes + 16, 4)?.readUInt32LE(0);
   if (route === undefined || ofLink === undefined) return undefined;
   const { isLocal, mtuBytes = ofLink, source } = route;

@@ -128,10 +128,10 @@ async function recipeOf(executable: string, main: string | undefined): Promise<R
     ...(bundle === undefined ? [] : [{ source: bundle, target: certificates }]),
   ];
   const inside = [executable, ...copies.map(({ source }) => source)].map((path) => statSync(path));
-  const marks = [...inside, ...(sources?.files ?? []).map((path) => statSync(path))];
+  const fingerprints = [...inside, ...(sources?.files ?? []).map((path) => statSync(path))];
   return {
     hex: createHash("sha256")
-      .update(marks.map(({ size, mtimeMs, ino }) => `${size} ${mtimeMs} ${ino}\n`).join(""))
+      .update(fingerprints.map(({ size, mtimeMs, ino }) => `${size} ${mtimeMs} ${ino}\n`).join(""))
       .digest("hex"),
     copies,
     texts: {

@@ -87,8 +87,8 @@ export class DiskWatch {
       log.warn("cannot measure the disk usage of containers", { error: String(error) });
     }
     this.#isScanning = false;
-    const tookMs = clock.now() - begunMs;
+    const elapsedMs = clock.now() - begunMs;
     if (this.#limited.size > 0)
-      this.#schedule(Math.min(pauseMaxMs, Math.max(this.#options.pauseMinMs, tookMs * pauseFactor)));
+      this.#schedule(Math.min(pauseMaxMs, Math.max(this.#options.pauseMinMs, elapsedMs * pauseFactor)));
   }
 }

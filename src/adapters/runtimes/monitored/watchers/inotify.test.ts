@@ -51,12 +51,12 @@ const toldUntil = (directory: string, last: string): Promise<readonly (string | 
 test("a rename and a close after writing are reported for the right directory", async () => {
   const [one, other] = [join(root, "one"), join(root, "other")];
   for (const directory of [one, other]) mkdirSync(directory);
-  const told = [toldUntil(one, "last"), toldUntil(other, "last")];
+  const reported = [toldUntil(one, "last"), toldUntil(other, "last")];
   writeFileSync(join(one, "written"), "");
   renameSync(join(one, "written"), join(one, "renamed"));
   writeFileSync(join(one, "last"), "");
   appendFileSync(join(other, "last"), "more");
-  expect(await Promise.all(told)).toEqual([["written", "renamed", "last"], ["last"]]);
+  expect(await Promise.all(reported)).toEqual([["written", "renamed", "last"], ["last"]]);
   expect(timers).toEqual([]);
 });
 
@@ -66,10 +66,10 @@ test("a removed directory gets no more events", async () => {
   const names: (string | undefined)[] = [];
   news.add(one, (name) => void names.push(name));
   news.remove(one);
-  const told = toldUntil(other, "last");
+  const reported = toldUntil(other, "last");
   writeFileSync(join(one, "unheard"), "");
   writeFileSync(join(other, "last"), "");
-  await told;
+  await reported;
   expect(names).toEqual([]);
 });
 

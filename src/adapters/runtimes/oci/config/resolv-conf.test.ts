@@ -68,10 +68,10 @@ test("on the host network, the host's nameservers are used, including loopback",
 test("the host's timeout and attempts options are dropped when the node is the nameserver", () => {
   const names = { server: "169.254.1.1", domains: ["muster.internal"] };
   const read = (options: string) => () => `nameserver 192.0.2.1\nnameserver 192.0.2.2\noptions ${options}\n`;
-  const asking = (line: string): string => `search muster.internal\n${line}nameserver 169.254.1.1\n`;
-  expect(resolverFile(read("timeout:1 attempts:1"), { names })).toBe(asking(""));
-  expect(resolverFile(read("timeout:1 ndots:2"), { names })).toBe(asking("options ndots:2\n"));
+  const pending = (line: string): string => `search muster.internal\n${line}nameserver 169.254.1.1\n`;
+  expect(resolverFile(read("timeout:1 attempts:1"), { names })).toBe(pending(""));
+  expect(resolverFile(read("timeout:1 ndots:2"), { names })).toBe(pending("options ndots:2\n"));
   const resolvers = { options: ["timeout:2"] };
-  expect(resolverFile(read("timeout:1"), { names, resolvers })).toBe(asking("options timeout:2\n"));
+  expect(resolverFile(read("timeout:1"), { names, resolvers })).toBe(pending("options timeout:2\n"));
   expect(resolverFile(read("timeout:1"))).toContain("options timeout:1");
 });

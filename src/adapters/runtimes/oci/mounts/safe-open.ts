@@ -69,7 +69,7 @@ export function openPathInside(directory: string, wanted: PathRequest): OpenPath
       const problem = problemOf(fstatSync(fd), isDirectory);
       if (problem === undefined) continue;
       const shown = names.slice(0, index + 1).join("/");
-      throw new UnsafePathError(`${shown} is ${problem.words}`, problem.isLink);
+      throw new UnsafePathError(`${shown} is ${problem.text}`, problem.isLink);
     }
   } catch (error) {
     closeSync(fd);
@@ -113,9 +113,9 @@ function inherit(fd: number, { uid, gid, mode }: Stats): void {
 function problemOf(
   stat: Stats,
   isDirectory: boolean | undefined,
-): { readonly words: string; readonly isLink: boolean } | undefined {
+): { readonly text: string; readonly isLink: boolean } | undefined {
   if (stat.isSymbolicLink())
-    return { words: "a link, and mount points cannot be symbolic links", isLink: true };
+    return { text: "a link, and mount points cannot be symbolic links", isLink: true };
   if (isDirectory === undefined || stat.isDirectory() === isDirectory) return undefined;
-  return { words: isDirectory ? "not a directory" : "a directory", isLink: false };
+  return { text: isDirectory ? "not a directory" : "a directory", isLink: false };
 }

@@ -37,7 +37,7 @@ interface Fillable {
    * Path of the completed copy, next to the volume. If it exists after a crash, the next container finishes
    * moving it in.
    */
-  readonly whole: string;
+  readonly completedCopy: string;
 }
 
 /**
@@ -60,14 +60,14 @@ export async function fillVolumes(
       const wholes = volumes.filter((volume) => !isSubpathMount(volume));
       await fillEmpty(
         spec,
-        wholes.map((volume) => ({ ...volume, whole: completedCopyOf(volume) })),
+        wholes.map((volume) => ({ ...volume, completedCopy: completedCopyOf(volume) })),
         paths,
         mounts,
       );
       // Subpaths come last, because creating one makes its volume non-empty.
       for (const part of volumes.filter(isSubpathMount)) {
         using place = openSubpath(spec.id, part);
-        const fillable = { source: place.path, target: part.target, whole: completedCopyOf(part) };
+        const fillable = { source: place.path, target: part.target, completedCopy: completedCopyOf(part) };
         if (statSync(place.path).isDirectory()) await fillEmpty(spec, [fillable], paths, mounts);
       }
     },
@@ -81,7 +81,8 @@ async function fillEmpty(
   paths: BundlePaths,
   mounts: KernelMounts,
 ): Promise<void> {
-  for (const { source, whole } of volumes) if (existsSync(whole)) await moveIn(whole, source);
+  for (const { source, completedCopy } of volumes)
+    if (existsSync(completedCopy)) await moveIn(completedCopy, source);
   const empty = volumes.filter(({ source }) => readdirSync(source).length === 0);
   if (empty.length === 0) return;
   const aside = join(paths.directory, "fill");
@@ -108,16 +109,16 @@ async function fillEmpty(
 async function fill(
   id: string,
   from: string,
-  { source: volume, whole }: Fillable,
+  { source: volume, completedCopy }: Fillable,
   copy: string,
 ): Promise<void> {
   await copyTree(id, from, copy);
-  if (tryRename(copy, whole)) return moveIn(whole, volume);
+  if (tryRename(copy, completedCopy)) return moveIn(completedCopy, volume);
   // The volumes are on another filesystem. With this prefix, the next volume removal cleans up after a crash.
-  const beside = join(dirname(whole), `.removed-${Bun.randomUUIDv7()}`);
+  const beside = join(dirname(completedCopy), `.removed-${Bun.randomUUIDv7()}`);
   try {
     await copyTree(id, from, beside);
-    if (tryRename(beside, whole)) await moveIn(whole, volume);
+    if (tryRename(beside, completedCopy)) await moveIn(completedCopy, volume);
   } finally {
     await rm(beside, { recursive: true, force: true });
   }
@@ -128,17 +129,18 @@ function completedCopyOf({ source, subpath }: Volume): string {
   return join(dirname(source), `.filling-${basename(source)}${part}`);
 }
 
-async function moveIn(whole: string, volume: string): Promise<void> {
-  for (const name of readdirSync(whole)) {
+async function moveIn(completedCopy: string, volume: string): Promise<void> {
+  for (const name of readdirSync(completedCopy)) {
     const place = join(volume, name);
     // Skip entries that another container has created meanwhile. A volume that is itself a mount point stays
     // empty.
-    if (lstatSync(place, { throwIfNoEntry: false }) === undefined) tryRename(join(whole, name), place);
+    if (lstatSync(place, { throwIfNoEntry: false }) === undefined)
+      tryRename(join(completedCopy, name), place);
   }
-  const { uid, gid, mode } = statSync(whole);
+  const { uid, gid, mode } = statSync(completedCopy);
   chownSync(volume, uid, gid);
   chmodSync(volume, mode & permissionBits);
-  await rm(whole, { recursive: true, force: true });
+  await rm(completedCopy, { recursive: true, force: true });
 }
 
 /** Renames `from` to `to`. Returns false if they are on different filesystems. */

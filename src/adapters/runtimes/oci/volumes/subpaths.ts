@@ -53,7 +53,7 @@ export function stageSubpaths(
     else writeFileSync(source, "");
     kernel.bind(place.path, source);
     kernel.isolatePropagation(source);
-    const { subpath: _subpath, ...whole } = mount;
-    return { ...whole, source };
+    const { subpath: _subpath, ...rest } = mount;
+    return { ...rest, source };
   });
 }

@@ -11,7 +11,7 @@ import { Pager } from "./pager.ts";
  * Returns the initial log state. It selects the container that the deployment's problem refers to, or else
  * the first container.
  */
-export function logsOf({ key, label, replicas, troubles: problems, is }: DeploymentRow): Logs {
+export function logsOf({ key, label, replicas, problems, is }: DeploymentRow): Logs {
   const containers = [...new Set(replicas.flatMap((one) => one.containers))];
   const advice = problems.flatMap(({ helps }) => helps).find((help) => help.kind === "read-logs");
   const first = is?.replicas.flatMap((one) => one.containers).find(({ isInit }) => !isInit);

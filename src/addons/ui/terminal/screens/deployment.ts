@@ -36,7 +36,7 @@ export function deploymentInFull(state: State, row: DeploymentRow, columns: numb
   const facts = (name: string, values: readonly string[]): readonly Line[] =>
     values.length === 0 ? [] : paragraph([dim(name.padEnd(8))], [span(values.join(", "))], columns);
   const messages = row.replicas.filter(
-    ({ message }) => message !== "" && !row.troubles.some(({ what }) => what.includes(message)),
+    ({ message }) => message !== "" && !row.problems.some(({ what }) => what.includes(message)),
   );
   return [
     [bold(row.label), span(`  ${row.job?.state ?? `${row.runs} running`}`)],
@@ -66,7 +66,7 @@ function titleOf({ label, images, ports, names }: DeploymentRow): Line {
 }
 
 function aboutLines(state: State, row: DeploymentRow, columns: number): readonly Line[] {
-  const problems = row.troubles.flatMap((problem) => {
+  const problems = row.problems.flatMap((problem) => {
     if (problem.needs === "time") return paragraph([], [span(problem.what)], columns);
     const next = formatHint(problem, state);
     return [
@@ -74,11 +74,11 @@ function aboutLines(state: State, row: DeploymentRow, columns: number): readonly
       ...(next === "" ? [] : paragraph([span("→ ")], [span(next)], columns)),
     ];
   });
-  const facts = [row.dataText, row.cohortText].filter((words) => words !== undefined);
+  const facts = [row.dataText, row.cohortText].filter((text) => text !== undefined);
   return [
     ...problems,
     ...(row.job === undefined ? [] : jobLines(row.job, columns)),
-    ...facts.flatMap((words) => paragraph([], [span(words)], columns)),
+    ...facts.flatMap((text) => paragraph([], [span(text)], columns)),
   ];
 }
 
@@ -107,7 +107,7 @@ const helpKeys: Readonly<Partial<Record<Help["kind"], string>>> = {
 function formatHint({ helps, next }: ProblemRow, { fleet, page }: State): string {
   const keys = helps.flatMap(({ kind }) => helpKeys[kind] ?? []);
   if (keys.length === 0 || keys.length < helps.length) return fleet.aimed(next);
-  const useful = keys.filter((words) => page !== "deployment" || words !== helpKeys["read-events"]);
+  const useful = keys.filter((text) => page !== "deployment" || text !== helpKeys["read-events"]);
   return useful.length === 0 ? "" : `press ${useful.join("; ")}`;
 }
 
@@ -159,8 +159,8 @@ function timelineLines({ fleet }: State, row: DeploymentRow, { columns, rows }: 
         headlineOf(incident, isWrongNow),
       ),
     );
-    const steps = incident.steps.map(({ afterMs, words }) =>
-      layOut([dim(`${formatOffset(afterMs).padStart(8)}  `)], [dim(words)]),
+    const steps = incident.steps.map(({ afterMs, words: text }) =>
+      layOut([dim(`${formatOffset(afterMs).padStart(8)}  `)], [dim(text)]),
     );
     const availableRows = rows - lines.length;
     const later = incidents.length - at - 1;

@@ -87,9 +87,9 @@ function layoutOf({ fleet: { viewModel }, page }: State, { columns }: Size): Lay
 }
 
 /** Returns how many of these columns fit. */
-function fitting(widths: readonly number[], room: number): number {
+function fitting(widths: readonly number[], available: number): number {
   let sum = 0;
-  return widths.filter((width) => (sum += width) <= room + 1).length;
+  return widths.filter((width) => (sum += width) <= available + 1).length;
 }
 
 export function lastFirstMachine(state: State, size: Size): number {
@@ -119,40 +119,40 @@ export function fleetTable(state: State, size: Size): Frame {
   const statusColumns = size.columns - leadWidth - widthOf(heading) - 2;
 
   const restOf = (row: DeploymentRow): Line => {
-    const words = row.needsAttention ? bad(row.status) : dim(row.needs === undefined ? "" : row.status);
+    const text = row.needsAttention ? bad(row.status) : dim(row.needs === undefined ? "" : row.status);
     if (row.needsAttention && !isMatrixPage && (!hasMatrix || statusColumns < statusColumnsMin))
-      return [words];
+      return [text];
     const where = hasMatrix ? matrix(row.cells, (cell) => cellOf(cell, dots)) : [span(row.on.join(" "))];
-    const hasWords = words.text !== "" && (!hasMatrix || statusColumns >= 10);
+    const hasStatus = text.text !== "" && (!hasMatrix || statusColumns >= 10);
     return [
       ...(row.isUnsure ? styled(where, "dim") : where),
-      ...(hasWords ? [gap(widthOf(where) === 0 ? 0 : 2), words] : []),
+      ...(hasStatus ? [gap(widthOf(where) === 0 ? 0 : 2), text] : []),
     ];
   };
 
   const rows = listedRows(state);
   const chosen = selectedRow(state);
-  const room = tableCapacity(state, size);
+  const available = tableCapacity(state, size);
   const at = Math.max(
     0,
     rows.findIndex((row) => row === chosen),
   );
   // Scroll by whole pages, so that most moves redraw only two rows. That matters on a slow connection.
-  const from = Math.max(0, Math.min(at - (at % room), rows.length - room));
-  const lines = rows.slice(from, from + room).map((row) => {
+  const from = Math.max(0, Math.min(at - (at % available), rows.length - available));
+  const lines = rows.slice(from, from + available).map((row) => {
     const own = leadOf((column) => column.of(row));
     const sign = row.needsAttention ? bad("! ") : gap(2);
     return [sign, ...(row === chosen ? styled(own, "chosen") : own), gap(2), ...restOf(row)];
   });
   const places = [
-    ...(rows.length > room ? [`${at + 1} of ${rows.length}`] : []),
+    ...(rows.length > available ? [`${at + 1} of ${rows.length}`] : []),
     ...(hasMatrix && count < machines.length
       ? [`←→ nodes ${first + 1}-${first + count} of ${machines.length}`]
       : []),
   ];
   const legend = dim(hasMatrix ? "● replica  [ ] voter  * leader" : "m shows voters and leaders");
   const foot = [gap(2), dim(places.join("   "))];
-  const hasRoom = Math.max(widthOf(foot) + 3, leadWidth) + widthOf([legend]) <= size.columns;
+  const fits = Math.max(widthOf(foot) + 3, leadWidth) + widthOf([legend]) <= size.columns;
   return {
     lines: [
       [
@@ -165,7 +165,7 @@ export function fleetTable(state: State, size: Size): Frame {
         ...heading,
       ],
       ...lines,
-      hasRoom
+      fits
         ? [...fit(foot, Math.max(widthOf(foot) + 3, leadWidth)), legend]
         : places.length > 0
           ? foot

@@ -23,10 +23,10 @@ export function bodySize(size: Size): Size {
 
 export function frameOf(state: State, size: Size): Frame {
   const above = rowsAbove(size);
-  const room = bodySize(size);
-  const body = bodyOf(state, room);
+  const available = bodySize(size);
+  const body = bodyOf(state, available);
   const shown = body.lines
-    .slice(0, room.rows)
+    .slice(0, available.rows)
     .map((line) => (state.fleet.silence === undefined ? line : faded(line)));
   const all = [...[headerOf(state, size.columns), []].slice(0, above), ...shown];
   const foot = footerOf(state, size.columns, body.hasMore === true).slice(-size.rows);
@@ -86,12 +86,12 @@ function bodyOf(state: State, size: Size): Frame & { readonly hasMore?: boolean 
   if (logs !== undefined && page !== "keys") return logPage(logs, size);
   if (page !== "fleet" && page !== "matrix") {
     const { head, lines } = sheetOf(state, size);
-    const room = Math.max(1, size.rows - head.length);
-    const from = Math.max(0, Math.min(state.firstLine, lines.length - room));
+    const available = Math.max(1, size.rows - head.length);
+    const from = Math.max(0, Math.min(state.firstLine, lines.length - available));
     return {
-      lines: [...head, ...lines.slice(from, from + room)],
+      lines: [...head, ...lines.slice(from, from + available)],
       cursor,
-      hasMore: from + room < lines.length,
+      hasMore: from + available < lines.length,
     };
   }
   if (!state.fleet.viewModel.isSynced) return { lines: [], cursor };

@@ -96,14 +96,14 @@ export function ingressSheet({ fleet: { viewModel, aimed: withTarget } }: State,
         columns,
       ),
     };
-  const problems = ingress.troubles.flatMap(({ what, next }) => [
+  const problems = ingress.problems.flatMap(({ what, next }) => [
     ...paragraph([bad("! ")], [bad(what)], columns),
     ...paragraph([span("→ ")], [span(withTarget(next))], columns),
   ]);
   if (ingress.names.length === 0)
     return { head: [], lines: [...paragraph([], [span(`${how}.`)], columns), [], ...problems] };
   const { titles, figureTitles, rows } = namesTable(ingress.names, nowMs);
-  const troubled = new Set(ingress.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
+  const troubled = new Set(ingress.problems.map(({ deployment, host }) => `${deployment} ${host}`));
   const sheetOf = (
     heads: readonly string[],
     cellsOf: (one: (typeof rows)[number]) => readonly string[],
@@ -119,12 +119,12 @@ export function ingressSheet({ fleet: { viewModel, aimed: withTarget } }: State,
       ]),
     );
   const below = [[], ...ingress.notes.flatMap((note) => paragraph([], [dim(note)], columns)), ...problems];
-  const whole = sheetOf([...titles.slice(1), ...figureTitles], (one) => [
+  const fullSheet = sheetOf([...titles.slice(1), ...figureTitles], (one) => [
     ...one.words.slice(1),
     ...one.figures,
   ]);
-  if (figureTitles.length === 0 || whole.head.every((line) => widthOf(line) <= columns))
-    return { ...whole, lines: [...whole.lines, ...below] };
+  if (figureTitles.length === 0 || fullSheet.head.every((line) => widthOf(line) <= columns))
+    return { ...fullSheet, lines: [...fullSheet.lines, ...below] };
   // On a narrow screen, the traffic figures go in a separate table.
   const parts = [
     sheetOf(titles.slice(1), ({ words }) => words.slice(1)),

@@ -65,7 +65,7 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
           isPartial={isPartial}
           untilMs={untilMs}
           now={row.cpuMillis}
-          words={formatCpuPercent}
+          format={formatCpuPercent}
           topMin={20}
         />
         <Chart
@@ -74,7 +74,7 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
           isPartial={isPartial}
           untilMs={untilMs}
           now={row.memoryBytes}
-          words={formatByteSize}
+          format={formatByteSize}
           topMin={2 ** 20}
         />
       </div>
@@ -93,12 +93,12 @@ interface ChartProps {
   readonly isPartial: readonly boolean[];
   readonly untilMs: number;
   readonly now: number | undefined;
-  readonly words: (figure: number | undefined) => string;
+  readonly format: (figure: number | undefined) => string;
   /** The minimum of the y-axis's top value, so that noise near zero does not look like a spike. */
   readonly topMin: number;
 }
 
-function Chart({ name, figures, isPartial, untilMs, now, words, topMin }: ChartProps) {
+function Chart({ name, figures, isPartial, untilMs, now, format, topMin }: ChartProps) {
   const [chosen, choose] = useState<number>();
   const known = figures.filter((figure) => figure !== null);
   const most = Math.max(0, ...known);
@@ -110,12 +110,12 @@ function Chart({ name, figures, isPartial, untilMs, now, words, topMin }: ChartP
   const last = figures.length - 1;
   const minutes = Math.round((figures.length * pastStepMs) / 60_000);
   const range =
-    known.length === 0 ? "no data yet" : `peak ${words(most)}${isPartial.includes(true) ? " or more" : ""}`;
+    known.length === 0 ? "no data yet" : `peak ${format(most)}${isPartial.includes(true) ? " or more" : ""}`;
   const figure = chosen === undefined ? undefined : (figures[chosen] ?? undefined);
   const valueText =
     chosen === undefined
-      ? words(now)
-      : `${words(figure) || "no data"}${isPartial[chosen] === true ? " or more" : ""} at ${formatTimeOfDay(untilMs - (last - chosen) * pastStepMs)}`;
+      ? format(now)
+      : `${format(figure) || "no data"}${isPartial[chosen] === true ? " or more" : ""} at ${formatTimeOfDay(untilMs - (last - chosen) * pastStepMs)}`;
   const point = (at: number): void => choose(last < 0 ? undefined : Math.max(0, Math.min(last, at)));
   return (
     <div class="chart">

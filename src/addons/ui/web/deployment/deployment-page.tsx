@@ -23,9 +23,9 @@ export function DeploymentPage({ live, row, route }: Props) {
   const propose = usePropose();
   const tab = route.tab === "shell" && propose === undefined ? "story" : route.tab;
   const { name: deployment, is, images, ports, labels, names } = row;
-  const link = (to: Tab, words: string, key: string) => (
+  const link = (to: Tab, text: string, key: string) => (
     <a href={hrefOf(deployment, to)} data-key={key} aria-current={tab === to ? "page" : undefined}>
-      {words}
+      {text}
     </a>
   );
   const choice = hrefOf(deployment, tab, route);
@@ -54,13 +54,13 @@ export function DeploymentPage({ live, row, route }: Props) {
           ))}
         </ul>
       )}
-      {row.troubles.length > 0 && (
+      {row.problems.length > 0 && (
         <ul class="troubles" aria-label="Problems">
-          {row.troubles.map((problem) => (
+          {row.problems.map((problem) => (
             <li key={`${problem.kind} ${problem.id}`}>
               <i class={`dot ${problem.needs === "time" ? "starts" : "fails"}`} />
               <div>
-                <ProblemItem row={row} trouble={problem} />
+                <ProblemItem row={row} problem={problem} />
               </div>
             </li>
           ))}

@@ -86,14 +86,14 @@ export function LogBox({ lines, pattern, children }: Props) {
 }
 
 function Line({ line, pattern }: { readonly line: BufferedLine; readonly pattern: RegExp | undefined }) {
-  const [isWhole, setWhole] = useState(false);
+  const [showsAll, setShowsAll] = useState(false);
   return useMemo(() => {
     const { atMs, replica, stream, shown } = line;
     const match = pattern?.exec(shown);
     const [at, length] = [match?.index ?? 0, match?.[0].length ?? 0];
     // For a long line, show the part around the match.
-    const from = isWhole || at + length <= charactersAtOnce ? 0 : Math.max(0, at - 100);
-    const until = isWhole ? shown.length : from + charactersAtOnce;
+    const from = showsAll || at + length <= charactersAtOnce ? 0 : Math.max(0, at - 100);
+    const until = showsAll ? shown.length : from + charactersAtOnce;
     return (
       <p>
         <span title={stream}>
@@ -105,11 +105,11 @@ function Line({ line, pattern }: { readonly line: BufferedLine; readonly pattern
         {length > 0 && <mark>{shown.slice(at, at + length)}</mark>}
         {shown.slice(at + length, until)}
         {shown.length > charactersAtOnce && (
-          <button type="button" onClick={() => setWhole(!isWhole)}>
-            {isWhole ? "show less" : `… show all ${shown.length} characters`}
+          <button type="button" onClick={() => setShowsAll(!showsAll)}>
+            {showsAll ? "show less" : `… show all ${shown.length} characters`}
           </button>
         )}
       </p>
     );
-  }, [line, pattern, isWhole]);
+  }, [line, pattern, showsAll]);
 }

@@ -7,14 +7,14 @@ import type { Choice } from "../route.ts";
 import { formatProblemSentences } from "../sentences.ts";
 import { ReplicaPicker, requestOf } from "./replica-picker.tsx";
 
-export function Shell({ row, choice: asked }: { readonly row: DeploymentRow; readonly choice: Choice }) {
+export function Shell({ row, choice: requested }: { readonly row: DeploymentRow; readonly choice: Choice }) {
   const place = useRef<HTMLDivElement>(null);
   const again = useRef<HTMLButtonElement>(null);
   const [turn, setTurn] = useState(0);
   const [ending, setEnding] = useState<StreamEnd>();
   const running = row.replicas.filter(({ phase }) => phase === "running" || phase === "not ready");
   // The page picks the replica instead of the agent, so that it can show where the shell runs.
-  const choice = useMemo(() => ({ ...asked, replica: asked.replica ?? running[0]?.replica }), [turn]);
+  const choice = useMemo(() => ({ ...requested, replica: requested.replica ?? running[0]?.replica }), [turn]);
   useEffect(() => {
     let isLeft = false;
     let close: (() => void) | undefined;

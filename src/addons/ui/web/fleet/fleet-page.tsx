@@ -61,10 +61,10 @@ function AttentionList({ rows }: { readonly rows: readonly DeploymentRow[] }) {
               {row.label}
             </a>
             <div>
-              {row.troubles
+              {row.problems
                 .filter(({ needs }) => needs !== "time")
                 .map((problem) => (
-                  <ProblemItem key={`${problem.kind} ${problem.id}`} row={row} trouble={problem} />
+                  <ProblemItem key={`${problem.kind} ${problem.id}`} row={row} problem={problem} />
                 ))}
             </div>
           </li>

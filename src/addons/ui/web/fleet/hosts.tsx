@@ -28,9 +28,9 @@ export function IngressTable({
   const [isAll, setAll] = useState(false);
   if (ingress === undefined) return null;
   const { titles, figureTitles, rows } = namesTable(ingress.names, nowMs);
-  const troubled = new Set(ingress.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
+  const troubled = new Set(ingress.problems.map(({ deployment, host }) => `${deployment} ${host}`));
   // If only one namespace is visible, the ingress has no row on which these problems could appear.
-  const withoutRow = ingress.troubles.filter(
+  const withoutRow = ingress.problems.filter(
     (one) => !deployments.some(({ name }) => name === one.deployment),
   );
   return (

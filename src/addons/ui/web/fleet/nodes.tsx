@@ -33,8 +33,8 @@ export function Meters({ machine }: { readonly machine: NodeRow }) {
   return (
     <>
       {status !== "alive" && <small class="state">{status}</small>}
-      <Meter name="CPU" share={machine.cpuShare} whole={`${capacity.cpuMillis / 1000} cores`} />
-      <Meter name="Memory" share={machine.memoryShare} whole={formatByteSize(capacity.memoryBytes)} />
+      <Meter name="CPU" share={machine.cpuShare} total={`${capacity.cpuMillis / 1000} cores`} />
+      <Meter name="Memory" share={machine.memoryShare} total={formatByteSize(capacity.memoryBytes)} />
     </>
   );
 }
@@ -44,15 +44,15 @@ const percent = (share: number): number => Math.round(share * 100);
 function Meter({
   name,
   share: { used, promised },
-  whole,
+  total,
 }: {
   readonly name: string;
   readonly share: Share;
-  readonly whole: string;
+  readonly total: string;
 }) {
-  const words = `${name}: ${used === undefined ? "" : `${percent(used)} % used, `}${percent(promised)} % of ${whole} promised`;
+  const text = `${name}: ${used === undefined ? "" : `${percent(used)} % used, `}${percent(promised)} % of ${total} promised`;
   return (
-    <span class="meter" role="img" aria-label={words} title={words}>
+    <span class="meter" role="img" aria-label={text} title={text}>
       <span>{name}</span>
       <i class="bar">
         <i style={{ width: `${percent(promised)}%` }} />

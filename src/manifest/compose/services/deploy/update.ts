@@ -28,12 +28,12 @@ export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Rep
     });
   // Both `delay` and `monitor` map to `watch`, so the longer one is used.
   const spans = [
-    spanOf(expectText(memberOf(config, "delay"), "a duration", report), report),
-    spanOf(expectText(memberOf(config, "monitor"), "a duration", report), report),
-  ].flatMap((span) => span ?? []);
-  const [longest] = spans.toSorted((a, b) => b.spanMs - a.spanMs);
-  if (longest !== undefined && longest.spanMs > 0)
-    made.set("watch", { value: formatDuration(longest.spanMs), from: longest.from });
+    durationOf(expectText(memberOf(config, "delay"), "a duration", report), report),
+    durationOf(expectText(memberOf(config, "monitor"), "a duration", report), report),
+  ].flatMap((duration) => duration ?? []);
+  const [longest] = spans.toSorted((a, b) => b.durationMs - a.durationMs);
+  if (longest !== undefined && longest.durationMs > 0)
+    made.set("watch", { value: formatDuration(longest.durationMs), from: longest.from });
   setOrder(expectText(memberOf(config, "order"), "an order", report), made, report);
   setFailureAction(expectText(memberOf(config, "failure_action"), "an action", report), made, report);
   const ratio = config?.entries.get("max_failure_ratio");
@@ -45,14 +45,14 @@ export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Rep
   draft.setMap("update", made);
 }
 
-function spanOf(
+function durationOf(
   text: TextTree | undefined,
   report: Report,
-): { readonly spanMs: number; readonly from: TextTree } | undefined {
+): { readonly durationMs: number; readonly from: TextTree } | undefined {
   if (text === undefined) return undefined;
-  const span = durationMsOf(text.value);
-  if (span.ok) return { spanMs: span.value, from: text };
-  report.refuse(text.at, `${describe(text.value)} ${span.error}`);
+  const duration = durationMsOf(text.value);
+  if (duration.ok) return { durationMs: duration.value, from: text };
+  report.refuse(text.at, `${describe(text.value)} ${duration.error}`);
   return undefined;
 }
 
@@ -81,14 +81,14 @@ function setFailureAction(action: TextTree | undefined, made: Map<string, DraftV
 export function withStartFirst(spec: DeploymentSpec, service: MapTree, report: Report): DeploymentSpec {
   const order = memberOf(memberOf(memberOf(service, "deploy"), "update_config"), "order");
   if (order?.kind !== "text" || order.value !== "start-first" || spec.job !== undefined) return spec;
-  const asked = { ...spec, ...canonicalUpdate({ ...spec.update, order: order.value }) };
+  const candidate = { ...spec, ...canonicalUpdate({ ...spec.update, order: order.value }) };
   const written = allVolumeMountsOf(spec.template).find(({ readOnly }) => !readOnly);
   const why =
-    orderConflict(asked, spec.template) ??
+    orderConflict(candidate, spec.template) ??
     (written === undefined || spec.replicas > 1
       ? undefined
       : `cannot be start-first: it is the only writer of ${written.volume}, like a database; if two writers are safe, set replicas: 2, or use a manifest with this order`);
-  if (why === undefined) return asked;
+  if (why === undefined) return candidate;
   report.note(order.at, `the old replica of ${spec.name} stops first, because its order ${why}`);
   return spec;
 }
