@@ -209,7 +209,7 @@ test("a firewall is reported only if it blocks the deployment's traffic", () => 
 test("the status reference has a row for every kind of problem", async () => {
   const source = await Bun.file(new URL("deployment-status.ts", import.meta.url)).text();
   const guide = await Bun.file(new URL("../../docs/reference/statuses.md", import.meta.url)).text();
-  const cases = /export function symptomWords.*?\n}\n/s.exec(source)?.[0] ?? "";
+  const cases = /export function formatSymptom.*?\n}\n/s.exec(source)?.[0] ?? "";
   const kinds = [...cases.matchAll(/case "([a-z-]+)":/g)].map(([, kind]) => `\`${kind}\``);
   expect(kinds.length).toBeGreaterThan(20);
   expect(kinds.filter((kind) => !guide.includes(kind))).toEqual([]);
