@@ -86,7 +86,10 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   readonly #images: MemoryImages;
   #use: () => ImageUse = () => ({ references: [], digests: [] });
 
-  /** `images` stands for the machine's disk: the caller keeps it across agent restarts. */
+  /**
+   * `images` represents the machine's disk: the caller passes the same map again after a simulated agent
+   * restart.
+   */
   constructor(ports: { readonly registry: MemoryRegistry; readonly images: MemoryImages }) {
     this.#registry = ports.registry;
     this.#images = ports.images;

@@ -13,7 +13,10 @@ export class BlobStore {
   readonly #staging: string;
   readonly #trash: string[] = [];
 
-  /** `staging` must be on the same filesystem. The caller empties it after a crash. */
+  /**
+   * `staging` is a directory for temporary files, on the same filesystem as `directory`. The caller empties
+   * it after a crash.
+   */
   constructor(directory: string, staging: string) {
     this.#directory = join(directory, "sha256");
     this.#staging = staging;

@@ -5,13 +5,16 @@ import { ImageError } from "../../../ports/image-store.ts";
 export interface DiskLimits {
   /** High watermark: no image is pulled above this disk usage, in percent. */
   readonly diskHighPercent: number;
-  /** Low watermark: once the high one is exceeded, unused images are removed down to this usage. */
+  /**
+   * Low watermark, in percent. Once the high watermark is exceeded, unused images are removed down to this
+   * usage.
+   */
   readonly diskLowPercent: number;
 }
 
 /**
- * With this much free space a disk counts as below the high watermark, whatever its percentage; with twice as
- * much, below the low one.
+ * A disk with this much free space counts as below the high watermark, whatever its usage in percent. A disk
+ * with twice as much also counts as below the low watermark.
  */
 const ampleFreeBytes = 10 * 1024 ** 3;
 

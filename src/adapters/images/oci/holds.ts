@@ -6,7 +6,9 @@ export class Holds {
     return this.#counts.has(name);
   }
 
-  /** Holds `names` and returns an idempotent release function. */
+  /**
+   * Protects `names` from garbage collection, and returns an idempotent function that ends the protection.
+   */
   hold(names: Iterable<string>): () => void {
     const held = [...names];
     for (const name of held) this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1);

@@ -17,14 +17,17 @@ const recordSchema = v.object({
   written: v.string(),
   digest: v.string(),
   /**
-   * The digest to which the registry resolved the reference: the manifest's, or that of the index that lists
-   * it.
+   * The digest to which the registry resolved the reference: that of the manifest, or of the multi-platform
+   * index that lists the manifest.
    */
   sourceDigest: v.optional(v.string(), ""),
-  /** Digests of earlier indexes that resolved to the same manifest. Deployments may be pinned to them. */
+  /**
+   * Digests of earlier multi-platform indexes that listed the same manifest. They are kept because
+   * deployments may be pinned to them.
+   */
   earlierSources: v.optional(v.array(v.string()), []),
   origin: v.optional(v.picklist(pinOrigins), "unknown"),
-  /** Names in the layer store, lowest first. */
+  /** The names of the image's layers in the layer store, lowest first. */
   layers: v.array(v.string()),
   sizeBytes: v.number(),
   pulledAtMs: v.optional(v.number(), 0),
@@ -46,7 +49,10 @@ const fileSchema = v.object({
   images: v.array(recordSchema),
 });
 
-/** An index's digest changes whenever any platform's image does, so only the latest digests are kept. */
+/**
+ * Limit on `earlierSources`. A multi-platform index gets a new digest whenever the image of any platform
+ * changes, so the list would otherwise grow without bound.
+ */
 const earlierSourcesMax = 16;
 
 export type ImageRecord = v.InferOutput<typeof recordSchema>;

@@ -41,7 +41,7 @@ export interface ImagePullPorts {
   readonly layers: LayerStore;
   readonly holds: Holds;
   readonly disk: DiskSpace;
-  /** Removes unused images until `bytes` fit or none are left. */
+  /** Removes unused images until `bytes` more fit on the disk, or no unused image is left. */
   readonly freeUpSpace: (bytes: number) => Promise<void>;
   readonly wallMs: () => number;
   readonly log: Logger;
@@ -73,7 +73,9 @@ interface Resolved {
   readonly digest: string;
   /** Digest of the first document fetched: the manifest, or the index that lists it. */
   readonly sourceDigest: string;
-  /** True if an index lists the manifest under this machine's platform. */
+  /**
+   * True if the manifest was selected from a multi-platform index that lists it for this machine's platform.
+   */
   readonly isChosen: boolean;
 }
 
@@ -191,7 +193,10 @@ export class ImagePull {
     };
   }
 
-  /** Reserves twice the size of the missing blobs, since each is stored both as a blob and unpacked. */
+  /**
+   * Checks that the disk has space for the missing blobs, and removes unused images if it has not. Each blob
+   * counts twice, since it is stored both compressed and unpacked. Throws ImageError `disk-full`.
+   */
   async #requireSpace(blobs: readonly Descriptor[]): Promise<void> {
     const { disk, freeUpSpace } = this.#ports;
     const isHere = await Promise.all(blobs.map((blob) => this.#ports.blobs.has(blob)));
@@ -324,7 +329,7 @@ export class ImagePull {
     });
   }
 
-  /** Stores the manifest as a blob, so that this node can serve the image to others. */
+  /** Stores the manifest as a blob, so that the image can be inspected, saved and pushed later. */
   async #keep(descriptor: Descriptor, bytes: Uint8Array): Promise<void> {
     const { blobs } = this.#ports;
     if (await blobs.has(descriptor)) return;

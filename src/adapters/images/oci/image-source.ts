@@ -11,7 +11,7 @@ export interface BlobSink {
   write(chunk: Uint8Array): Promise<void>;
 }
 
-/** Rejects with ImageError. */
+/** A source that streams manifests and blobs to the caller. Its methods reject with ImageError. */
 export interface ImageSource {
   /** Returns a manifest or index by tag or digest, with the digest of the received bytes. */
   manifest(

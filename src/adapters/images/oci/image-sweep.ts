@@ -1,7 +1,7 @@
 /**
- * Image garbage collection: removes images, then the layers and blobs that no image references. Content held
- * by a running pull is kept. The index is updated first, so a crash leaves only garbage that the next sweep
- * removes.
+ * Image garbage collection: removes images, then the layers and blobs that no image references. Content that
+ * a running pull uses is not removed. The image index is updated first, so a crash leaves only unreferenced
+ * files, which the next collection removes.
  */
 import { readFile } from "node:fs/promises";
 import { basename, dirname } from "node:path";
@@ -51,7 +51,8 @@ export class ImageSweep {
   }
 
   /**
-   * Removes unused images one at a time until `bytes` fit: oldest first, and those matching `isKept` last.
+   * Removes unused images one at a time, oldest first, until the disk would be at or below the low watermark
+   * after writing `bytes` more. Images that match `isKept` may be needed again, and are removed last.
    */
   async freeUpSpace(
     bytes: number,
@@ -115,8 +116,8 @@ export function inUse(reference: string): ImageError {
 }
 
 /**
- * Returns the layers used by overlay mounts, as a safeguard for containers that the node has lost track of.
- * Mounts whose layers were passed as file descriptors are not detected.
+ * Returns the names of the layers that overlay mounts use, so that the layers of a container that the agent
+ * does not know about are not removed. Mounts whose layers were passed as file descriptors are not detected.
  */
 async function mountedLayers(directory: string): Promise<ReadonlySet<string>> {
   const names = new Set<string>();

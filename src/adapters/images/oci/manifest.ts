@@ -90,7 +90,9 @@ export const manifestBytesMax = 4 * 1024 * 1024;
 export const configBytesMax = 8 * 1024 * 1024;
 /** The overlayfs limit on lower layers. */
 const layersMax = 500;
-/** Limit on an image's `VOLUME` entries, since each is created for every container. */
+/**
+ * Limit on an image's `VOLUME` entries, because every container of the image gets a volume for each entry.
+ */
 const volumesMax = 100;
 
 export const ociTypes = {
@@ -126,8 +128,8 @@ export function parseManifest(
   }
   const manifest = check(manifestSchema, json, "the manifest", reference);
   const type = manifest.config.mediaType;
-  // Some builders and registries label the config as JSON, HTML or octet-stream, so only other vendor types
-  // are rejected here.
+  // Some builders and registries give the config a generic media type (JSON, HTML or octet-stream). So only
+  // `application/vnd.*` types that are not an OCI or Docker image config are rejected.
   const isOther = /^application\/vnd\./.test(type) && !/\b(oci|docker)\b.*image.*json$/.test(type);
   if (isOther)
     throw badManifest(reference, `it is not a container image: its configuration is of type "${type}"`);
@@ -137,7 +139,7 @@ export function parseManifest(
   return { kind: "manifest", manifest };
 }
 
-/** Throws ImageError `bad-manifest`. */
+/** Parses an image config, and checks it against its manifest. Throws ImageError `bad-manifest`. */
 export function parseConfig(bytes: Uint8Array, manifest: Manifest, reference: string): ParsedConfig {
   const what = "the image's configuration";
   const json = parseJson(bytes, what, reference);

@@ -7,8 +7,8 @@
  *     <root>/own/                   Muster's built-in image
  *     <root>/staging/               temporary files; emptied when the store opens
  *
- * Only the owner can access the root, because layers contain setuid programs and devices. A root must be used
- * by only one store, and the agent has one.
+ * Only the owner can access the root directory, because layers contain setuid programs and devices. Two
+ * stores must never use the same root directory.
  */
 import type {
   Image,
@@ -57,8 +57,8 @@ export interface OciImageStoreOptions extends RegistryOptions {
   readonly root: string;
   readonly platform: Platform;
   /**
-   * Disk usage watermarks in percent. No image is pulled above the high one, and unused images are then
-   * removed down to the low one.
+   * Disk usage watermarks in percent. If a pull would exceed the high watermark, unused images are removed
+   * down to the low watermark. The pull fails if it would still exceed the high watermark.
    */
   readonly diskHighPercent: number;
   readonly diskLowPercent: number;
@@ -108,8 +108,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
   readonly #own: OwnImage;
   readonly #pulls = new Map<string, Pull>();
   /**
-   * Cache by digest. Docker Hub counts each manifest download as a pull, and GitOps queries the ports on
-   * every sync.
+   * Cache of exposed ports by image digest. Docker Hub counts each manifest download against its pull rate
+   * limit, and the GitOps add-on queries the ports on every sync.
    */
   readonly #exposedPorts = new Map<string, readonly string[]>();
   #use: () => ImageUse = () => ({ references: [], digests: [] });
@@ -338,8 +338,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
   }
 
   /**
-   * Returns a predicate for images that are currently unused. Images kept for later use count as used, unless
-   * `counts` is `needed`.
+   * Returns a predicate that is true for unused images. By default, the images in `ImageUse.kept`, which may
+   * be needed again later, count as used. If `counts` is `needed`, they count as unused.
    */
   #unused(counts: "needed" | "kept" = "kept"): (record: ImageRecord) => boolean {
     const { references, digests, kept = [] } = this.#use();
@@ -350,8 +350,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
   }
 
   /**
-   * Returns the canonical names in use. A digest reference protects all names that resolve to it, unless one
-   * of them is already in use.
+   * Returns the canonical names that `references` protect from removal. A digest reference can match several
+   * names of one image. It protects all of them, unless another reference already protects one.
    */
   #namesInUse(references: readonly ImageReference[]): ReadonlySet<string> {
     const names = new Set(references.map(formatReference));
@@ -363,8 +363,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
   }
 
   /**
-   * Returns whether no name of this image is in `names`. A digest in use then protects all its names, so that
-   * at least one remains.
+   * Returns whether none of this image's names is in the protected set `names`. If the image's digest is in
+   * use, the caller then protects all its names, so that the image is not removed.
    */
   #isLastOf(record: ImageRecord, names: ReadonlySet<string>): boolean {
     const aliases = this.#index.all().filter(({ digest }) => digest === record.digest);

@@ -26,7 +26,9 @@ const narrowerPlatforms: ReadonlyMap<string, Platform> = new Map([
   ["amd64", { os: "linux", architecture: "386", variant: undefined }],
   ["arm64", { os: "linux", architecture: "arm", variant: "v8" }],
 ]);
-/** Ranks a 32-bit image after every variant of the native architecture. */
+/**
+ * Added to the rank of a 32-bit image, so that every variant of the native architecture is preferred to it.
+ */
 const narrowerRank = 100;
 
 /** Architecture aliases, as in containerd. */

@@ -7,7 +7,7 @@ export interface ImageReference {
   readonly written: string;
   /** The registry host: `docker.io`, `ghcr.io`, `127.0.0.1:5000`, `[::1]:5000`. */
   readonly registry: string;
-  /** `library/busybox` */
+  /** The repository path, such as `library/busybox`. */
   readonly repository: string;
   /** The digest if there is one, otherwise the tag. A tag next to a digest is ignored. */
   readonly version: string;
@@ -22,7 +22,7 @@ const digestPattern = /^sha256:[0-9a-f]{64}$/;
 const registryPattern =
   /^(?:\[[0-9a-fA-F:.]+\]|(?:[A-Za-z0-9]|[A-Za-z0-9][A-Za-z0-9-]*[A-Za-z0-9])(?:\.(?:[A-Za-z0-9]|[A-Za-z0-9][A-Za-z0-9-]*[A-Za-z0-9]))*)(?::[0-9]{1,5})?$/;
 
-/** Throws ImageError `bad-reference`. */
+/** Parses a reference. Throws ImageError `bad-reference`. */
 export function parseReference(text: string): ImageReference {
   const refuse = (detail: string): never => {
     throw new ImageError(`"${text}" is not an image reference: ${detail}`, {

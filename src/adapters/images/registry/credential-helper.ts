@@ -11,7 +11,7 @@ export type Login =
 
 export interface FoundLogin {
   readonly login?: Login;
-  /** Explains why no login was found although the config refers to one. */
+  /** The reason why no login was found, if Docker's config.json names a credential helper that failed. */
   readonly problem?: string;
 }
 
@@ -28,7 +28,7 @@ export async function queryHelper(name: string, registry: string, signal: AbortS
   if (!/^[\w.-]+$/.test(name)) return { problem: `"${program}" is not a valid credential helper name` };
   try {
     const { exitCode, stdout, stderr } = await runProgram([program, "get"], {
-      // Most helpers keep their store under HOME, which is unset in a system service.
+      // Most helpers store their credentials under HOME, which is unset in a system service.
       env: { HOME: homedir(), ...process.env },
       input: registry,
       timeoutMs,

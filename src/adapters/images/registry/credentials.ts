@@ -37,7 +37,10 @@ export class DockerCredentials {
     this.#path = path;
   }
 
-  /** Returns the login for a registry, named as in image references. Not cached, because logins change. */
+  /**
+   * Returns the login for `registry`, which is the host as written in image references. The result is not
+   * cached, because logins change.
+   */
   async loginFor(registry: string, signal: AbortSignal): Promise<FoundLogin> {
     const config = await this.#read();
     const helper = helperFor(config, registry);

@@ -1,13 +1,15 @@
 /**
- * TLS settings for registries. Trust comes from the bundled root CAs, then from the system's CAs, and from a
- * per-registry directory in Docker's layout: `HOST:PORT/*.crt` are CAs, and `NAME.cert` and `NAME.key` are
- * the client certificate.
+ * TLS settings for registries. By default, the root CAs bundled with Bun are trusted. The system's CAs are
+ * added for a host after its certificate fails verification. Each registry may also have a directory in
+ * Docker's layout: `HOST:PORT/*.crt` are CAs, and `NAME.cert` and `NAME.key` are the client certificate.
  */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 
 export interface CertificateOptions {
-  /** Such as `/etc/docker/certs.d`; undefined for none. */
+  /**
+   * The parent of the per-registry directories, such as `/etc/docker/certs.d`. Undefined if there is none.
+   */
   readonly directory: string | undefined;
   /** Paths of the system CA bundle in various distributions. The first that exists is used. */
   readonly systemBundles: readonly string[];

@@ -1,7 +1,7 @@
 /**
- * `muster internal-registry`: the child process that talks to registries while the agent pulls or pushes. In
- * the agent, its resources (an HTTP thread, buffers, root CAs, transferred data) would never be freed. The
- * separate process also isolates the agent from a malicious registry's responses.
+ * `muster internal-registry`: the child process that talks to registries while the agent pulls or pushes. A
+ * separate process is used because the agent would never free the resources involved (an HTTP thread,
+ * buffers, root CAs, transferred data). It also isolates the agent from a malicious registry's responses.
  *
  * Takes its options as a JSON argument (registry-messages.ts). Commands and reports use the IPC channel that
  * the agent opens.
@@ -45,7 +45,8 @@ export async function registryMain(args: readonly string[]): Promise<number> {
     writeSync(2, "internal-registry is for the agent's own use\n");
     return 2;
   }
-  // A terminal signals the whole process group. Ignore that, so that the agent can cancel its pulls cleanly.
+  // Ctrl-C in a terminal signals the whole process group. Ignore such signals here, so that the agent can
+  // cancel its pulls cleanly.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => {});
   const { promise: ended, resolve: end } = Promise.withResolvers<number>();
   process.on("disconnect", () => end(0));

@@ -22,12 +22,13 @@ export interface ArchiveFiles {
 const headerBytes = 512;
 /** Generous limit: an image archive has only a few files per layer. */
 const entriesMax = 100_000;
-/** Maximum length of a chain of links. `docker save` writes chains of one. */
+/** Maximum length of a chain of links. The links that `docker save` writes point directly at a file. */
 const linksMax = 8;
 
 /**
- * An archive in a directory. Paths and symlinks that escape the directory count as missing. The owner may
- * change the directory concurrently, so the check uses the location of the opened file (no TOCTOU race).
+ * An archive in a directory. Paths and symlinks that escape the directory count as missing. The directory's
+ * owner may change it concurrently, so the escape check uses the real path of the file after it is opened.
+ * This avoids a time-of-check to time-of-use race.
  */
 export class DirectoryFiles implements ArchiveFiles {
   readonly #root: string;
@@ -155,7 +156,7 @@ class Scan implements TarSink {
 
   entryEnd(): void {}
 
-  /** Returns the entry whose header was just read, once. */
+  /** Returns the entry whose header was just read. Further calls return undefined until the next header. */
   take(): TarEntry | undefined {
     const entry = this.#fresh;
     this.#fresh = undefined;

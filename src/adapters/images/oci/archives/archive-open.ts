@@ -14,7 +14,10 @@ import { diskFull, isDiskFull } from "../layers/layer-store.ts";
 import { magicByteCount, type Compression, compressionOf } from "../../../../model/images/compression.ts";
 import { type ArchiveFiles, DirectoryFiles, TarFiles } from "./archive-files.ts";
 
-/** Rejects with ImageError `bad-archive` or `disk-full`. `bytesMax` limits the decompressed size. */
+/**
+ * Opens the archive at `path`, using `staging` for the temporary file. `bytesMax` limits the decompressed
+ * size. Rejects with ImageError `bad-archive` or `disk-full`.
+ */
 export async function openArchive(
   path: string,
   staging: string,
@@ -26,7 +29,7 @@ export async function openArchive(
     throw notAnArchive(path, isAbsent ? "there is no such file" : String(error));
   });
   if (status.isDirectory()) return new DirectoryFiles(path);
-  // Pipes and devices are not seekable.
+  // Refuse pipes and devices, because reading an archive requires seeking.
   if (!status.isFile()) throw notAnArchive(path, "it is neither a file nor a directory");
   const packing = compressionOf(await firstBytes(path));
   if (packing === undefined) return TarFiles.open(path);

@@ -9,9 +9,13 @@ export interface NamedImage {
 }
 
 /**
- * Returns each image with its references. `name` applies verbatim to the only image, or to the only unnamed
- * one. If `name` has no tag and there are several images, it is the repository for all, and each keeps its
- * own tag. `path` is used in error messages. Throws ImageError `bad-reference`.
+ * Returns each image with the references to store it under. `name` is the user's `--name`:
+ * - Without `name`, each image keeps its names from the archive.
+ * - If `name` has no tag and there are several images, it becomes the repository of all, and each keeps its
+ *   own tag.
+ * - Otherwise `name` is given to the only image, or to the only unnamed image.
+ *
+ * `path` is used in error messages. Throws ImageError `bad-reference`.
  */
 export function namedImages(
   images: readonly ArchivedImage[],
@@ -57,7 +61,7 @@ interface ArchivedNames {
   readonly names: readonly string[];
 }
 
-/** Returns the names that include a repository; the others are bare tags. */
+/** Returns the image's names that include a repository, and omits bare tags such as `1.0`. */
 function fullNamesOf({ names }: ArchivedImage): readonly string[] {
   return names.filter((name) => /[/:]/.test(name));
 }

@@ -1,6 +1,7 @@
 /**
  * Reads the images in an archive: an OCI layout (image-spec image-layout.md) or the legacy `docker save`
- * format. A manifest is synthesized for the legacy format, so that both can be pulled from like a registry.
+ * format. A manifest is synthesized for the legacy format, so that the pull code can treat either format as a
+ * registry.
  */
 import * as v from "valibot";
 import { defined } from "../../../../model/assert.ts";
@@ -115,8 +116,9 @@ export class ImageArchive implements ImageSource {
   }
 
   /**
-   * Returns the images in `index.json`, and adds each visited digest to `seen`. With `isDocker`, incomplete
-   * images are skipped so that they are read from `manifest.json`.
+   * Returns the images in `index.json`, and adds each visited digest to `seen`. `isDocker` means that the
+   * archive also has a `manifest.json`. Incomplete images are then skipped here, and read from that file
+   * instead.
    */
   async #layoutImages(
     seen: Set<string>,

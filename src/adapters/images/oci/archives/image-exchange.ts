@@ -1,4 +1,7 @@
-/** Loads, saves and pushes images. Loading uses the normal pull path, so all content is verified. */
+/**
+ * Loads, saves and pushes images. Loading an archive goes through the same code as a pull, so all content is
+ * verified against its digests.
+ */
 import type { PullProgress } from "../../../../model/images/image.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
 import type { RegistryProcess } from "../../registry/registry-process.ts";
@@ -108,8 +111,8 @@ export class OciImageExchange {
   }
 
   /**
-   * Maps each blob to another repository of the destination registry from which this node pulled it, for
-   * cross-repository mounts.
+   * Maps each blob to another repository of the destination registry from which this node pulled the blob.
+   * The push can then ask the registry to mount the blob from there, instead of uploading it.
    */
   async #repositories(
     destination: ImageReference,

@@ -5,7 +5,10 @@ import type { LowerEntry } from "./lower-layers.ts";
 
 const chunkBytes = 256 * 1024;
 
-/** `to` must not exist. A directory is copied without its contents. */
+/**
+ * Copies the entry `from`, with its metadata, to `to`, which must not exist. A directory is copied without
+ * its contents.
+ */
 export function copyUp(
   libc: FileSyscalls,
   from: LowerEntry,

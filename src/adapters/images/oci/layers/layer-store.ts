@@ -1,11 +1,11 @@
 /**
- * Store of unpacked layers. A layer is kept as `layers/<hex>` by diff ID, or as `layers/stack-<hex>` by chain
- * ID if it depends on its lower layers (see lower-layers.ts). Either name gets the prefix `bottom-` if the
- * layer hides all lower layers.
+ * Store of unpacked layers. A layer is stored as `layers/<hex>`, named by its diff ID. If unpacking it used
+ * files of its lower layers (see lower-layers.ts), it is stored as `layers/stack-<hex>`, named by its chain
+ * ID. Either name gets the prefix `bottom-` if the layer hides all lower layers.
  *
  * A child process unpacks each layer into a temporary directory, which is synced and renamed, so a layer that
  * exists is complete. A sync flushes the whole filesystem, so layers that finish at about the same time share
- * one.
+ * a single sync.
  */
 import { renameSync } from "node:fs";
 import { mkdir, readdir, rm } from "node:fs/promises";
@@ -95,7 +95,10 @@ export class LayerStore {
     return this.#present.has(name);
   }
 
-  /** Returns the layer's name if it is already unpacked, standalone or for this exact stack. */
+  /**
+   * Returns the layer's name if it is already unpacked, either independently of other layers or on top of
+   * exactly these lower layers.
+   */
   #nameOf(place: LayerIdentity): string | undefined {
     return layerNames(place).find((name) => this.has(name));
   }
@@ -204,7 +207,10 @@ export class LayerStore {
   }
 }
 
-/** Empties `staging`. Files left there by a crash were never visible, so leftovers only waste space. */
+/**
+ * Empties `staging`, the directory for temporary files. Nothing refers to the files that a crash leaves
+ * there.
+ */
 export async function sweepStaging(staging: string): Promise<void> {
   await mkdir(staging, { recursive: true, mode: 0o700 });
   for (const name of await readdir(staging)) await rm(join(staging, name), { recursive: true, force: true });

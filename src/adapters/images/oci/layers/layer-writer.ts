@@ -59,7 +59,9 @@ export class LayerWriter implements TarSink {
   #fileFd = -1;
   #parentPath: string | undefined;
   #parentFd = -1;
-  /** Files copied up from lower layers as hard link targets. */
+  /**
+   * Paths of the files that were copied from lower layers because a hard link in this layer points to them.
+   */
   readonly #copiedUp = new Set<string>();
   /** Directory mtimes, applied at the end because creating an entry changes its parent's mtime. */
   readonly #directoryTimes = new Map<string, bigint>();
@@ -157,17 +159,20 @@ export class LayerWriter implements TarSink {
         if (whiteout.kind === "opaque") this.#libc.setAttribute(parent, ".", opaqueAttribute);
         else if (whiteout.kind === "hide") this.#hide(parent, place, whiteout.name);
       } catch (error) {
-        // A file in this layer replaces the parent directory, and so already hides its lower contents.
+        // ENOTDIR means that this layer has a file in place of the parent directory. That file already hides
+        // the directory's contents in the lower layers, so the whiteout is not needed.
         if (!hasErrno(error, ENOTDIR)) throw error;
       }
     }
   }
 
   /**
-   * Creates a whiteout. Whiteouts apply only to lower layers, so this layer's own entry of that name is kept.
+   * Creates a whiteout for `name`. Whiteouts apply only to lower layers, so if this layer itself has an entry
+   * of that name, the entry stays.
    */
   #hide(parent: number, place: LayerPath, name: string): void {
-    // A copied-up file belongs to a lower layer, so it is hidden. Other hard links to it remain.
+    // A file that was copied from a lower layer as a hard link target still counts as part of that layer, so
+    // the whiteout removes it. Other hard links to the file remain.
     if (this.#copiedUp.size > 0 && this.#copiedUp.delete(this.#realPath(place, name)))
       this.#libc.unlink(parent, name);
     try {
@@ -301,7 +306,8 @@ export class LayerWriter implements TarSink {
       this.#closeParent();
       const again = this.#openParent(place, shown);
       this.#libc.makeDirectory(again, place.name);
-      // The directory must be opaque, to keep hiding what the replaced file or whiteout hid.
+      // The directory replaces a file or whiteout that hid this path in the lower layers. Mark it opaque, so
+      // that their contents stay hidden.
       this.#libc.setAttribute(again, place.name, opaqueAttribute);
     }
   }
@@ -335,8 +341,8 @@ export class LayerWriter implements TarSink {
     try {
       this.#libc.setAttribute(parent, name, attribute);
     } catch (error) {
-      // Ignore attributes that the filesystem does not support, except file capabilities: the program would
-      // fail much later without them.
+      // Ignore attributes that the filesystem does not support, except file capabilities: without them, the
+      // executable would fail much later, when the container runs it.
       if (hasErrno(error, ENOTSUP) && attribute.name !== "security.capability") return;
       // Symlinks and devices cannot have `user.*` attributes.
       if (hasErrno(error, EPERM) && attribute.name.startsWith("user.")) return;
@@ -386,8 +392,8 @@ export class LayerWriter implements TarSink {
   }
 
   /**
-   * Creates a directory that the archive omits, by copying up the lower layers' directory or symlink if there
-   * is one.
+   * Creates a parent directory that the archive omits. If the lower layers have a directory or symlink at
+   * that path, it is copied with its metadata.
    */
   #makeImplied(place: LayerPath, isHidden: boolean, shown: string): void {
     const lower = isHidden ? undefined : this.#lowerLayers.find(place.full);

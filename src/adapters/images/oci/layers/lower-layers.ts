@@ -1,7 +1,8 @@
 /**
- * Looks up paths that an archive refers to but does not contain: an omitted directory (`a/b` without `a/`), a
- * symlink in its place (`bin/b`, where `bin` points to `usr/bin`), or a hard link's target. These come from
- * the lower layers, so a layer that uses them is valid for only one stack of layers.
+ * Looks up paths that a layer's archive refers to but does not contain: an omitted parent directory (`a/b`
+ * without `a/`), a parent that is a symlink (`bin/b`, where `bin` points to `usr/bin`), or a hard link's
+ * target. These come from the lower layers, so a layer that uses them is valid only on top of exactly those
+ * layers.
  */
 import { type BigIntStats, fstatSync } from "node:fs";
 import { constants } from "node:os";
@@ -40,7 +41,7 @@ export class LowerLayers {
     this.#roots = roots;
   }
 
-  /** Whether the layer depends on the ones below. */
+  /** Whether `find` has searched the lower layers, which makes the unpacked layer depend on them. */
   get wasQueried(): boolean {
     return this.#wasQueried;
   }
@@ -115,8 +116,9 @@ export const opaqueAttribute = {
 };
 
 /**
- * Overlayfs filters out whiteouts only in merged directories and in those with an origin attribute, which may
- * be empty. Setting it makes whiteouts work regardless of the lower layers.
+ * The attribute to set on a directory that contains whiteouts. Overlayfs hides whiteouts from a directory
+ * listing only if the directory also exists in a lower layer, or has an origin attribute. An empty value is
+ * enough.
  */
 export const whiteoutsAttribute = {
   name: "trusted.overlay.origin",

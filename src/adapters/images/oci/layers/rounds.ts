@@ -1,6 +1,6 @@
 /**
- * Coalesces calls to an operation, like a group commit. Callers that arrive during a round share the next
- * round.
+ * Coalesces calls to an operation, like a group commit. A round is one execution of the operation. All
+ * callers that arrive during a round share the next round.
  */
 export class Rounds {
   readonly #work: () => Promise<void>;

@@ -1,4 +1,4 @@
-/** Attributes system call failures to a malformed archive. */
+/** Converts the system call errors that a malformed layer archive causes into ArchiveError. */
 import { constants } from "node:os";
 import { hasErrno } from "../../../../linux/libc.ts";
 import { ArchiveError } from "../../../../linux/tar-reader.ts";

@@ -6,7 +6,7 @@ export const unpackReportSchema = v.variant("outcome", [
     outcome: v.literal("done"),
     bytes: v.number(),
     entries: v.number(),
-    /** The layer is valid only on top of these lower layers. */
+    /** True if the unpacked layer is valid only on top of the request's `lowerLayers`. */
     dependsOnLower: v.boolean(),
     /**
      * The layer hides all lower layers. Reported here because overlayfs ignores the opaque attribute on a
@@ -34,7 +34,10 @@ export const unpackRequestSchema = v.object({
   diffId: v.string(),
   bytesMax: v.number(),
   entriesMax: v.number(),
-  /** Absent when a running 0.1.0 agent spawns an upgraded executable. */
+  /**
+   * Replaces unsafe device nodes with empty files. Absent if an agent of version 0.1.0 is still running and
+   * spawns the upgraded executable.
+   */
   emptiesDevices: v.optional(v.boolean()),
   /** Directories of the lower layers, lowest first; absent if they are not known yet. */
   lowerLayers: v.optional(v.array(v.string())),

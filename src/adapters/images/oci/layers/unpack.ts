@@ -93,7 +93,8 @@ async function readArchive(blob: number, writer: LayerWriter, bytesMax: number):
   const hasher = new Bun.CryptoHasher("sha256");
   const reader = new TarReader(writer);
   let archiveBytes = 0;
-  // Allows for headers and padding, while still limiting an archive that contains nothing else.
+  // Limit on the size of the tar stream. The margin allows for headers and padding, and the limit stops an
+  // archive that consists only of those.
   const archiveBytesMax = bytesMax * 2 + chunkBytes;
   for await (const chunk of decompress(blob)) {
     archiveBytes += chunk.length;

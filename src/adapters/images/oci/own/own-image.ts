@@ -104,7 +104,8 @@ export class OwnImage {
   }
 
   /**
-   * Returns the host's executable, or a copy if it was replaced by another build or is not world-executable.
+   * Returns the path of the executable to mount: the host's file, or a copy of the running executable if that
+   * file was replaced by another build or is not world-executable.
    */
   async #runnable(home: string): Promise<string> {
     const running = await stat(this.#executable);
