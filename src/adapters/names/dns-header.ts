@@ -3,7 +3,7 @@
 const headerBytes = 12;
 const responseBit = 0x80;
 const truncatedBit = 0x02;
-/** SERVFAIL, NOTIMP and REFUSED: this resolver cannot answer, but another one may. */
+/** The response codes SERVFAIL, NOTIMP and REFUSED, after which another resolver may still succeed. */
 const failures: ReadonlySet<number> = new Set([2, 4, 5]);
 
 /** Returns the DNS transaction ID. */

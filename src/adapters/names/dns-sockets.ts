@@ -19,7 +19,9 @@ export interface DnsSocketsOptions {
   readonly within: Within;
 }
 
-/** Absorbs queries while the agent is busy. The kernel may cap this size. */
+/**
+ * Size of the UDP receive buffer, which queues queries while the agent is busy. The kernel may cap this size.
+ */
 const bufferBytes = 1024 * 1024;
 
 export class DnsSockets {
@@ -32,7 +34,7 @@ export class DnsSockets {
     this.#handler = handler;
     this.#datagrams = createSocket({
       type: "udp4",
-      // The holder's socket is bound to the same port.
+      // The socket that buffers queries during an agent restart (query-holder.ts) is bound to the same port.
       reuseAddr: true,
       recvBufferSize: bufferBytes,
       // A synchronous lookup makes `bind` run inside the namespace. Otherwise it would run later, in the host
@@ -48,8 +50,8 @@ export class DnsSockets {
     datagrams.on("message", (packet, from) => sockets.respond({ packet, ...from }));
     const listening = once(datagrams, "listening");
     within(() => {
-      // The address is assigned to the namespace only after the server listens. Until then, it is routed to
-      // the host.
+      // Allow binding to an address that the namespace does not have yet. The address is assigned only after
+      // this server listens; before that, it is routed to the host.
       writeFileSync("/proc/sys/net/ipv4/ip_nonlocal_bind", "1");
       datagrams.bind(port, hostname);
     });
@@ -67,7 +69,10 @@ export class DnsSockets {
     return sockets;
   }
 
-  /** Responds to a UDP query from this socket or from the holder's. */
+  /**
+   * Responds to a UDP query that was received on this socket, or buffered while no agent was running
+   * (query-holder.ts).
+   */
   respond({ packet, address, port }: HeldQuery): void {
     void this.#handler(packet, address, false).then((handler) => {
       if (handler !== undefined && !this.#isClosed) this.#datagrams.send(handler, port, address);

@@ -1,8 +1,8 @@
 /**
  * The DNS server for a machine's replicas, on port 53 of an address that all of them can reach.
  *
- * It listens in the fabric namespace, which exists only while there are replicas, so the fabric decides where
- * and for how long it serves.
+ * The server listens in the fabric's network namespace, which exists only while the node has replicas. The
+ * fabric therefore calls `serveIn` when it has the namespace, and `leave` when it removes it.
  */
 import { replicaGateway } from "../../ports/fabric.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
@@ -68,8 +68,8 @@ export class HostNameServer implements NameServer {
   }
 
   /**
-   * Serves in the given namespace. Returns true if queries are being answered, which also requires `start`.
-   * Idempotent.
+   * Listens in the network namespace that `within` enters. Returns false if `start` has not been called yet,
+   * in which case listening begins with `start`. Idempotent.
    */
   async serveIn(within: Within): Promise<boolean> {
     this.#within = within;
@@ -78,8 +78,8 @@ export class HostNameServer implements NameServer {
   }
 
   /**
-   * Called when no replica is left. Closes the sockets and stops the holder process, so that nothing keeps
-   * the namespace alive.
+   * Called when no replica is left. Closes the sockets and kills the process that buffers queries during
+   * agent restarts, so that nothing keeps the namespace alive.
    */
   async leave(): Promise<void> {
     this.#within = undefined;
@@ -95,7 +95,10 @@ export class HostNameServer implements NameServer {
     this.#holder.close();
   }
 
-  /** Reconciles the sockets with the desired state. Calls run one at a time. */
+  /**
+   * Opens or closes the sockets, so that they are open exactly while there is both a query handler and a
+   * namespace. Calls run one at a time.
+   */
   async #settle(): Promise<void> {
     const settling = this.#settling.then(
       async () => this.#open(),

@@ -18,14 +18,15 @@ export interface MachineResolversOptions {
 
 export const machineResolversDefaults: MachineResolversOptions = { file: "/etc/resolv.conf", port: 53 };
 
-/** The default if the file is missing (resolv.conf(5)). */
+/** The resolver to use if resolv.conf is missing, as resolv.conf(5) specifies. */
 const ownResolver = "127.0.0.1";
 /**
- * The same limit as in C libraries. With the timeout below, a response arrives before they retry after 5 s.
+ * The number of resolvers used, as in C libraries. Three timeouts of 1.5 s end before a client's C library
+ * retries after 5 s.
  */
 const resolversMax = 3;
 const responseTimeoutMs = 1_500;
-/** How long an unresponsive resolver is tried last. */
+/** How long a resolver that did not respond is moved to the end of the list. */
 const penaltyMs = 30_000;
 const concurrentQueriesMax = 1_024;
 const readAgainMs = 1_000;
@@ -46,9 +47,9 @@ export class MachineResolvers {
   }
 
   /**
-   * Returns the response to a query, or undefined if there is none. If `isStream`, a truncated response is
-   * retried over TCP. A UDP client gets the truncated response and retries by itself. `resolvers` overrides
-   * the machine's resolvers.
+   * Returns the response to a query, or undefined if no resolver responds. `isStream` means that the client
+   * uses TCP: a truncated response is then fetched again over TCP. A UDP client gets the truncated response
+   * and retries over TCP itself. `resolvers` overrides the machine's resolvers.
    */
   async query(
     packet: Uint8Array,
@@ -81,7 +82,7 @@ export class MachineResolvers {
 
   #inOrder(resolvers: readonly string[]): readonly string[] {
     const [only] = resolvers;
-    // Try a single resolver twice, because a datagram may be lost.
+    // If there is only one resolver, try it twice, because a datagram may be lost.
     if (resolvers.length === 1 && only !== undefined) return [only, only];
     const isUnresponsive = (one: string): boolean =>
       (this.#unresponsiveUntil.get(one) ?? -Infinity) > this.#clock.now();

@@ -2,9 +2,10 @@
  * Buffers DNS queries while no agent is running. Otherwise the kernel would reject them, and clients would
  * conclude that the name does not exist.
  *
- * A second socket is bound to the same port on the wildcard address, and a `sleep` process that outlives the
- * agent holds it as its standard input. The kernel delivers each datagram to the most specific binding, which
- * is the agent's while it runs. The next agent reads the buffered queries and responds from its own socket.
+ * A second socket is bound to the DNS port on the wildcard address. The holder, a `sleep` process that
+ * outlives the agent, keeps this socket open as its standard input. The kernel delivers each datagram to the
+ * most specific binding, which is the agent's socket while the agent runs. The next agent reads the buffered
+ * queries and responds from its own socket.
  */
 import { mkdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";

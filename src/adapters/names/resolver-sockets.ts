@@ -1,6 +1,6 @@
 /**
- * Client sockets for upstream resolvers. Each has one query in flight, with a random transaction ID and
- * source port.
+ * Pool of client sockets for upstream DNS resolvers. Each socket has a random source port, and at most one
+ * query in flight, with a random transaction ID.
  */
 import type { udp } from "bun";
 import type { Clock } from "../../ports/clock.ts";
@@ -24,7 +24,7 @@ export class ResolverSockets {
   readonly #clock: Clock;
   readonly #options: { readonly port: number; readonly responseTimeoutMs: number };
   readonly #idle = new Map<string, PooledSocket[]>();
-  /** Generation of the reusable sockets. Sockets opened before `close` are not reused. */
+  /** Incremented by `close`, so that sockets that were in use at that time are not returned to the pool. */
   #generation = 0;
 
   constructor(

@@ -82,7 +82,7 @@ function lengthOf({ length }: Buffer): Buffer {
 function parseResponse(grpcStatus: string | undefined, body: Buffer): ProbeResult {
   if (grpcStatus !== undefined && grpcStatus !== "0")
     return { isHealthy: false, detail: `gRPC status ${grpcStatus}` };
-  // An absent field is 0.
+  // Protobuf omits a field with the default value, so a missing status means 0 (UNKNOWN).
   const status = body.length >= 7 && body[5] === 0x08 ? (body[6] ?? 0) : 0;
   if (body.length < 5) return { isHealthy: false, detail: "no response to the gRPC health check" };
   return { isHealthy: status === serving, detail: statusNames[status] ?? `status ${status}` };

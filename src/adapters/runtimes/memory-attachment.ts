@@ -20,7 +20,7 @@ export class MemoryAttachment implements ExecSession {
   readonly #exit = Promise.withResolvers<number>();
   readonly #listener: () => void;
   #seen: number;
-  /** The last echoed line, until its newline arrives. */
+  /** Echoed input that has no newline yet, and is therefore not in the log. */
   #unfinished = "";
   #isOver = false;
   #wake = Promise.withResolvers<void>();

@@ -3,7 +3,10 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Guard } from "../../ports/guard.ts";
 import type { MemoryMachine } from "./memory-machine.ts";
 
-/** Poll interval for containers created after their lease expired. */
+/**
+ * Interval at which an instance with an expired lease is checked again, to kill containers that were created
+ * after the expiry.
+ */
 const pollIntervalMs = 250;
 
 export class MemoryGuard implements Guard {

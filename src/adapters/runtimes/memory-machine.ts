@@ -12,7 +12,7 @@ import type { ContainerSpec, ContainerStatus } from "../../ports/container-runti
 export interface MemoryProgram {
   /** If false, the program is missing from the image and cannot start. */
   readonly exists: boolean;
-  /** Printed when it starts. */
+  /** Lines that the program prints when it starts. */
   readonly output: readonly {
     readonly stream: "stdout" | "stderr";
     readonly text: string;

@@ -16,7 +16,7 @@ const errorBodySchema = v.object({
 const errorBodyBytesMax = 64 * 1024;
 const errorTextLengthMax = 300;
 
-/** Returns for a 2xx status. Otherwise throws TransientFailure, or an ImageError about `reference`. */
+/** Does nothing for a 2xx status. Otherwise throws TransientFailure, or an ImageError about `reference`. */
 export async function requireSuccess(exchange: Exchange, reference: string): Promise<void> {
   const { ok, status } = exchange.response;
   if (ok) return;

@@ -1,6 +1,6 @@
 /**
- * HTTP client for registries, with TLS unless the registry is exempt, its own redirect rules, stall detection
- * and retries.
+ * HTTP client for registries. It uses TLS unless the registry is configured for plain HTTP, refuses unsafe
+ * redirects, aborts stalled transfers and retries transient failures.
  */
 import { ImageError } from "../../../ports/image-store.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
@@ -54,11 +54,17 @@ export interface HttpRequest {
 }
 
 const redirectsMax = 5;
-/** A longer Retry-After fails the request instead, so that the user sees the reason. */
+/**
+ * The longest Retry-After to wait for. With a longer one the request fails immediately, so that the user sees
+ * the reason.
+ */
 const retryAfterMsMax = 30_000;
 /** Minimum upload rate, 64 KB/s. Slower connections count as broken. */
 const uploadBytesPerMsMin = 64;
-/** Maximum amount of a body that may still be in local and proxy buffers after its last chunk was read. */
+/**
+ * Upper bound on the part of a request body that may still be in socket and proxy buffers after `fetch` has
+ * read its last chunk.
+ */
 const bufferedBytesMax = 16 * 1024 * 1024;
 /** Larger bodies are streamed, because `fetch` would load the whole file into memory. */
 const unstreamedBytesMax = 1024 * 1024;
@@ -88,7 +94,8 @@ export class RegistryHttp {
     request: HttpRequest & { readonly signal: AbortSignal },
     use: (exchange: Exchange) => Promise<T>,
   ): Promise<T> {
-    // No progress is visible while buffers drain, so allow time for that at the minimum upload rate.
+    // An upload shows no progress while its last bytes drain from the buffers. Extend the stall timeout by
+    // the time that this takes at the minimum upload rate.
     const sendingMs = Math.min(request.body?.size ?? 0, bufferedBytesMax) / uploadBytesPerMsMin;
     const timeoutMs = this.#options.stallTimeoutMs + sendingMs;
     const guard = new StallGuard(this.#ports.clock, timeoutMs, request.signal);
@@ -197,7 +204,10 @@ export class RegistryHttp {
     return target;
   }
 
-  /** Returns whether `url`, such as an upload location, uses HTTPS or is exempt from it. */
+  /**
+   * Returns whether `url`, such as an upload location, uses HTTPS or has a host for which plain HTTP is
+   * allowed.
+   */
   isAllowed(url: URL): boolean {
     return url.protocol === "https:" || (url.protocol === "http:" && this.#isPlain(url));
   }
@@ -323,7 +333,10 @@ async function* readBody(response: Response, guard: StallGuard): AsyncGenerator<
   }
 }
 
-/** Classifies a `fetch` error by its code. Muster's own errors are returned unchanged. */
+/**
+ * Converts a `fetch` error to a TransientFailure, or to an ImageError for a TLS problem. Muster's own errors
+ * and filesystem errors are returned unchanged.
+ */
 function asTransient(error: unknown, url: string): unknown {
   if (error instanceof ImageError || error instanceof TransientFailure) return error;
   const code =
@@ -357,8 +370,8 @@ function plainHttpError(registry: string): ImageError {
 }
 
 /**
- * Compares case-insensitively without normalizing ports: `host:80` differs from `host`, which means TLS on
- * port 443.
+ * Compares two `host[:port]` strings case-insensitively. Ports are not normalized: `host:80` differs from
+ * `host`, which means TLS on port 443.
  */
 function isSameHost(one: string, other: string): boolean {
   return one.toLowerCase() === other.toLowerCase();

@@ -38,7 +38,10 @@ export const pushedImageSchema = v.object({
   manifestBytes: bytesSchema,
   /** Paths of the blobs by digest. */
   files: v.record(v.string(), v.string()),
-  /** By digest, another repository of the same registry that is known to have the blob. */
+  /**
+   * Maps a blob's digest to another repository of the same registry that has the blob, for a cross-repository
+   * mount.
+   */
   repositories: v.record(v.string(), v.string()),
 });
 

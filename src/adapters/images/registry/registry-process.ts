@@ -116,7 +116,7 @@ class RegistryChild implements Registries {
     void this.#watch();
   }
 
-  /** Whether the process has stopped accepting new users. */
+  /** Whether the process has exited or was disconnected. The next caller must then start a new process. */
   get isClosed(): boolean {
     return this.#isClosed;
   }
@@ -212,7 +212,8 @@ class RegistryChild implements Registries {
   #onMessage(message: unknown): void {
     const parsed = v.safeParse(reportSchema, message);
     if (!parsed.success) {
-      // The executable was replaced while this agent was running.
+      // An invalid message means that the child runs another version: the executable was replaced while this
+      // agent was running.
       this.#fail(failed("the registry client process is from another version: restart the agent"));
       this.#process.kill("SIGKILL");
       return;
@@ -259,8 +260,8 @@ function failed(detail: string): ImageError {
 }
 
 /**
- * The child needs the proxy, CA and credential helper variables. `MUSTER_*` is removed because it may contain
- * an invite.
+ * Returns the agent's environment without `MUSTER_*`, which may contain an invite token. The child needs the
+ * other variables for proxies, CAs and credential helpers.
  */
 function environmentOfChild(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("MUSTER_")));

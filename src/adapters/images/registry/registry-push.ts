@@ -35,7 +35,7 @@ export class RegistryPush {
     this.#options = options;
   }
 
-  /** Rejects with ImageError. */
+  /** Uploads the blobs that the registry lacks, then the manifest. Rejects with ImageError. */
   async push(
     destination: ImageReference,
     image: PushedImage,

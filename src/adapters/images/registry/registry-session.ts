@@ -207,7 +207,10 @@ function refreshRequest(token: string, service: string, scopes: readonly string[
   };
 }
 
-/** `text` is the error text from the registry or its token server. */
+/**
+ * Returns the error for denied access to an image, with a hint. `text` is the error text from the registry or
+ * its token server.
+ */
 function unauthorized(
   { registry, written }: ImageReference,
   { login, problem }: FoundLogin,

@@ -5,11 +5,13 @@
  *
  * The alternatives do not work: an image may have no `tar`, the host's `tar` would follow the container's
  * symlinks to host files, and resolving paths in the agent would need a descriptor-based form of every path
- * system call. Devices are listed when copying out and rejected when copying in; FIFOs are copied without
- * content. Extended attributes are not copied.
+ * system call.
  *
- * Takes a CopyRequest as a JSON argument. `out` writes the archive to stdout, and `in` reads it from stdin.
- * On failure, prints one line of JSON to stderr and exits with 1.
+ * Device nodes are archived without content when copying out, and rejected when copying in. FIFOs are copied
+ * without content. Extended attributes are not copied.
+ *
+ * Takes a CopyRequest as a JSON argument. The direction `out` writes the archive to stdout, and `in` reads it
+ * from stdin. On failure, prints one line of JSON to stderr and exits with 1.
  */
 import { writeSync } from "node:fs";
 import * as v from "valibot";
@@ -64,8 +66,9 @@ const setSecureBits = 28;
 const keepPrivileges = 1 << 2;
 
 /**
- * Chroots into `root` and returns a `mkfifo` function, since no library can be loaded afterwards. New files
- * belong to `owner`, because mounts in a user namespace reject files of unmapped users.
+ * Chroots into `root`. Returns a `mkfifo` function, which must be loaded here because libc cannot be opened
+ * after the chroot. New files will belong to the host uid `owner`, because a mount in a user namespace
+ * rejects files of users that the namespace does not map.
  */
 function changeRoot(root: string, owner: number): (path: Buffer) => void {
   const { symbols, errno } = openLibc({

@@ -13,7 +13,7 @@ export interface CopyTarget {
   readonly id: string;
   readonly root: string;
   readonly path: string;
-  /** Top-level name in an archive of the whole root; empty for the default, `rootfs`. */
+  /** Name of the archive's top-level directory if `path` is `/`. Empty for the default, `rootfs`. */
   readonly name: string;
   readonly ownerBase: number;
 }

@@ -7,7 +7,7 @@ export const copyRequestSchema = v.object({
   root: v.string(),
   /** Absolute path in the container. */
   path: v.string(),
-  /** Top-level name in an archive of the whole root. */
+  /** Name of the archive's top-level directory if `path` is `/`. */
   name: v.string(),
   /** Host uid of the container's root user; nonzero in a user namespace. */
   ownerBase: v.number(),

@@ -25,7 +25,7 @@ export interface ArchiveSink {
   flush(): number | Promise<number>;
 }
 
-/** Default top-level name in an archive of the whole root. */
+/** Default name of the archive's top-level directory when `/` is archived. */
 const wholeTreeName = "rootfs";
 const chunkBytes = 256 * 1024;
 
@@ -41,8 +41,8 @@ interface Packing {
 }
 
 /**
- * Archives the absolute `path`. `fullName` is the top-level name if `path` is `/`. Throws PathRefusal before
- * writing anything if `path` does not exist.
+ * Archives the absolute `path`. `fullName` is the name of the top-level directory if `path` is `/`. Throws
+ * BadPathError before writing anything if `path` does not exist.
  */
 export async function packTree(
   { path, name: fullName }: { readonly path: string; readonly name: string },

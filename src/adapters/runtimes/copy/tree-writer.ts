@@ -1,8 +1,10 @@
 /**
- * Extracts an archive into this process's root. Existing directories keep their owner and mode; other
- * existing entries are replaced, as with cp and docker cp. When copying to a new name, the content is written
- * under a temporary name and renamed at the end, since only then is it known that the archive has a single
- * top-level entry.
+ * Extracts a tar archive into a container's filesystem, into which this process has chrooted. Existing
+ * directories keep their owner and mode; other existing entries are replaced, as with cp and docker cp.
+ *
+ * If the destination is not an existing directory, the archive must have a single top-level entry, which gets
+ * the destination's name. That is known only at the end, so the entry is written under a temporary name and
+ * then renamed.
  */
 import { randomBytes } from "node:crypto";
 import {
@@ -46,7 +48,10 @@ export class TreeWriter implements TarSink {
   #firstName: string | undefined;
   #entry: TarEntry | undefined;
   #fd = -1;
-  /** The current file's final and temporary names. A failed copy thus leaves the old file intact. */
+  /**
+   * The current file's final and temporary names. The file is renamed when complete, so a failed copy leaves
+   * the old file intact.
+   */
   #pending: { readonly target: Buffer; readonly aside: Buffer } | undefined;
   /**
    * Directories created so far. Their metadata is set last, because writing into one changes its mtime and
@@ -152,7 +157,8 @@ export class TreeWriter implements TarSink {
       this.#fd = openSync(aside, "wx", 0o600);
       this.#pending = { target, aside };
     } catch (error) {
-      // A writable file may be mounted into a read-only directory.
+      // The directory is read-only, but the target may be a writable file that is mounted into it. Overwrite
+      // it in place.
       if (!isErrno(error, "EROFS") || !existsSync(target)) throw error;
       this.#fd = openSync(
         target,
@@ -226,7 +232,7 @@ function isDirectoryRefusal(path: Buffer): BadPathError {
   return new BadPathError(`${path.toString()} is a directory, but the source is not`);
 }
 
-/** Removes a file, unless it is a mount point. */
+/** Removes a file. Does nothing if it is missing or is a mount point. */
 function clear(path: Buffer): void {
   try {
     unlinkSync(path);

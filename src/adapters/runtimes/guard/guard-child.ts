@@ -1,6 +1,7 @@
 /**
- * The guard: a watchdog process that kills instances whose lease has expired. It never depends on the agent,
- * which may be dead, hung, or still creating the container to be killed.
+ * The guard: a watchdog process that kills the instances of exclusive deployments when their lease expires.
+ * The guard never depends on the agent, which may be dead, hung, or still creating the container to be
+ * killed.
  */
 import { readdirSync, writeFileSync } from "node:fs";
 import { isErrno, readIfExists } from "../../../linux/files.ts";
@@ -8,7 +9,10 @@ import { killCgroup, readCgroupTree, type CgroupTree } from "../monitored/cgroup
 import { sinceBootMs } from "../../../linux/since-boot.ts";
 import { isGuarded, readLeases } from "./lease-file.ts";
 
-/** Poll interval. Timers pause during suspend, so this also limits the delay after a resume. */
+/**
+ * Maximum sleep between checks. Sleeps do not count time in system suspend, so this also limits the delay
+ * after a resume.
+ */
 const pollIntervalMs = 1_000;
 
 /** Entry point. The arguments are the lease file, the guard's pid file, and the containers' parent cgroup. */

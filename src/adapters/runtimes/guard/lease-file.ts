@@ -1,6 +1,7 @@
 /**
- * The lease file, through which the agent passes leases to the guard: one line per leased instance, with its
- * expiry. A file survives a restart of either process, and neither blocks on the other.
+ * The lease file, through which the agent passes leases to the guard process, which kills instances whose
+ * lease has expired. The file has one line per instance, with its expiry. A file is used because it survives
+ * a restart of either process, and neither process blocks on the other.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { readIfExists } from "../../../linux/files.ts";
@@ -13,8 +14,8 @@ export type LeaseTimes = ReadonlyMap<string, number>;
 const lingerMs = 60_000;
 
 /**
- * Returns whether a lease still needs guarding. Entries must time out, because an agent that was killed or
- * left its fleet never removes them.
+ * Returns whether the guard must still watch a lease that expires at `until`. Entries must time out, because
+ * an agent that was killed or left its fleet never removes them.
  */
 export function isGuarded(until: number): boolean {
   return until > sinceBootMs() - lingerMs;

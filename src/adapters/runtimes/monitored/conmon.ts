@@ -31,8 +31,9 @@ export interface WaitingConmon {
 }
 
 /**
- * Starts conmon, which at this point needs only the bundle directory and the log. Once released, conmon
- * daemonizes and reports on file descriptor 3. Only PATH is passed on from the agent's environment.
+ * Starts conmon, which at this point needs only the bundle directory and the log. conmon waits until `create`
+ * is called, then daemonizes and reports the result on file descriptor 3. Only PATH is passed on from the
+ * agent's environment.
  */
 export function startConmon(
   id: string,
@@ -104,8 +105,8 @@ async function readResult(
         detail: stderr.trim() || `conmon exited with ${await child.exited}`,
       };
     }
-    // The initial process writes the daemon's pid file before it exits. With a fast runtime, that happens
-    // after the response.
+    // Wait for conmon's initial process, which writes the daemon's pid file just before it exits. With a fast
+    // OCI runtime, the result can arrive before that file exists.
     await child.exited;
     await child.stderr.cancel();
     return parseResult(line);

@@ -28,7 +28,10 @@ export interface NewContainer extends MonitoredContainer {
   monitor(runtime: Pick<ConmonOptions, "runtimePath" | "runtimeArgs" | "runtimeEnvironment">): WaitingConmon;
 }
 
-/** Errors other than RuntimeError are wrapped as a failure of the attempted operation. */
+/**
+ * The operations that each container kind implements. The caller wraps any error other than RuntimeError in a
+ * RuntimeError that names the operation.
+ */
 export interface ContainerKind {
   /**
    * Creates the container without starting its program. If this throws, the partial container is torn down.

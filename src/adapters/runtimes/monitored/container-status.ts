@@ -10,7 +10,10 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 const killedBySignal9 = 137;
 
-/** `cgroup` is the fallback if the container's metadata is corrupt. */
+/**
+ * Reads a container's status, or returns undefined if the container does not exist. `cgroup` is used if its
+ * metadata is corrupt.
+ */
 export function containerStatus(
   id: string,
   paths: BundlePaths,
@@ -65,8 +68,8 @@ interface CachedStatus {
 }
 
 /**
- * How long a pid alone is trusted to identify a process, unless `invalidate` is called. Pids are reused only after
- * tens of thousands of others.
+ * How long a cached status is trusted as long as its pids exist. The kernel reuses a pid only after tens of
+ * thousands of other processes have started, which is unlikely within this time.
  */
 const trustMs = 240_000;
 
@@ -95,8 +98,8 @@ export class StatusReader {
   }
 
   /**
-   * Invalidates the cached status. Needed after an event, because a process that just exited keeps its pid
-   * briefly.
+   * Drops the cached status. Call when an event is reported for the container, because a process that has
+   * just exited keeps its pid briefly and would still look alive.
    */
   invalidate(id: string): void {
     this.#running.delete(id);

@@ -1,4 +1,7 @@
-/** Returns the path of a declared file in the bundle. */
+/**
+ * Returns the path in the container's bundle directory of a file that the spec declares
+ * (`ContainerSpec.files`). The file is bind-mounted from there.
+ */
 import { closeSync, ftruncateSync, openSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { bytesOfContent } from "../../../../model/container/file-content.ts";

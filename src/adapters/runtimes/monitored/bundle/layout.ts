@@ -106,7 +106,8 @@ export interface BundleMeta {
 }
 
 /**
- * Creates the bundle directory and the metadata that `list` and `remove` need. Must precede all other setup.
+ * Creates the bundle directory and `meta.json`. Call before any other setup, because the runtime's `list` and
+ * `remove` need this metadata to find and clean up a partly created container.
  */
 export function createBundle(
   paths: BundlePaths,

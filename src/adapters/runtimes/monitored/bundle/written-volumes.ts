@@ -1,4 +1,7 @@
-/** Finds the unnamed volumes of a container (its image's `VOLUME`s without a mount) in which a program has written files. */
+/**
+ * Finds the anonymous volumes in which a container has written files. An anonymous volume is a `VOLUME` of
+ * the image for which the spec has no mount.
+ */
 import { lstatSync } from "node:fs";
 import { lstat, opendir } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
@@ -9,12 +12,14 @@ const configSchema = v.object({
   mounts: v.array(v.object({ destination: v.string(), source: v.optional(v.string(), "") })),
 });
 
-/** A volume with more entries counts as written. */
+/** Limit on the scan. A volume with more entries is assumed to have been written to. */
 const entriesMax = 10_000;
 
 /**
- * Returns the paths inside the container. `config` is the path of its OCI configuration, and `kept` the directory with its unnamed volumes.
- * That directory last changed when the last volume was filled from the image, so any file that changed later is the program's.
+ * Returns the mount paths of the anonymous volumes that the container has written to. `config` is the path of
+ * its OCI configuration, and `kept` is the host directory that contains its anonymous volumes. The mtime of
+ * `kept` is when the last volume was populated from the image, so any file that changed later was written by
+ * the container.
  */
 export async function writtenVolumes(config: string, kept: string): Promise<readonly string[]> {
   // The container may be removed at any moment.
@@ -25,7 +30,8 @@ export async function writtenVolumes(config: string, kept: string): Promise<read
   const { mounts } = v.parse(configSchema, JSON.parse(text));
   const written: string[] = [];
   for (const { destination, source } of mounts.filter((mount) => dirname(mount.source) === kept)) {
-    // The runtime creates an empty file below each file that it mounts inside the volume.
+    // Ignore the empty files that the OCI runtime creates as mount points for files that are mounted inside
+    // the volume.
     const mountPoints = new Set(
       mounts.map((mount) => join(source, relative(destination, mount.destination))),
     );
@@ -34,7 +40,10 @@ export async function writtenVolumes(config: string, kept: string): Promise<read
   return written;
 }
 
-/** Follows no links, and reads no content. Compares the ctime, which a program cannot set back. */
+/**
+ * Returns whether a file or symlink under `root` changed after `sinceMs`. Compares the ctime, which a
+ * container cannot set back. Follows no symlinks and reads no content.
+ */
 async function hasFileSince(root: string, sinceMs: number, ignored: ReadonlySet<string>): Promise<boolean> {
   const pending = [root];
   let entries = 0;
@@ -50,7 +59,8 @@ async function hasFileSince(root: string, sinceMs: number, ignored: ReadonlySet<
       }
     return false;
   } catch (error) {
-    // The program is changing the tree, or has made it too deep to read.
+    // These errors mean that the container is changing the tree, or has made it too deep to read. Either way
+    // it has written to the volume.
     if (["ENOENT", "ENOTDIR", "ENAMETOOLONG"].some((code) => isErrno(error, code))) return true;
     throw error;
   }

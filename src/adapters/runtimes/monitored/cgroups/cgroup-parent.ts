@@ -1,10 +1,10 @@
 /**
  * Chooses the parent cgroup for a node's containers: the one in the settings, or else `/muster/NODE`.
  *
- * Under systemd, the whole cgroup tree belongs to systemd (see its CGROUP_DELEGATION.md), so the node
- * requests a delegated scope instead. The agent's own service cgroup cannot be used: cgroup v2 forbids
- * processes in a cgroup whose children have controllers, so systemd could not restart the agent while
- * containers run (`status=219/CGROUP`, seen with systemd 252).
+ * Under systemd, the whole cgroup tree belongs to systemd (see its CGROUP_DELEGATION.md), so the default is a
+ * delegated systemd scope instead. The agent's own service cgroup cannot be used: cgroup v2 forbids processes
+ * in a cgroup whose children have controllers, so systemd could not restart the agent while containers run
+ * (`status=219/CGROUP`, seen with systemd 252).
  */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { runProgram } from "../../../../linux/run-program.ts";
@@ -32,7 +32,7 @@ export const cgroupParentDefaults = {
 
 export interface CgroupParent {
   readonly group: string;
-  /** Releases the scope if no container uses it. */
+  /** Stops the systemd scope, if there is one and no container uses it. */
   close(): void;
 }
 
@@ -106,7 +106,8 @@ async function startScope(
         `--unit=${unit}`,
         "--description=Containers of Muster",
       ],
-      // Units stop in reverse order at shutdown, so the agent stops first and does not restart any container.
+      // At shutdown, systemd stops units in reverse start order. With `Before=`, the agent stops before the
+      // containers do, and so does not restart them.
       ...["--property=Delegate=yes", "--property=Before=muster.service"],
       ...["sh", "-c", "cat /proc/self/cgroup; exec sleep 2147483647 >/dev/null 2>&1"],
     ],

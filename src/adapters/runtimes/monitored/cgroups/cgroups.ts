@@ -8,7 +8,7 @@ import { sendSignal, SIGKILL } from "../processes.ts";
 export interface CgroupTree {
   /** Mount points of all hierarchies in which a container's group may be. */
   readonly mounts: readonly string[];
-  /** Mount points by controller, such as `memory`, as far as the kernel offers them. */
+  /** Mount points of the available controllers, by name, such as `memory`. */
   readonly controllers: ReadonlyMap<string, string>;
   /** Mount point of the v2 hierarchy, even if it has no controllers. */
   readonly unified: string | undefined;
@@ -17,7 +17,7 @@ export interface CgroupTree {
 
 const used: ReadonlySet<string> = new Set(["blkio", "cpu", "cpuacct", "cpuset", "io", "memory", "pids"]);
 
-/** `mounts` is the text of /proc/self/mounts. */
+/** Finds the mounted cgroup hierarchies. `mounts` is the text of /proc/self/mounts. */
 export function readCgroupTree(mounts = readFileSync("/proc/self/mounts", "utf8")): CgroupTree {
   const found: string[] = [];
   const controllers = new Map<string, string>();

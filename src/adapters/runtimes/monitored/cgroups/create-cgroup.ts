@@ -4,7 +4,10 @@ import { join } from "node:path";
 import { readIfExists } from "../../../../linux/files.ts";
 import type { CgroupTree } from "./cgroups.ts";
 
-/** Skipped in v1, where a new cpuset cgroup accepts no process until its CPUs and memory nodes are set. */
+/**
+ * The v1 controller in which no cgroup is created, because a new cpuset cgroup accepts no process until its
+ * CPUs and memory nodes are set.
+ */
 const needsSetting = "cpuset";
 
 export interface GroupLimits {
@@ -46,7 +49,7 @@ export function createCgroup(tree: CgroupTree, group: string, limits: GroupLimit
   return mounts.map((mount) => join(mount, group, "cgroup.procs"));
 }
 
-/** Counts swap against the memory limit. Kernels without swap accounting lack the file. */
+/** Makes swap count against the memory limit. Does nothing on kernels without swap accounting. */
 function limitSwap({ controllers, isV2 }: CgroupTree, group: string, memoryBytes: number): void {
   const mount = controllers.get("memory");
   if (mount === undefined) return;
@@ -68,7 +71,7 @@ function enableControllers(mount: string, group: string): void {
       try {
         writeFileSync(control, `+${controller}`);
       } catch {
-        // An unavailable controller enforces no limit, as it would under an OCI runtime.
+        // If a controller is unavailable, its limit is not enforced. An OCI runtime behaves the same way.
       }
   }
 }

@@ -144,7 +144,10 @@ class LogReader {
     return true;
   }
 
-  /** Opens `file` by inode. If conmon has replaced it since it was listed, it is found as `log.kept`. */
+  /**
+   * Opens the file that has the inode of `file`. If conmon has replaced it since it was listed, it is still
+   * reachable through the hard link `log.kept`.
+   */
   #find(file: LogFile): OpenLog | undefined {
     for (const path of [file.path, keptPath(this.#path)]) {
       const opened = openLog(path, this.#lines);

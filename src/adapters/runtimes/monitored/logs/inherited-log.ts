@@ -16,14 +16,17 @@ export interface InheritedLogLimits extends LogLimits {
 const diskShare = 0.25;
 const tailBytes = 64 * 1024;
 
-/** `from` and `to` are the current log files of the old and new container. */
+/**
+ * Links the old container's log files into the new container's directory, within `limits`. `from` and `to`
+ * are the paths of their current log files.
+ */
 export function inheritLog(from: string, to: string, limits: InheritedLogLimits): void {
   const files = logFiles(from).toReversed();
   const newest = files[0];
   if (newest === undefined) return;
   const newestBytes = statSync(newest.path).size;
-  // Start a new file if the newest is over half full. conmon's size limit is reduced by the existing content,
-  // and that smaller limit would apply to all later files.
+  // Continue the newest file only if it is at most half full. conmon is started with a size limit reduced by
+  // the existing content, and it applies that reduced limit to all later files too.
   const isContinued = newestBytes <= limits.fileBytes / 2;
   let leftBytes = limits.ephemeralBytes > 0 ? limits.ephemeralBytes * diskShare : Infinity;
   let number = isContinued ? 0 : 1;

@@ -1,7 +1,7 @@
 /** The CRI log format, as conmon writes it: `2026-01-02T03:04:05.123456789+00:00 stdout F text`. */
 import type { LogLine } from "../../../../model/container/log-line.ts";
 
-/** Longer lines are split, as the runtime port specifies. */
+/** Maximum line length. Longer lines are split, as the `ContainerRuntime` port specifies. */
 export const lineBytesMax = 256 * 1024;
 
 interface Pending {

@@ -1,7 +1,7 @@
 /**
- * Log rotation: keeps the configured number of files per container (named as in log-files.ts). conmon limits
- * the current file and discards it when full, so logs stay bounded while no agent runs. This class preserves
- * the full files.
+ * Log rotation: keeps the configured number of files per container (named as in log-files.ts). conmon alone
+ * discards the current file when it is full, which keeps logs bounded while no agent runs. This class
+ * preserves each full file through a hard link, `log.kept`.
  *
  * If a container fills several files before the agent is notified, the files in between are lost.
  */
