@@ -1,8 +1,8 @@
 /**
- * Daemonless container runtime. Each container has its own conmon, which outlives the agent.
+ * Daemonless container runtime. Each container has its own monitor process, conmon, which outlives the agent.
  *
- * All state is on disk (layout.ts). A container's directory is created first and removed last, so after a
- * crash any partial container is listed and `remove` can clean it up.
+ * All state is on disk (bundle/layout.ts). A container's directory is created first and removed last, so
+ * after a crash any partial container is listed and `remove` can clean it up.
  */
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -63,7 +63,7 @@ import { rewriteFile } from "./bundle/declared-file.ts";
 export interface MonitoredContainersPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  /** Called once, on first use. */
+  /** Creates the part that is specific to OCI containers or to plain processes. Called once, on first use. */
   readonly openKind: (place: HostState) => ContainerKind;
 }
 
@@ -103,8 +103,8 @@ interface Opened {
 }
 
 /**
- * Containers to read before yielding to the event loop. Each needs a dozen file reads, and hundreds would
- * delay replies to peers' pings.
+ * Number of containers whose usage is read before yielding to the event loop. Each needs a dozen file reads,
+ * so reading hundreds in one go would delay the replies to other nodes' pings.
  */
 const usagesAtOnce = 25;
 
@@ -184,7 +184,7 @@ export class MonitoredContainers implements ContainerRuntime {
     try {
       await this.#open().kind.begin(container, status.pid);
     } catch (error) {
-      // A container that exited immediately did start.
+      // If the container has already exited, it did start, so ignore the error.
       if (this.#status(id)?.phase !== "exited") throw asRuntimeError(id, "start", error);
     }
     writeFileSync(started, "");
@@ -300,7 +300,8 @@ export class MonitoredContainers implements ContainerRuntime {
     const conmonPath = Bun.which(this.#options.conmonPath);
     if (conmonPath === null) throw unavailable(this.#options.conmonPath, "it is not installed");
     const tree = readCgroupTree();
-    // Load all metadata before the kind cleans up resources that no container uses.
+    // Load every container's metadata into the cache first. `openKind` removes shared resources that no
+    // container in the cache uses.
     const containers = listIds(this.#directories.containers).map((id) => this.#container(id));
     const place = { directories: this.#directories, tree, metas: this.#metas };
     this.#opened = { tree, conmonPath, kind: this.#ports.openKind(place) };
@@ -308,7 +309,10 @@ export class MonitoredContainers implements ContainerRuntime {
     return this.#opened;
   }
 
-  /** Runs a create or remove operation with limited concurrency, and hides the container until it is done. */
+  /**
+   * Runs a create or remove operation with limited concurrency. The container has no status and is omitted
+   * from `list` until the operation is done.
+   */
   async #change(attempt: string, id: string, work: () => Promise<void>): Promise<void> {
     this.#inTransition.add(id);
     try {

@@ -1,4 +1,7 @@
-/** Inspects other processes through /proc. Pids are reused, so a process's identity is always checked. */
+/**
+ * Inspects other processes through /proc. Pids are reused, so most checks also verify the process's identity,
+ * by its cgroup or its arguments.
+ */
 import { readdirSync } from "node:fs";
 import { constants } from "node:os";
 import { isErrno, readIfExists } from "../../../linux/files.ts";
@@ -70,7 +73,7 @@ export function hasThreads(pid: number): boolean {
   }
 }
 
-/** `stat` is the text of /proc/PID/stat. */
+/** Returns whether a process is gone or a zombie, given the text of its /proc/PID/stat. */
 function isDead(stat: string | undefined): boolean {
   // The command name is in parentheses and may contain any character, so the state follows the last `)`.
   const state = stat?.charAt(stat.lastIndexOf(")") + 2);

@@ -9,7 +9,10 @@ const badCommandPattern =
 /** Matches runc and crun errors about an unknown sysctl or an invalid value for one. */
 const badSysctlPattern = /\/proc\/sys\/|sysctl/;
 
-/** `attempt` is the failed operation, such as "create". `detail` is the runtime's error output. */
+/**
+ * Classifies an OCI runtime's error output (`detail`) and returns the RuntimeError. `attempt` is the failed
+ * operation, such as "create".
+ */
 export function describeFailure(id: string, attempt: string, detail: string): RuntimeError {
   const reason = extractMessage(detail);
   const code = badCommandPattern.test(reason)

@@ -21,9 +21,12 @@ import {
 const endTimeoutMs = 5_000;
 const pollMinMs = 2;
 const pollMaxMs = 40;
-/** Pause between process scans, to cover the time from fork to exec on a slow machine. */
+/**
+ * Pause between two scans of /proc. It is long enough for a forked process to finish its execve(2), even on a
+ * slow machine.
+ */
 const forkToExecMs = 10;
-/** Time to wait for an exec to finish in a process with a known pid. */
+/** Maximum wait for a process to finish an execve(2), during which /proc shows no arguments for it. */
 const execTimeoutMs = 50;
 
 export interface TeardownPorts {
@@ -56,8 +59,8 @@ export async function tearDown(
 
 /**
  * Kills `pid` if it belongs to the container: it is in its cgroup or, before the program starts, has the
- * config path as an argument. A process has no arguments during an exec, so wait briefly in that case. Other
- * arguments mean that the pid has been reused.
+ * config path as an argument. A process shows no arguments during execve(2), so this waits briefly in that
+ * case. A process with other arguments is unrelated: the pid has been reused.
  */
 async function killProcess(pid: number, { paths, cgroup }: MonitoredContainer, clock: Clock): Promise<void> {
   const end = clock.now() + execTimeoutMs;
@@ -80,8 +83,9 @@ async function stopMonitor(id: string, paths: BundlePaths, clock: Clock): Promis
 }
 
 /**
- * Kills the conmon and OCI runtime left by an agent that died during create. Both have the bundle as an
- * argument. A process in the middle of an exec has no arguments, so two consecutive scans must find nothing.
+ * Kills the conmon and OCI runtime left by an agent that died during create. Both have the bundle directory
+ * as an argument. A process shows no arguments during execve(2), so one scan could miss it: two consecutive
+ * scans must find nothing.
  */
 async function killInterruptedCreate(paths: BundlePaths, clock: Clock): Promise<void> {
   for (let emptyScans = 0; emptyScans < 2; emptyScans += 1) {
@@ -89,7 +93,8 @@ async function killInterruptedCreate(paths: BundlePaths, clock: Clock): Promise<
     const working = processesWithArgument(paths.directory);
     if (working.length === 0) continue;
     for (const pid of working) sendSignal(pid, SIGKILL);
-    // A process loses its arguments before its last thread exits, and that thread may still create a cgroup.
+    // Wait for all threads to exit. A killed process shows no arguments while its last thread still runs, and
+    // that thread may yet create a cgroup.
     await waitUntil(clock, () => working.every((pid) => !hasThreads(pid)));
     emptyScans = -1;
   }

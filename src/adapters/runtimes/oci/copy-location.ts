@@ -1,7 +1,7 @@
 /**
- * Maps a container path to a host path when no process exposes the container's mounts, because it has exited
- * or runs under gVisor. A mounted path is accessed through its source. Nothing is mounted for a copy, since a
- * malicious filesystem could redirect the mount.
+ * Maps a container path to a host path for `muster cp`, when /proc/PID/root cannot be used because the
+ * container has exited or runs under gVisor. A path in a bind mount is accessed through the mount's source.
+ * Nothing is mounted for a copy, because symlinks in the container's filesystem could redirect the mount.
  */
 import { readdirSync, statSync } from "node:fs";
 import { join, posix } from "node:path";

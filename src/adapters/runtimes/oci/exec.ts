@@ -51,8 +51,8 @@ export async function execInContainer(
     writeFileSync(processFile, configText(execProcess(id, paths, request)), { mode: 0o600 });
     const pidOption = options.killInside === undefined ? "--pid-file" : "--internal-pid-file";
     const command = [...options.command, "exec", "--process", processFile, pidOption, pidFile, id];
-    // gVisor allocates no inner terminal. Its kernel uses this one directly, including for keys that send
-    // signals.
+    // gVisor allocates no terminal inside the container. Its kernel uses the agent's terminal directly,
+    // including for keys such as Ctrl-C that send signals.
     const isPassedOn = options.killInside === undefined;
     local =
       request.terminal === undefined
@@ -96,7 +96,8 @@ function session(local: LocalProcess, kill: () => void, cleanUp: () => void): Ex
     write: local.write,
     closeInput: local.closeInput,
     resize: local.resize,
-    // The local command reaps the process, so the pid cannot be reused before that command exits.
+    // The OCI runtime's `exec` command is the process's parent and reaps it. Signal only while that command
+    // runs, because afterwards the pid may be reused.
     kill: () => {
       if (!isOver) kill();
     },

@@ -18,7 +18,10 @@ export interface Machine {
   readonly filesMax: number;
   /** The CPUs' thermal_throttle directories, which are a side channel like /proc/interrupts. */
   readonly thermalCounters: readonly string[];
-  /** The agent's oom_score_adj, from -1000 to 1000. Lowering it needs a capability. */
+  /**
+   * The agent's oom_score_adj, from -1000 to 1000. Containers cannot get a lower value without
+   * CAP_SYS_RESOURCE.
+   */
   readonly oomScoreAdj: number;
   /** The agent's capabilities, which limit what it can grant. */
   readonly capabilities: ReadonlySet<string>;

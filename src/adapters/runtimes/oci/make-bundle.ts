@@ -172,8 +172,9 @@ export async function fillBundle(
 }
 
 /**
- * Defaults to slave propagation for a bind mount that contains the containers' roots. A private copy would
- * keep other containers' mounts busy and prevent their removal.
+ * Defaults to slave propagation for a bind mount whose source contains the containers' root filesystems. With
+ * private propagation, this container would keep copies of the other containers' mounts, which would prevent
+ * their removal.
  */
 function withDefaultPropagation(mount: ContainerMount, paths: BundlePaths): ContainerMount {
   const isAround = mount.kind === "bind" && isWithin(paths.merged, mount.source);

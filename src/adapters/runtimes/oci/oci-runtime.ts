@@ -1,4 +1,4 @@
-/** The container kind that runs images with an OCI runtime such as runc or crun. */
+/** The `ContainerKind` that runs images with an OCI runtime such as runc or crun. */
 import { basename } from "node:path";
 import { readIfExists } from "../../../linux/files.ts";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
@@ -116,8 +116,8 @@ class OciContainers implements ContainerKind {
 
   async begin({ id, paths }: MonitoredContainer, pid: number | undefined): Promise<void> {
     const { exitCode, stderr } = await this.#commands.start(id, paths, pid);
-    // The runtime refuses a second start. That means an earlier start succeeded, but its marker file is
-    // missing.
+    // If the runtime refuses because the container has already started, an earlier agent started it but did
+    // not write the `started` file. Treat that as success.
     const isBegun = /already running|already been started/.test(stderr);
     if (exitCode !== 0 && !isBegun) throw describeFailure(id, "start", stderr);
   }
@@ -184,8 +184,8 @@ class OciContainers implements ContainerKind {
     mounts.unmount(paths.secrets);
     const sandbox = metas.read(paths)?.sandbox;
     if (sandbox === undefined) return;
-    // Forget the container first, so that two concurrent removals do not each think the other still uses the
-    // sandbox.
+    // Drop this container's cached metadata first. Otherwise two concurrent removals could each see that the
+    // other container still uses the sandbox, and neither would remove it.
     metas.forget(paths);
     await this.#sandboxes.release(sandbox);
   }

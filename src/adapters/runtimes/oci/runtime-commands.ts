@@ -32,7 +32,10 @@ type CommandResult = Pick<ProgramResult, "exitCode" | "stderr">;
 export class RuntimeCommands {
   readonly #ports: RuntimeCommandsPorts;
   readonly #options: RuntimeCommandsOptions;
-  /** FIFO readers for containers that have not been started yet. */
+  /**
+   * The processes that will start created runc containers by reading their `exec.fifo` (start-gate.ts), by
+   * container ID.
+   */
   readonly #gateReaders = new Map<string, GateReader>();
   /** Containers for which this agent has seen the runtime's `start` command exit. */
   readonly #started = new Set<string>();
@@ -49,8 +52,8 @@ export class RuntimeCommands {
 
   /**
    * Chooses the runtime for a new container. runc before 1.2.2 cannot exec in a container whose user
-   * namespace does not own its network namespace (runc issue 4390), so such containers default to crun if it
-   * is installed.
+   * namespace does not own its network namespace (runc issue 4390), so containers with a user namespace
+   * default to crun if it is installed.
    */
   programFor({
     runtime,
@@ -78,7 +81,10 @@ export class RuntimeCommands {
     return runProgram([...this.argv(program), ...args], { timeoutMs: commandTimeoutMs });
   }
 
-  /** Spawns the FIFO reader during create, ready for the start. */
+  /**
+   * Spawns the process that will start the container by reading runc's `exec.fifo` (start-gate.ts). Called
+   * during create, so that `start` does not wait for the spawn.
+   */
   prepareStart(id: string, program: RuntimeProgram): void {
     const reader = program.hasStartGate ? GateReader.for(this.#gateOf(id)) : undefined;
     if (reader !== undefined) this.#gateReaders.set(id, reader);
@@ -121,8 +127,8 @@ export class RuntimeCommands {
 
   /**
    * Kills a `start` command left by an agent that was killed. `crun start` blocks on the container's FIFO,
-   * and does so forever once the FIFO is unlinked. Runs after the unlink, so that no command can start
-   * waiting later.
+   * and does so forever once the FIFO is unlinked. Call after the FIFO is unlinked, so that no command can
+   * begin to wait on it afterwards.
    */
   #killStaleStart(id: string, paths: BundlePaths): void {
     try {
@@ -143,7 +149,10 @@ export class RuntimeCommands {
   }
 }
 
-/** runc and crun use a directory named after the container; runsc uses files prefixed with its ID. */
+/**
+ * Returns whether the entry `name` in the runtime's state directory belongs to the container. runc and crun
+ * use a directory named after the container; runsc uses files prefixed with its ID.
+ */
 function isStateOf(name: string, id: string): boolean {
   return name === id || name.startsWith(`${id}_sandbox:`);
 }

@@ -2,13 +2,13 @@
  * Identifies OCI runtime binaries and handles their quirks. A binary is identified by its `--version`,
  * because `runc` is sometimes a symlink to crun.
  *
- * - runc runs with GOMAXPROCS=1. It lives for about 50 ms, and idle threads took a sixteenth of that.
+ * - runc runs with GOMAXPROCS=1. It runs for about 50 ms, of which idle Go threads would take a sixteenth.
  * - crun 1.8 fails on hybrid cgroups, so there it runs in a mount namespace without the v2 mount and uses
  *   only v1. It also chowns the container's standard streams to the container's user. conmon's stdin is the
- *   host's /dev/null, so an empty pipe is passed instead.
+ *   host's /dev/null, which must not be chowned, so an empty pipe is passed instead.
  * - runsc (gVisor) runs with `--network=host`, because its own network stack would take over the namespace's
  *   interfaces and does not start on all kernels. Signals go through `runsc kill`, since the host sees only
- *   the gVisor process. Each container has its own kernel, so the containers of a Muster sandbox do not share
+ *   the gVisor process. Each container has its own kernel, so the containers of one replica do not share
  *   System V IPC, and the pids limit counts gVisor's threads.
  */
 import { basename, isAbsolute } from "node:path";
@@ -70,7 +70,8 @@ export function runtimeProgram(name: string, tree: CgroupTree, locate: Locate): 
     name,
     family,
     command: commandOf(family, path, { tree, unshare }),
-    // Not for gVisor, whose kernel is the same binary and would be limited to one CPU.
+    // GOMAXPROCS is set only for runc. The runsc binary also runs gVisor's kernel, which would be limited to
+    // one CPU.
     environment: family === "runc" ? { GOMAXPROCS: "1" } : {},
     hasVisibleProcess: !isSandbox,
     hasStartGate: family === "runc",

@@ -1,12 +1,13 @@
 /**
  * A cheaper replacement for `runc start`. A container created by runc blocks until a process reads
- * `exec.fifo` in runc's state directory. `runc start` reads the FIFO and then removes it, which marks the
- * container as running. A plain reader costs a fifth as much, and `runc start` was a sixth of the CPU time of
- * a container start.
+ * `exec.fifo` (the "start gate") in runc's state directory. `runc start` reads the FIFO and then removes it,
+ * which marks the container as running. That command takes a sixth of the CPU time of a container start, and
+ * a shell that reads the FIFO needs only a fifth as much.
  *
  * The FIFO is not part of the OCI spec, but is unchanged since runc 1.0. If it is missing or the read times
- * out, `runc start` is used. Other runtimes always use their own `start`; crun has a FIFO of the same name
- * with the ends reversed. This path would skip start hooks, but Muster configures none.
+ * out, `runc start` is used. Other runtimes always use their own `start`; crun has a FIFO of the same name,
+ * but reads it in the container's process. Reading the FIFO directly would skip OCI start hooks, but Muster
+ * configures none.
  *
  * If the agent dies before removing the FIFO, the program runs while runc's state says "created". The next
  * start sees that the process has closed the FIFO, and removes it.
@@ -17,7 +18,10 @@ import { readIfExists } from "../../../linux/files.ts";
 
 /** The process name of runc's init before it execs the program. */
 const waitingName = "(runc:[2:INIT])";
-/** The process should already be waiting. After this timeout, `runc start` is left to report the problem. */
+/**
+ * Timeout for reading the FIFO, on which runc's init should already be waiting. After a timeout the caller
+ * runs `runc start`, which reports the problem.
+ */
 const gateTimeoutMs = 5_000;
 const shell = "/bin/sh";
 /** Waits for a line on stdin, then reads the FIFO in `$1` to its end. Exits if stdin closes first. */

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { defaultCapabilities } from "../../../../model/container/capability.ts";
 import type { Capabilities } from "../../../../model/deployment/spec.ts";
 
-/** In the order of their bits (linux/capability.h). */
+/** The Linux capabilities, in the order of their bits (linux/capability.h). */
 const names = [
   ...["CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID"],
   ...["SETPCAP", "LINUX_IMMUTABLE", "NET_BIND_SERVICE", "NET_BROADCAST", "NET_ADMIN", "NET_RAW"],

@@ -8,8 +8,8 @@ export interface ImageUser {
   readonly uid: number;
   readonly gid: number;
   /**
-   * Includes the primary group, as in other runtimes, because some filesystems' ACL checks use only this
-   * list.
+   * The supplementary groups. As in other runtimes, the list includes the primary group, because some
+   * filesystems' ACL checks use only this list.
    */
   readonly additionalGids: readonly number[];
 }
@@ -26,8 +26,8 @@ export type ImageUserResult =
 const fileBytesMax = 1024 * 1024;
 
 /**
- * `root` is the host path of the image's root. `user` comes from the image or the caller; empty means root.
- * `where` is used in error messages.
+ * Resolves `user` (`name[:group]` or `uid[:gid]`; empty means root) with the image's /etc/passwd and
+ * /etc/group. `root` is the host path of the image's root. `where` is used in error messages.
  */
 export function resolveImageUser(root: string, user: string, where = "in the image"): ImageUserResult {
   const separator = user.indexOf(":");
@@ -94,8 +94,9 @@ function table(root: string, path: string): string[][] {
 }
 
 /**
- * Reads a file, or returns undefined if it is outside `root` or not a regular file. Since the path was
- * resolved, a running container may have swapped in a symlink to a host file, or a FIFO that would block.
+ * Reads a file, or returns undefined if it is outside `root` or not a regular file. The checks are made on
+ * the opened file: after the path was resolved, a running container may have replaced it with a symlink to a
+ * host file, or with a FIFO that would block.
  */
 function readInside(root: string, file: string): string | undefined {
   const fd = openSync(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);

@@ -36,8 +36,9 @@ export type RlimitsResult =
   { readonly ok: true; readonly limits: readonly Rlimit[] } | { readonly ok: false; readonly detail: string };
 
 /**
- * Parses values such as `1024:2048`. Raising a hard limit needs CAP_SYS_RESOURCE, and `nofile` can never
- * exceed `fs.nr_open`.
+ * Converts ulimits such as `nofile: "1024:2048"` (soft and hard) to rlimits, and rejects those that this node
+ * cannot set. `own` holds the agent's capabilities: exceeding the agent's own hard limit needs
+ * CAP_SYS_RESOURCE. `nofile` can never exceed `fs.nr_open`.
  */
 export function rlimitsOf(
   ulimits: Readonly<Record<string, string>> = {},

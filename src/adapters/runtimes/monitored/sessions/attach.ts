@@ -33,7 +33,8 @@ const standardError = 3;
 /** Limit on unread output. Beyond it the session ends, and the program keeps running. */
 const outputBytesMax = 16 * 1024 * 1024;
 /**
- * Backpressure threshold for `isFromStart` sessions. Pausing the socket blocks conmon, and so the program.
+ * In a session attached before the start (`isFromStart`), reading from the socket pauses at this much unread
+ * output. That blocks conmon, and so the program.
  */
 const pauseBytes = 1024 * 1024;
 /** Time to wait for the exit code, which conmon records shortly after closing the socket. */
@@ -51,7 +52,10 @@ export interface AttachTarget {
   readonly directory: string;
   /** With a terminal, end of input is sent as Ctrl-D. */
   readonly terminal: TerminalSize | undefined;
-  /** The program has not started yet. A slow reader then blocks it, and closing the input sends it EOF. */
+  /**
+   * True if the session is attached before the program starts. A slow reader then blocks the program, and
+   * closing the input sends it EOF.
+   */
   readonly isFromStart?: true;
   /** The process to kill when the session breaks before its input is complete. */
   readonly guardedPid?: number | undefined;
@@ -165,7 +169,7 @@ async function writePackets(socket: Socket, data: Uint8Array, nextDrain: () => P
   }
 }
 
-/** Throws when the monitor has recorded no exit code. */
+/** Waits for conmon to record the container's exit code, and returns it. Throws if none is recorded. */
 async function exitCodeOf(status: () => ContainerStatus | undefined, clock: Clock): Promise<number> {
   const end = clock.now() + exitWaitMs;
   while (clock.now() < end) {

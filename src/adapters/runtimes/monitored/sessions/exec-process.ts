@@ -12,7 +12,10 @@ export interface LocalProcess extends Pick<ExecSession, "output" | "write" | "cl
   readonly exited: Promise<number>;
   /** Kills the local command. Use it when the process in the container cannot be reached. */
   abandon(): void;
-  /** Guards the input until it is closed or the command has exited. Returns undefined where there is no input pipe. */
+  /**
+   * Starts an InputGuard, which runs `killCommand` if the session breaks before the input is complete.
+   * Returns undefined if there is no input pipe.
+   */
   guardInput(killCommand: readonly string[]): InputGuard | undefined;
   readonly pid: number;
 }
@@ -36,7 +39,10 @@ const outputProcessing = 1;
 export function spawnWithPipes(
   command: readonly string[],
   { hasInput }: Pick<ExecRequest, "hasInput">,
-  /** Needed if the command may outlive the program that it runs. */
+  /**
+   * Reports whether the program in the container has exited. Needed if `command`, such as `runc exec`, may
+   * outlive it.
+   */
   hasProgramEnded: () => boolean = () => false,
 ): LocalProcess {
   const input = hasInput === false ? undefined : openInputPipe();
@@ -51,7 +57,7 @@ export function spawnWithPipes(
   }
   let guard: InputGuard | undefined;
   const closeInput = async (): Promise<void> => {
-    // A write that is still waiting fails when the command has exited.
+    // Ignore the failure of a pending write, which means that the command has exited.
     await input?.close().catch(() => undefined);
     guard?.release();
   };
@@ -74,7 +80,10 @@ export function spawnWithPipes(
 export function spawnWithTerminal(
   command: readonly string[],
   size: { readonly columns: number; readonly rows: number },
-  /** True if the OCI runtime gives the process its own terminal, so that this one only relays. */
+  /**
+   * True if the OCI runtime gives the process its own terminal inside the container, so that the terminal
+   * created here only relays data.
+   */
   isPassedOn = true,
 ): LocalProcess {
   const output = new ChunkQueue();
@@ -94,8 +103,8 @@ export function spawnWithTerminal(
   // The inner terminal already converts LF to CRLF, which must not happen twice.
   if (isPassedOn) {
     terminal.setRawMode(true);
-    // Bun's raw mode leaves OPOST on, while the OCI runtime turns it off. Clear it here too, since either may
-    // run last.
+    // Bun's raw mode leaves output processing (OPOST) on, while the OCI runtime turns it off. Either may
+    // configure the terminal last, so clear the flag here too.
     terminal.outputFlags = terminal.outputFlags & ~outputProcessing;
   }
   const endOutput = (): void => {
@@ -111,7 +120,7 @@ export function spawnWithTerminal(
     closeInput: async () => {
       terminal.write(endOfTransmission);
     },
-    // A program with a terminal gets SIGHUP when the session breaks.
+    // No guard is needed, because a program with a terminal gets SIGHUP when the session breaks.
     guardInput: () => undefined,
     pid: child.pid,
     resize: (columns, rows) => terminal.resize(columns, rows),
@@ -140,7 +149,8 @@ async function* mergeStreams(child: PipedChild, isOver: () => boolean): AsyncIte
     if (emptyPolls !== emptyPollsMax) return;
     void readers.stdout.cancel();
     void readers.stderr.cancel();
-    // Repeat, because a cancelled stream closes only later and until then still accepts the relay's writes.
+    // Make `runc exec` exit by failing its next write (exec-relay.ts). Repeat until it has exited, because a
+    // cancelled stream still accepts writes for a while.
     const waking = setInterval(() => {
       if (hasEnded(child)) clearInterval(waking);
       else wakeRelay(child.pid);

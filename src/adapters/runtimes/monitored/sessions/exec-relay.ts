@@ -8,8 +8,9 @@ const standardStreams = 3;
 const ownerMayWrite = 0o200;
 
 /**
- * Makes a relay exit after its output has been closed. Writes a byte to each pipe that it reads, so that
- * forwarding the byte fails. Does nothing if the relay has exited.
+ * Makes the `runc exec` process `pid` exit, after the agent has closed its end of that process's output.
+ * Writes a byte to each pipe that runc reads from; runc then fails to forward the byte, and exits. Does
+ * nothing if the process is gone.
  */
 export function wakeRelay(pid: number): void {
   const directory = `/proc/${pid}/fd`;
@@ -36,7 +37,7 @@ function wake(path: string): void {
       closeSync(fd);
     }
   } catch {
-    // The pipe is closed, or full and so wakes the relay anyway. At worst the relay lives as long as the
-    // child.
+    // Either the pipe is closed, or it is full and runc has data to forward anyway. At worst, runc lives as
+    // long as the program's background child.
   }
 }

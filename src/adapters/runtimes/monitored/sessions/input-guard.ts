@@ -9,7 +9,10 @@ import { existsSync } from "node:fs";
 import type { Subprocess } from "bun";
 
 const shell = "/bin/sh";
-/** Waits for the end of its standard input, and runs its arguments. The sleep covers the time that SIGKILL takes to reach every process of a PID namespace. */
+/**
+ * The guard's script: waits for EOF on its standard input, then runs the kill command in its arguments. The
+ * sleep keeps the input descriptor open until SIGKILL has reached every process of a PID namespace.
+ */
 const script = 'read -r _; "$@"; exec sleep 2';
 
 /** Returns the command that kills a process and the process group that it leads. */

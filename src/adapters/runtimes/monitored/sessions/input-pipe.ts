@@ -8,7 +8,7 @@ const closeOnExec = 0o2000000;
 const setFlags = 4;
 
 export interface InputPipe {
-  /** The caller closes it after passing it to the command. */
+  /** The caller closes this descriptor after passing it to the command. */
   readonly readEnd: number;
   readonly writeEnd: number;
   write(data: Uint8Array): Promise<void>;
@@ -39,7 +39,7 @@ export function openInputPipe(): InputPipe {
   };
 }
 
-/** Only the write end is non-blocking, because programs expect a blocking standard input. */
+/** Creates a pipe. Only the write end is non-blocking, because programs expect a blocking standard input. */
 function pipe(): readonly [readEnd: number, writeEnd: number] {
   const libc = openLibc({
     pipe2: { args: ["ptr", "i32"], returns: "i32" },

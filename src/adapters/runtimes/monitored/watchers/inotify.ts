@@ -10,7 +10,7 @@ import { cString, openLibc, SystemCallError, type Libc } from "../../../../linux
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 
-/** `name` is the file that changed. If it is undefined, any file may have changed, or none. */
+/** `name` is the file that changed. If it is undefined, the callback must check the whole directory. */
 export type ChangeCallback = (name: string | undefined) => void;
 
 export interface InotifyWatcherPorts {

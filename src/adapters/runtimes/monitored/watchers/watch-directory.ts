@@ -1,7 +1,10 @@
-/** Watches a directory, and makes sure that a notice follows the last change. */
+/** Watches a directory with `fs.watch`, and guarantees that the callback runs after the last change. */
 import { watch } from "node:fs";
 
-/** Bun's `watch` drops an event that closely follows another one, so the last notice is repeated after this time. */
+/**
+ * Bun's `watch` drops an event that closely follows another one, so the callback is called once more after
+ * this delay.
+ */
 const repeatMs = 20;
 
 /** Calls `notice` after changes in the directory, and when the watch fails. Returns a function that ends the watch. */

@@ -1,7 +1,7 @@
 /**
- * Host files that are bind-mounted over the image's. /etc/hosts, /etc/hostname and /etc/resolv.conf are
- * writable unless the root is read-only, and a user's file or mount at the same path replaces them. Files
- * declared by the user are read-only.
+ * Writes the files that are bind-mounted from the host over the image's files. /etc/hosts, /etc/hostname and
+ * /etc/resolv.conf are generated, and are writable unless the root is read-only. A user's file or mount at
+ * the same path replaces them. Files declared by the user are read-only.
  */
 import { chmodSync, chownSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

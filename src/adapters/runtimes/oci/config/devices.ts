@@ -34,7 +34,10 @@ export function devicesOf(requested: readonly Device[] = []): DevicesResult {
   return { ok: true, devices: [...new Map(devices.map((one) => [one.path, one])).values()] };
 }
 
-/** Entries of /dev that every container gets separately. */
+/**
+ * Entries of /dev that every container has its own copy of, and that are therefore not passed through from
+ * the host.
+ */
 const ownNames = new Set([
   ...["console", "fd", "full", "mqueue", "null", "ptmx", "pts", "random", "shm", "stderr", "stdin", "stdout"],
   ...["tty", "urandom", "zero"],

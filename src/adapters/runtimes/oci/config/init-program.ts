@@ -9,8 +9,8 @@ import { badSpec } from "../../monitored/runtime-failure.ts";
 const names = ["catatonit", "tini-static", "docker-init"];
 
 /**
- * Returns the init's path in the container. /dev keeps it out of the image's files, but cannot be used if the
- * user mounts over /dev.
+ * Returns the path at which the init program is mounted in the container. A path in /dev leaves no mount
+ * point among the image's files, but cannot be used if the user mounts over /dev.
  */
 export function initPathOf({ mounts = [] }: Pick<ContainerSpec, "mounts">): string {
   return mounts.some(({ target }) => target === "/dev") ? "/.init" : "/dev/init";

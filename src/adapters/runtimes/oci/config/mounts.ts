@@ -17,7 +17,10 @@ export interface OciMount {
 
 export interface MountsInput {
   readonly mounts: readonly ContainerMount[];
-  /** The image's volumes. The user's mounts cover them, even if a symlink leads to the same path. */
+  /**
+   * Mounts for the image's `VOLUME`s. They are mounted first, so a user's mount at the same path covers them,
+   * even if the paths are equal only through a symlink.
+   */
   readonly imageVolumes: readonly ContainerMount[];
   readonly files: readonly ContainerFile[];
   /** A directory to share as /dev/shm; undefined for a private one. */
@@ -85,7 +88,8 @@ function userMount(mount: ContainerMount, { canRecurseReadOnly, sharesKernel }: 
   const isFile = statSync(mount.source, { throwIfNoEntry: false })?.isDirectory() === false;
   const isTree = isMountTree(mount.source);
   const readOnly = [
-    // A prepared mount tree is already read-only, and crun's remount would make it writable.
+    // Omit `ro` for a mount tree that the agent has assembled (mounts/nested.ts). Such a tree is already
+    // read-only, and crun's remount would make it writable.
     ...(isTree && !sharesKernel ? [] : ["ro"]),
     ...(canRecurseReadOnly && !isFile && !isTree ? ["rro"] : []),
   ];

@@ -43,19 +43,21 @@ export function resolverFile(read: (path: string) => string | undefined, spec: D
   if (resolvers.servers !== undefined) return withServers(machine, resolvers.servers);
   if (isInMachineNetwork(spec)) return withServers(machine, nameserversOf(machine));
   if (reachableServers(machine).length > 0) return withServers(machine, reachableServers(machine));
-  // The host has only a loopback resolver, so use that resolver's upstream servers.
+  // The host lists only a resolver on loopback, which the container cannot reach. Use that resolver's
+  // upstream servers.
   for (const path of upstreamFiles) {
     const servers = reachableServers(read(path) ?? "");
     if (servers.length > 0) return withServers(machine, servers);
   }
-  // If the upstream servers are unknown, the node forwards queries to its loopback resolver. If the host has
-  // no nameserver, neither does the container.
+  // The upstream servers are unknown. Use the node's DNS server, which forwards queries to the host's
+  // loopback resolver. If the host has no nameserver, the container gets none either.
   return withServers(machine, nameserversOf(machine).length > 0 ? [replicaGateway.ipv4] : []);
 }
 
 /**
- * Removes the host's `timeout` and `attempts` options, which are meant for a single upstream server. The node
- * fronts all of them, and fails over within the resolver libraries' default timeout.
+ * Removes the host's `timeout` and `attempts` options, which are tuned for querying upstream servers
+ * directly. The container queries only the node's DNS server, which needs the resolver library's default
+ * timeout to try each upstream server in turn.
  */
 function withoutRetryOptions(machine: string): string {
   return machine.replaceAll(/^\s*options\s.*$/gm, (line) =>

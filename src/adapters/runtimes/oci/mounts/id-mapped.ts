@@ -3,9 +3,9 @@
  * and ID-mapped mounts of its layers and bind sources (see mount_setattr(2)). Nothing is copied or chowned,
  * so layers stay shared between ID ranges.
  *
- * The alternatives are worse: one range for the whole node would let containers access each other's processes
- * and files, a chowned copy of the image would be paid at each start, and runc supports ID-mapped mounts only
- * from 1.2.
+ * The alternatives are worse. One ID range for the whole node would let containers access each other's
+ * processes and files. A chowned copy of the image would slow down every start. runc's own ID-mapped mounts
+ * need version 1.2.
  *
  * The network namespace and a sandbox's IPC namespace belong to the host's user namespace. CAP_NET_ADMIN in
  * the container therefore has no effect on the network, and the agent sets the network sysctls from outside.

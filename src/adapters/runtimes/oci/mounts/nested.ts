@@ -8,9 +8,10 @@
  * (CVE-2024-45310), and before 1.2.8 mounts over the /proc that it uses for setup (CVE-2025-52881). This
  * module never follows a symlink (safe-open.ts).
  *
- * The runtime still handles mounts nested in a tmpfs, which is private to the container, or in system paths
- * such as `/` and `/sys`. Only the host's root can change those, and a second `/` in the host's mount table
- * would confuse tools that scan it, for example for cgroups.
+ * Two cases are left to the runtime. Mounts nested in a tmpfs are safe, because the tmpfs is private to the
+ * container. Mounts nested in a host system path such as `/` or `/sys` are safe, because only the host's root
+ * user can change those paths. Assembling them here would also add a second copy of `/` to the host's mount
+ * table, and confuse tools that scan the table, for example for cgroups.
  */
 import { mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -28,7 +29,10 @@ export interface NestedInput {
   readonly id: string;
   /** The bundle directory. */
   readonly directory: string;
-  /** The spec's mounts, and the same mounts with sources that the container's users can access. */
+  /**
+   * `declared` holds the spec's mounts. `mounts` holds the same mounts in the same order, with sources that
+   * the container's users can access.
+   */
   readonly declared: readonly ContainerMount[];
   readonly mounts: readonly ContainerMount[];
   readonly files: readonly ContainerFile[];
@@ -107,8 +111,8 @@ class MountTrees {
     makeStaging(staging);
     this.#directory = join(staging, treesName);
     mkdirSync(this.#directory, { recursive: true, mode: 0o711 });
-    // Otherwise a container that mounts /run would copy all other containers' trees, doubling the number of
-    // mounts each time.
+    // Make the directory unbindable. Otherwise a container that mounts /run would copy all other containers'
+    // mount trees, and each such container would double the number of mounts.
     kernel.makeUnbindable(this.#directory);
   }
 
@@ -160,7 +164,7 @@ class MountTrees {
     }
   }
 
-  /** Returns the innermost mount that contains `isolatePropagation`. */
+  /** Returns the innermost other mount that contains the target of `part`. */
   #outerOf(part: Mounted): Mounted | undefined {
     return this.#parts
       .filter((each) => each.kind === "mount" && each !== part && isWithin(part.target, each.target))

@@ -37,13 +37,13 @@ export interface PathRequest {
   readonly path: string;
   /** Undefined accepts either type, and creates a directory if the path is missing. */
   readonly isDirectory: boolean | undefined;
-  /** New directories get their parent's owner and mode. By default only root can write to them. */
+  /** If true, new directories get their parent's owner and mode. Otherwise only root can write to them. */
   readonly inherits?: true;
 }
 
 /**
- * Calls `use` with a /proc/self/fd path that stays valid despite renames. As in Docker, missing directories
- * or an empty file are created.
+ * Opens `wanted.path` inside `directory`, and calls `use` with a /proc/self/fd path to it, which stays valid
+ * despite renames. As in Docker, a missing path is created, as directories or an empty file.
  */
 export function withPathInside<T>(directory: string, wanted: PathRequest, use: (place: string) => T): T {
   using place = openPathInside(directory, wanted);

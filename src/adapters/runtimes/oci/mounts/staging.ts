@@ -3,10 +3,10 @@
  *
  *     /run/muster-roots/<runtime>/<id>/
  *       layers/0 ..   ID-mapped layers, only while the overlay is being mounted
- *       root          the overlay, since only root can enter the data directory
+ *       root          a bind mount of the overlay, for users who cannot enter the data directory
  *       binds/0 ..    ID-mapped sources of the user's bind mounts
  *       parts/0 ..    subpaths of volumes
- *       trees/0 ..    mounts with nested mounts
+ *       trees/0 ..    bind mounts with other mounts nested in them (nested.ts)
  *
  * The mounts are outside the bundle directory, so that deleting the bundle can never descend into them.
  */
@@ -65,7 +65,8 @@ export function removeStaged(mounts: Pick<KernelMounts, "unmount">, directory: s
     unmountAt(mounts, join(directory, "root"));
     removeEmpty(directory);
   }
-  // An agent that was killed may have created only the parent.
+  // Remove the parent even if `directory` does not exist: an agent that was killed may have created only the
+  // parent.
   removeEmpty(dirname(directory));
 }
 
@@ -75,7 +76,9 @@ export function unmountAll(mounts: Pick<KernelMounts, "unmount">, directory: str
   removeEmpty(directory);
 }
 
-/** Never deletes recursively, so that it cannot descend into a remaining mount. */
+/**
+ * Unmounts and removes `path`. Never deletes recursively, so that it cannot descend into a remaining mount.
+ */
 function unmountAt(mounts: Pick<KernelMounts, "unmount">, path: string): void {
   mounts.unmount(path);
   const stat = lstatSync(path, { throwIfNoEntry: false });

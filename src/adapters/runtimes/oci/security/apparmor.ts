@@ -12,7 +12,8 @@ import type { Logger } from "../../../../ports/logger.ts";
 const profileName = "muster-container";
 
 /**
- * With no `mount` rule, mounting is denied. A container's own view of the denied paths is read-only anyway.
+ * The profile's text. It has no `mount` rule, so mounting is denied. The denied paths are masked or read-only
+ * in a container anyway.
  */
 const profile = `profile ${profileName} flags=(attach_disconnected,mediate_deleted) {
   file,

@@ -8,8 +8,8 @@ export interface IdRange {
 /** Enough for the IDs that images use. */
 const rangeSize = 65_536;
 /**
- * Ranges lie above the IDs commonly used by users, services and other tools, and below 2^31, where signed IDs
- * turn negative.
+ * The first ID of the lowest range. Ranges lie above the IDs commonly used by users, services and other
+ * tools. They lie below 2^31, because programs that use signed IDs would see higher ones as negative.
  */
 const firstBase = 0x4000_0000;
 const lastBase = 0x7ffe_0000;

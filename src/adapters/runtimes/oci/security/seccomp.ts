@@ -63,7 +63,8 @@ const gates: readonly { readonly openedBy: readonly string[]; readonly names: re
 const processors: Readonly<
   Record<string, { readonly architectures: readonly string[]; readonly calls: readonly string[] }>
 > = {
-  // Without the x32 ABI, which distributions turn off: libseccomp needs several milliseconds for each architecture.
+  // The x32 ABI is omitted: distributions disable it, and each listed architecture costs libseccomp several
+  // milliseconds per container start.
   x64: { architectures: ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86"], calls: ["arch_prctl", "modify_ldt"] },
   arm64: {
     architectures: ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
@@ -79,9 +80,10 @@ const processors: Readonly<
 };
 
 /**
- * socket(2) is allowed for all families except AF_ALG (38), the kernel's crypto API, and AF_VSOCK (40), which
- * bypasses namespaces. Higher families are listed individually, because "greater than 40" would also match 40
- * with a high bit set, which the kernel ignores.
+ * socket(2) is allowed for all address families except AF_ALG (38), the kernel's crypto API, and AF_VSOCK
+ * (40), which bypasses namespaces. Families above 40 are listed individually. A "greater than 40" rule could
+ * be bypassed by passing 40 with a high bit set: seccomp compares all 64 bits, but the kernel uses only the
+ * low 32.
  */
 const firstRefusedFamily = 38;
 const laterFamilies = [39, 41, 42, 43, 44, 45];
@@ -145,7 +147,8 @@ function cloneRules(capabilities: readonly string[]): readonly SeccompRule[] {
   ];
   return [
     { names: ["clone"], action: allow, args: masked(namespaceFlags, 0) },
-    // Sandboxes such as Chromium's try this, and expect EPERM where it is not allowed.
+    // Sandboxes such as Chromium's try to create a user namespace, and expect EPERM where that is not
+    // allowed.
     {
       names: ["clone"],
       action: refuse,

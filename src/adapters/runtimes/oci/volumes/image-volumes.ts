@@ -19,12 +19,18 @@ import { copyTree } from "./populate.ts";
 const pathBytesMax = 4_096;
 
 export interface ImageVolumesInput {
-  /** The path at which the agent writes to the root, and the path at which the OCI runtime finds it. */
+  /**
+   * `merged` is the path through which the agent writes to the container's root filesystem. `root` is the
+   * path of the same filesystem that the OCI runtime is given.
+   */
   readonly merged: string;
   readonly root: string;
   /** The host uid of the container's root user. */
   readonly owner: number;
-  /** The directory for inherited volumes; undefined if they are not kept. */
+  /**
+   * The host directory for volumes that a replacement container inherits. Undefined if the volumes stay in
+   * the writable layer.
+   */
   readonly kept?: string;
 }
 
@@ -62,7 +68,10 @@ export async function createImageVolumes(
   return mounts;
 }
 
-/** Returns a kept volume's directory, first copying it from the image if it does not exist. */
+/**
+ * Returns the host directory, under `kept`, of the image volume at `path`. If it does not exist yet, it is
+ * first copied from the image.
+ */
 async function keptVolume(id: string, kept: string, merged: string, path: string): Promise<string> {
   const volume = join(kept, createHash("sha256").update(path).digest("hex"));
   if (existsSync(volume)) return volume;
