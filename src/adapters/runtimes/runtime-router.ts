@@ -1,6 +1,7 @@
 /**
- * Combines a node's runtimes. `create` goes to the runtime named in the spec, and later calls go to the
- * runtime that has the container. Containers from an earlier agent are found by listing both.
+ * Combines a node's two container runtimes, OCI and process. `create` goes to the runtime named in the spec,
+ * and later calls go to the runtime that has the container. Containers from an earlier agent are found by
+ * listing both runtimes.
  */
 import type { ExecRequest, ExecSession } from "../../model/container/exec.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
@@ -101,7 +102,7 @@ export class RuntimeRouter implements ContainerRuntime {
   }
 
   async writtenVolumes(id: string): Promise<readonly string[]> {
-    // Only containers from images have such volumes.
+    // Only OCI containers have an image, and therefore volumes that an image declares.
     return this.#oci.writtenVolumes(id);
   }
 

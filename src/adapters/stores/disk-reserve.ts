@@ -1,26 +1,28 @@
 /**
- * Disk space that the store reserves, so that it can still commit when other processes fill the disk.
+ * Disk space that the node's local database reserves, so that it can still commit when other processes fill
+ * the disk.
  *
  * SQLite appends each commit to the WAL. At a thousand pages, it checkpoints them into the database and
  * restarts the WAL. With a preallocated WAL and free pages in the database, commits therefore succeed on a
  * full disk, and the workload that filled it can still be stopped and deleted.
  *
- * A ballast file would not work: once it is deleted, the container that filled the disk would use the space
- * within milliseconds. On copy-on-write file systems (btrfs, ZFS), preallocation guarantees nothing, and a
- * node may stall until space is freed.
+ * A ballast file (one that is deleted when space runs out) would not work: the container that filled the disk
+ * would use the freed space within milliseconds. On copy-on-write file systems (btrfs, ZFS), preallocation
+ * guarantees nothing, and a node may stall until space is freed.
  */
 import { constants, type Database } from "bun:sqlite";
 import { closeSync, fstatSync, openSync, statfsSync, writeSync } from "node:fs";
 
-/** A thousand pages of 4 KiB, plus one large commit. */
+/** Size to which the WAL is preallocated: a thousand pages of 4 KiB, plus one large commit. */
 const logBytes = 6 * 1024 * 1024;
 const freeBytes = 1024 * 1024;
 const pageBytes = 4_096;
 /**
- * With less free space, the disk counts as full, because an image and a container's files and log need more.
+ * With less free space than this, the disk counts as full, because a new container needs at least this much
+ * for its image, files and log.
  */
 const freeSpaceMinBytes = 16 * 1024 * 1024;
-/** Below this much free space, the disk could fill up during the second that a restart takes. */
+/** With less free space than this, the disk could fill up during the second that an agent restart takes. */
 const lowSpaceBytes = 1024 ** 3;
 
 /**

@@ -1,4 +1,4 @@
-/** An in-memory store, for the simulator and tests. */
+/** An in-memory fake of a node's local database (the `Store` port), for the simulator and tests. */
 import { assert } from "../../model/assert.ts";
 import { StoreError, type Store, type StoreTable, type StoreWrite } from "../../ports/store.ts";
 

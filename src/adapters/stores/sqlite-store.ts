@@ -1,8 +1,8 @@
 /**
- * The node's store in one SQLite file, in WAL mode with an fsync on every commit. Commits from one turn of
- * the event loop share a transaction and an fsync (group commit), which makes many Raft groups on one node
- * cheap. An fsync takes a fraction of a millisecond on the main thread, less than a round trip to a worker
- * thread.
+ * The node's local database (the `Store` port): one SQLite file, in WAL mode with an fsync on every commit.
+ * Commits from one turn of the event loop share a transaction and an fsync (group commit), which makes many
+ * Raft groups on one node cheap. The fsync runs on the main thread, because it takes a fraction of a
+ * millisecond, which is less than a round trip to a worker thread.
  */
 import { Database, SQLiteError } from "bun:sqlite";
 import {
@@ -24,11 +24,11 @@ import { SqliteTables } from "./sqlite-tables.ts";
 import { wipeWal } from "./wal-wipe.ts";
 
 export const storeFileName = "muster.db";
-/** Contains the PID of the process that has the store open. Meaningless while the store is closed. */
+/** Contains the PID of the process that has the database open. Meaningless while the database is closed. */
 const pidFileName = "muster.pid";
 /**
- * Delay between a commit and the wiping of the data it replaced. This costs a busy node a few fsyncs, and an
- * idle node nothing.
+ * Delay between a commit and the wiping of the old data from the WAL (wal-wipe.ts). Commits within the delay
+ * share one wipe, so a busy node pays a few fsyncs per interval, and an idle node none.
  */
 const wipeAfterMs = 5_000;
 
@@ -57,7 +57,7 @@ export class SqliteStore implements Store {
   }
 
   /**
-   * Opens the store, creating the directory and file if needed. Throws StoreError `locked`, `corrupt` or
+   * Opens the database, creating the directory and file if needed. Throws StoreError `locked`, `corrupt` or
    * `failed`.
    */
   static open(directory: string): SqliteStore {
@@ -71,8 +71,8 @@ export class SqliteStore implements Store {
       database = new Database(path, { create: true, strict: true });
       const tables = new SqliteTables(database);
       const pidPath = join(directory, pidFileName);
-      // The PID file is written after the first directory fsync, so if it exists, the store's directory entry
-      // is already durable.
+      // The PID file is written after the first directory fsync, so if it exists, the database file's
+      // directory entry is already durable.
       if (!existsSync(pidPath)) syncDirectory(directory);
       writeFileSync(pidPath, `${process.pid}\n`);
       return new SqliteStore(path, database, tables);
@@ -123,7 +123,9 @@ export class SqliteStore implements Store {
     return this.#read(() => this.#tables.readLog(group));
   }
 
-  /** Deletes the store's files while still holding the lock. Only `close` may be called afterwards. */
+  /**
+   * Deletes the database's files while still holding its file lock. Only `close` may be called afterwards.
+   */
   removeFiles(): void {
     const directory = dirname(this.#path);
     for (const name of [storeFileName, `${storeFileName}-wal`, `${storeFileName}-shm`, pidFileName])
@@ -151,7 +153,7 @@ export class SqliteStore implements Store {
     try {
       this.#wipe();
     } catch {
-      // `setAside` retries and reports the error.
+      // Ignore the error: the next call of `setAside` wipes again, and reports it.
     }
   }
 
@@ -216,12 +218,14 @@ function holderOf(pidPath: string): number | undefined {
     const pid = Number(readFileSync(pidPath, "utf8"));
     return Number.isSafeInteger(pid) && pid > 0 ? pid : undefined;
   } catch {
-    // The lock holder has not written its PID yet.
+    // The process that has locked the database has not written its PID yet.
     return undefined;
   }
 }
 
-/** Returns the time when the lock was acquired, which is the only time that the PID file is written. */
+/**
+ * Returns when the database was locked. That is the PID file's mtime, because the file is written only then.
+ */
 function sinceOf(pidPath: string): string {
   return `${statSync(pidPath).mtime.toISOString().slice(0, 19)}Z`;
 }

@@ -15,7 +15,7 @@ interface LogRow {
   readonly value: Uint8Array;
 }
 
-/** The store's SQLite schema and prepared statements. */
+/** The SQLite schema and prepared statements of the node's local database. */
 export class SqliteTables {
   readonly #begin: Statement;
   readonly #commit: Statement;

@@ -12,15 +12,15 @@ const frameHeaderBytes = 24;
 const blockBytes = 64 * 1024;
 
 /**
- * Zeroes the obsolete frames of the WAL. No other write may run concurrently. Throws SQLite and disk errors,
- * which leave live data intact.
+ * Zeroes the obsolete frames of the WAL. No other write may run concurrently. May throw SQLite and disk
+ * errors; live data stays intact in that case.
  */
 export function wipeWal(database: Database, path: string): void {
   const readPragma = (pragma: string, column = pragma): number =>
     database.query<Record<string, number>, []>(`PRAGMA ${pragma}`).get()?.[column] ?? -1;
   database.run("PRAGMA wal_checkpoint(RESTART)");
-  // This commit durably restarts the WAL. Without it, a power failure could replay a partly wiped WAL over
-  // newer pages.
+  // Make an empty commit, so that the WAL's restart is on disk before old frames are zeroed. Otherwise, after
+  // a power failure, SQLite could replay the partly wiped old frames over newer pages.
   database.run(`PRAGMA user_version = ${readPragma("user_version")}`);
   const frames = readPragma("wal_checkpoint(PASSIVE)", "log");
   if (frames > 0) zeroFrom(path, logHeaderBytes + frames * (frameHeaderBytes + readPragma("page_size")));

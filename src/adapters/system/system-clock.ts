@@ -13,8 +13,8 @@ export class SystemClock implements Clock {
   at(when: number, callback: () => void): () => void {
     let cancel = (): void => {};
     /**
-     * The `Clock` port must never fire before `when`, but a timer may fire a millisecond early and waits at
-     * most `delayMaxMs`.
+     * The `Clock` port must never fire before `when`. `setTimeout` may fire a millisecond early and waits at
+     * most `delayMaxMs`, so the timer is set again until the time has come.
      */
     const wait = (): void => {
       const delayMs = when - performance.now();

@@ -21,8 +21,8 @@ export interface LinkConditions {
   /** Random extra latency, uniform in [0, jitterMs). */
   readonly jitterMs: number;
   /**
-   * Probability of losing a datagram or post. Calls and streams are assumed to be retransmitted, so they are
-   * only delayed.
+   * Probability of losing a datagram or a post (a one-way message). Calls and streams are assumed to be
+   * retransmitted, so they are only delayed.
    */
   readonly loss: number;
   /** Probability of duplicating a datagram. */
@@ -41,14 +41,20 @@ export const perfectLink: LinkConditions = {
   reorderingMs: 0,
 };
 
-/** With `agent-down`, the machine refuses connections. With `off`, it does not respond. */
+/**
+ * The state of a simulated machine. With `agent-down`, it refuses connections. With `off`, it does not
+ * respond.
+ */
 export type HostState = "up" | "agent-down" | "off";
 
 /** Time until a stream notices that its other end has silently disappeared. */
 export const streamBreakMs = 1_000;
 
 export class Host {
-  /** The key for links and states. This is the node ID, unless two machines share one. */
+  /**
+   * The machine's name in this network, which keys its links and state. This is the node ID, unless two
+   * machines have the same node ID, as after cloning a disk.
+   */
   readonly machine: string;
   readonly id: NodeId;
   addresses: readonly Address[];
@@ -123,7 +129,10 @@ export class Link {
   };
 }
 
-/** The outcome of routing a message to a peer. */
+/**
+ * The outcome of routing a message to a peer. `refused`: its agent is down. `stranger`: a different node has
+ * its address. `silent`: nothing responds.
+ */
 export type Route =
   | { readonly kind: "up"; readonly host: Host; readonly link: Link }
   | { readonly kind: "refused" | "stranger"; readonly link: Link }

@@ -270,8 +270,8 @@ export class MemoryTransport implements Transport {
 }
 
 /**
- * Returns true if the request went to the peer's dead transport. Requests to its successor can still get a
- * response.
+ * Returns true if the request was sent to a transport of `peer` that has since died. Requests to the peer's
+ * restarted transport can still get a response.
  */
 function wasSentToDeadPeer(pending: Pending, peer: NodeId): boolean {
   return pending.peer === peer && pending.remote !== undefined && pending.remote.handlers === undefined;

@@ -35,7 +35,10 @@ type Reader = {
   reject(error: TransportError): void;
 };
 
-/** An empty chunk costs one byte too, so that the window bounds their number. */
+/**
+ * Returns the credit that a chunk uses. An empty chunk costs one byte, so that the window also limits the
+ * number of empty chunks.
+ */
 function costOf(chunk: Uint8Array): number {
   return Math.max(1, chunk.byteLength);
 }
@@ -151,7 +154,7 @@ export class StreamEnd implements Duplex {
     });
   }
 
-  /** Returns credit in batches of a quarter window, not for each chunk. */
+  /** Grants the writer credit for a consumed chunk. Credit is sent in batches of a quarter window. */
   #grant(chunk: Uint8Array): void {
     this.#consumedBytes += costOf(chunk);
     if (this.#isOver || this.#finishReceived || this.#consumedBytes < streamWindowBytes / 4) return;

@@ -1,11 +1,12 @@
 /**
- * Copies volumes between nodes. A copy is stored next to its owner's volumes, under a name that no volume can
- * have. The name encodes the copy's whole state, so each step is one rename, which is atomic on power loss
- * and works on a full disk.
+ * Copies volumes between nodes when a replica is moved. A volume is copied in passes, each of which sends the
+ * changes since the previous one. The copy is stored in the same directory as its deployment's volumes, under
+ * a name that no volume can have. The name encodes the copy's whole state, so each state change is one
+ * rename, which is atomic on power loss and works on a full disk.
  *
  *     .incoming,VOLUME,MOVE/data    being received; the receiving child is chrooted to the parent of `data`
  *     .whole,VOLUME,MOVE/data       complete, after the last pass
- *     .old,VOLUME,MOVE,AT,TO        an old copy that was set aside
+ *     .old,VOLUME,MOVE,AT,TO        the volume's previous data, retired at time AT and moved to node TO
  */
 import { lstat, mkdir, rename, rm, rmdir, statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -50,7 +51,10 @@ interface Found {
   readonly copy: OldCopy;
 }
 
-/** Differs from the volume store's prefix, which is also used while a volume is being populated. */
+/**
+ * Prefix of copies that are being deleted. It must differ from the prefix in local-volumes.ts: that one also
+ * marks temporary directories that are in use while a volume is populated from an image.
+ */
 const trashPrefix = ".dropped-";
 const copyName = /^\.(incoming|whole|old),([^,]+),([^,]+)(?:,(-?\d+),([^,]*))?$/;
 
@@ -62,7 +66,7 @@ export function openVolumes(options: LocalCopierOptions): { volumes: LocalVolume
 class LocalCopier implements VolumeCopier {
   readonly #volumes: LocalVolumes;
   readonly #options: LocalCopierOptions;
-  /** Serializes the steps of each move. */
+  /** Serializes the operations on each move, by move ID. */
   readonly #steps = new KeyedLock();
   readonly #removals = new KeyedLock();
   readonly #receiving = new Map<Duplex, { readonly move: string; readonly ended: Promise<unknown> }>();
@@ -145,7 +149,8 @@ class LocalCopier implements VolumeCopier {
         await wrapErrors(`volume ${copy.volume} cannot be used`, copy.volume, async () => {
           const place = this.#volumePathOf(copy);
           const tree = join(path, treeName);
-          // The tree is already in place: power failed between the last two steps.
+          // The data has already been renamed into place, and power failed before this empty directory was
+          // removed.
           if ((await ifExists(lstat(tree))) === undefined) return rmdir(path);
           if (users.length > 0) await this.#volumes.expect(copy.owner, users);
           const there = await ifExists(lstat(place));

@@ -40,7 +40,7 @@ const ownerFile = ".deployment";
 const ownerSchema = v.object({
   namespace: v.string(),
   name: v.exactOptional(v.string()),
-  /** Each replica's latest promise, and when that promise first used the volumes. */
+  /** For each replica number: the latest promise that used the volumes, and when it first used them. */
   users: v.optional(v.record(v.string(), v.object({ promise: v.string(), atMs: v.number() })), {}),
   /** When a container last stopped using each volume. */
   released: v.exactOptional(v.record(v.string(), v.number())),
@@ -94,8 +94,8 @@ export class LocalVolumes implements VolumeStore {
       const before = await readOwnerRecord(parent);
       if (before === undefined) return;
       const account: OwnerRecord = { ...before, released: { ...before.released, [volume]: atMs } };
-      // Write durably, so that a power loss cannot lose the owner's name. On a full disk, keep the older
-      // time.
+      // Write durably, so that a power loss cannot truncate the file and lose the deployment's name. If the
+      // write fails, as on a full disk, the previous release time stays.
       await writeDurably(join(parent, ownerFile), JSON.stringify(account)).catch(() => {});
     });
   }
@@ -193,7 +193,8 @@ export class LocalVolumes implements VolumeStore {
       const { users } = (await readOwnerRecord(from)) ?? { users: {} };
       await writeFile(join(parent, ownerFile), JSON.stringify({ namespace: owner.namespace, users }));
       await rename(join(from, volume), path);
-      // Leave a symlink, so that replicas that have not been replaced yet still find their data on restart.
+      // Leave a symlink at the old path, so that replicas that still run the previous spec find their data
+      // when they restart.
       await symlink(join("..", owner.deployment, volume), join(from, volume));
       return true;
     } catch (error) {
@@ -243,7 +244,10 @@ export class LocalVolumes implements VolumeStore {
   }
 }
 
-/** Returns whether an earlier agent was writing the owner's file under this temporary name when it died. */
+/**
+ * Returns whether `name` is a temporary copy of the `.deployment` metadata file that an earlier agent left
+ * when it died.
+ */
 export async function isAbandonedOwnerFile(parent: string, name: string): Promise<boolean> {
   if (name === ownerFile || !name.startsWith(ownerFile)) return false;
   const status = await ifExists(lstat(join(parent, name)));
@@ -257,7 +261,9 @@ export async function ownerOf(parent: string, deployment: DeploymentId): Promise
   return { deployment, namespace, ...omitUndefined({ name }) };
 }
 
-/** Reads the owner file. Returns undefined if it is missing or was truncated by a power loss. */
+/**
+ * Reads the `.deployment` metadata file. Returns undefined if it is missing or was truncated by a power loss.
+ */
 async function readOwnerRecord(parent: string): Promise<OwnerRecord | undefined> {
   try {
     const value: unknown = JSON.parse(await readFile(join(parent, ownerFile), "utf8"));
@@ -278,7 +284,10 @@ async function writeOwnerRecord(parent: string, account: OwnerRecord): Promise<v
   }
 }
 
-/** Lists a deployment's volumes, except the symlinks left by volumes that became shared. */
+/**
+ * Lists a deployment's volumes, except the symlinks that `share` leaves when it hands a volume to a new
+ * owner.
+ */
 async function volumesIn(parent: string): Promise<readonly string[]> {
   const names = (await namesIn(parent)).filter(isVolumeName);
   const links = await Promise.all(names.map((name) => isLink(join(parent, name))));
@@ -290,8 +299,8 @@ async function isLink(path: string): Promise<boolean> {
 }
 
 /**
- * Returns the new path of a volume that became shared. If the shared volume has been removed, deletes the
- * symlink, so that the deployment gets a new empty volume.
+ * If `share` has moved the volume at `path` to a new owner, returns its new path. If the volume has since
+ * been removed there, deletes the symlink, so that the deployment gets a new empty volume.
  */
 async function sharedPath(path: string): Promise<string | undefined> {
   if (!(await isLink(path))) return undefined;

@@ -24,7 +24,8 @@ const passSchema = v.object({
 const responseSchema = v.object({ failure: v.exactOptional(v.string()) });
 
 /**
- * Each step takes time, so that an agent can die between any two. One character of a file counts as one byte.
+ * Each operation takes simulated time, so that an agent can die between any two. One character of a file
+ * counts as one byte.
  */
 const stepMs = 2;
 const sentBytesPerMs = 100;

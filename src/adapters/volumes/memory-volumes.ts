@@ -16,7 +16,10 @@ export type MemoryFiles = Map<string, string>;
 export class MemoryVolumes implements VolumeStore {
   /** Host paths that do not exist. All others do. */
   readonly absent = new Set<string>();
-  /** The copier's state, kept here so that it outlives an agent. */
+  /**
+   * The state of `MemoryCopier`: copies being received, and the old copies that moves leave. It is stored
+   * here so that it outlives an agent.
+   */
   readonly incoming = new Map<string, IncomingCopy & { readonly files: MemoryFiles }>();
   readonly old = new Map<string, OldCopy & { readonly files: MemoryFiles }>();
   /** Free disk space. */
@@ -24,7 +27,7 @@ export class MemoryVolumes implements VolumeStore {
   readonly #files = new Map<string, MemoryFiles>();
   readonly #held = new Map<string, StoredVolume>();
   readonly #users = new Map<DeploymentId, Map<number, VolumeUser>>();
-  /** Maps the old path of each volume that became shared to its new path. */
+  /** Maps the old path of each volume that `share` has moved to its new path. */
   readonly #shared = new Map<string, string>();
 
   async directory(

@@ -1,4 +1,7 @@
-/** Converts a container spec to a launch request, or to an error message for the user. */
+/**
+ * Converts a container spec to the request for the process runtime's launcher (launch.ts), or to an error
+ * message for the user.
+ */
 import type { ExecRequest } from "../../../model/container/exec.ts";
 import { treeNeedsOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";

@@ -1,4 +1,7 @@
-/** The launcher's input. It is passed as a file in the bundle, to keep secrets off the command line. */
+/**
+ * The input of the process runtime's launcher (launch.ts). It is passed as a file in the bundle, to keep
+ * secrets off the command line.
+ */
 import * as v from "valibot";
 
 const id = v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(2 ** 32 - 2));

@@ -89,7 +89,10 @@ function launch(request: LaunchRequest): never {
   throw new Error("execve returned without an error");
 }
 
-/** Bun has raised its own soft limit to the hard one, which the program would inherit. */
+/**
+ * Lowers the soft limit on open files to the default for containers. Bun raises its own soft limit to the
+ * hard limit, and the program would inherit that.
+ */
 function limitOpenFiles(libc: ReturnType<typeof openCalls>["symbols"]): void {
   const limits = new BigUint64Array(2);
   if (libc.getrlimit(limitOfOpenFiles, ptr(limits)) !== 0) return;

@@ -88,7 +88,9 @@ class ProcessContainers implements ContainerKind {
     const pid = defined(readPid(paths.pid), "a created container has a process");
     // Recreate the cgroup: while it is empty, it may have been removed along with its parents.
     createCgroup(this.#tree, cgroup, launchRequestIn(paths).limits);
-    // A process has no arguments during an exec, so also require that it has joined the cgroup.
+    // The launcher has exec'd the program once it no longer has the request file as an argument. A process
+    // also shows no arguments while the launcher itself is being exec'd, so require that it has joined the
+    // cgroup too.
     const hasLeft = (): boolean =>
       existsSync(paths.exit) ||
       !hasThreads(pid) ||

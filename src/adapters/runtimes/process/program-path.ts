@@ -7,7 +7,10 @@ export type ProgramPath =
 
 const pathDefault = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/** `env` holds `NAME=value` entries. A relative path is resolved against the working directory. */
+/**
+ * Finds the executable for `program`, using the PATH in `env` (`NAME=value` entries). A relative path is
+ * resolved against the working directory.
+ */
 export function findProgram(program: string, env: readonly string[], workingDirectory: string): ProgramPath {
   // Do not reword "exec: ": agents of every release redact by this text (model/permissions/redaction.ts).
   if (program.includes("/")) {

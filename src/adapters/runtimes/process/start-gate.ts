@@ -1,4 +1,7 @@
-/** Releases a launcher that is waiting on its start FIFO. */
+/**
+ * Starts the program of a process-runtime container, by writing to the FIFO on which its launcher (launch.ts)
+ * waits.
+ */
 import { closeSync, constants, openSync, writeSync } from "node:fs";
 import { isErrno } from "../../../linux/files.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";

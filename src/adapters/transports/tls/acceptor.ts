@@ -20,8 +20,8 @@ import type { FleetRoots } from "./peer-check.ts";
 import { ServerSession } from "./server-session.ts";
 
 /**
- * Handles a guest's join request. If it throws, the guest receives the error message and its `isObjection`
- * flag.
+ * Handles a guest's join request. If it throws, the guest receives the error message and the error's
+ * `isObjection` flag, which means that every other member would refuse too.
  */
 export type JoinHandler = (request: Uint8Array, from: Address) => Promise<Uint8Array>;
 
@@ -29,7 +29,10 @@ export interface AcceptorPorts {
   readonly logger: Logger;
   readonly handlers: TransportHandlers;
   readonly join: JoinHandler | undefined;
-  /** Called when a member binds a connection, which shows that it is up. */
+  /**
+   * Called when a member sends a `bind` frame to make a new connection its current one, which shows that the
+   * member is up.
+   */
   memberSeen(id: NodeId): void;
 }
 
@@ -98,8 +101,9 @@ export class Acceptor {
   }
 
   /**
-   * Applies new keys. A listener's roots cannot change, so each listener is replaced within the same turn of
-   * the event loop. Existing connections stay open unless `isMember` rejects their peer.
+   * Applies the credentials of a key rotation. A listener's trusted root certificates cannot be changed, so
+   * each listener is replaced within one turn of the event loop. Existing connections stay open unless
+   * `isMember` rejects their peer.
    */
   change(credentials: ServerCredentials, isMember: (peer: NodeId) => boolean): void {
     this.#credentials = credentials;
@@ -207,7 +211,8 @@ export class Acceptor {
     if (certificate === undefined) {
       const guest = this.#guest(socket);
       accepted.connection = new Connection(socket, guest, joinBytesMax);
-      // The roots let a guest verify the fleet before it reveals its invite.
+      // Send the fleet's root certificates, so that the guest can verify the fleet before it reveals its
+      // invite.
       accepted.connection.send("urgent", frameTypes.root, 0, encodeText(this.#credentials.greeting));
       return;
     }
@@ -276,7 +281,8 @@ export class Acceptor {
   async #join(join: JoinHandler, accepted: Accepted, request: Uint8Array): Promise<void> {
     const { connection, socket } = accepted;
     const from = formatAddress(socket.remoteAddress, 0);
-    // The deadline covers only the guest's request, not the time to handle it.
+    // The authentication deadline limits the time for the guest to send its request, not the time that this
+    // node takes to handle it.
     clearTimeout(accepted.deadline);
     await this.#joins.enter(accepted);
     try {

@@ -1,4 +1,7 @@
-/** The client end of a connection to one peer, with its posts, pending calls and open streams. */
+/**
+ * The client end of a connection to one peer, with its posts (one-way messages), pending calls and open
+ * streams.
+ */
 import type { NodeId } from "../../../model/ids.ts";
 import { TransportError } from "../../../ports/transport.ts";
 import type { StreamEnd } from "../stream-end.ts";
@@ -7,7 +10,7 @@ import { FrameError, decodeText, encodeNamed, frameTypes, fragmentBytes, type Me
 import { SessionStreams } from "./session-streams.ts";
 
 /**
- * New posts are dropped while this many bytes are unsent, so the posts that are already queued have no gaps.
+ * New posts are dropped while this many bytes are unsent. Posts that are already queued are never dropped.
  */
 export const postQueueBytesMax = 8 * 1024 * 1024;
 /** Calls and stream opens fail immediately while this many bytes are unsent. */

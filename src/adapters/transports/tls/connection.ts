@@ -3,8 +3,8 @@
  * unresponsive peer.
  *
  * If a sent message gets no response, the connection sends a ping and counts timer ticks without incoming
- * data. It counts ticks instead of time so that a stall of this process, however long, is one tick and is not
- * blamed on the peer.
+ * data. It counts ticks instead of elapsed time, so that a stall of this process, however long, counts as one
+ * tick and is not blamed on the peer.
  */
 import { FrameDecoder, FrameError, frameTypes, type FrameType, type Message } from "./frames.ts";
 import { Outbox, type Lane } from "./outbox.ts";
@@ -23,7 +23,10 @@ const writeBytes = 128 * 1024;
 const tickMs = 250;
 const silentTicks = 4;
 const deadTicks = 20;
-/** Posts have no response, so a peer that receives only posts is pinged this long after its last data. */
+/**
+ * Posts (one-way messages) get no response. If only posts are sent, the peer is pinged once it has sent
+ * nothing for this long.
+ */
 const postKeepaliveMs = 1_000;
 /** Time allowed for the peer to read the last bytes on close. */
 const closeGraceMs = 1_000;
@@ -54,8 +57,8 @@ export class Connection {
   #pingSent = false;
   #quietTicks = 0;
   /**
-   * Monotonic times, in milliseconds, of the last received byte and of the last message other than a
-   * keepalive.
+   * Monotonic times in milliseconds. `receivedAtMs`: the last received byte. `usedAtMs`: the last message in
+   * either direction, other than a ping or pong.
    */
   receivedAtMs: number = performance.now();
   usedAtMs: number = performance.now();

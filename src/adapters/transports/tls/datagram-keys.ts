@@ -1,15 +1,15 @@
 /**
- * Datagram keys during a key rotation. Nodes get the new key at different times, so this node keeps sealing
- * with the old key for a while, and accepts it for even longer. Two nodes that have both keys can always
- * communicate.
+ * Datagram keys during a key rotation. Nodes get the new key at different times, so this node keeps
+ * encrypting ("sealing") with the old key for a while, and accepts the old key for even longer. Two nodes
+ * that have both keys can always communicate.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { defined } from "../../../model/assert.ts";
 import { DatagramOpener, DatagramSealer, type DatagramKind, type OpenedDatagram } from "./datagram-seal.ts";
 
 /**
- * Delay before sealing with a new key. The key arrives in a single call, so all running members have it long
- * before.
+ * Delay before encrypting with a new key. Each member gets the key in a single RPC, so all running members
+ * have it well before this delay ends.
  */
 export const sealsAfterMs = 5_000;
 /** How long the old key is accepted. Other nodes may have received the new key later than this one. */
@@ -45,7 +45,10 @@ export class DatagramKeys {
     return defined(current, "a key that is in use").sealer.seal(kind, payload);
   }
 
-  /** See `DatagramOpener.open`. */
+  /**
+   * Decrypts a datagram with any key that is still accepted. Returns undefined if it is forged, corrupt,
+   * replayed or from another fleet.
+   */
   open(datagram: Uint8Array, nowMs: number): OpenedDatagram | undefined {
     if (this.#generations.some((one) => one.opensUntilMs <= nowMs))
       this.#generations = this.#generations.filter((one) => one.opensUntilMs > nowMs);

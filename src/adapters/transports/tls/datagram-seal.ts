@@ -22,13 +22,17 @@ export const sealBytes = headerBytes + nonceBytes + innerBytes + tagBytes;
 /** Size of the anti-replay window behind the highest sequence number. */
 const windowSize = 64;
 /**
- * After this long without a datagram from a sender, an older `boot` is accepted, because clocks can be set
+ * A datagram with an older `boot` time than the sender's last one counts as a replay, unless the sender has
+ * sent nothing valid for this long. The exception is for a sender that restarted after its clock was set
  * back.
  */
 const bootForgetMs = 10_000;
 /** Maximum number of tracked senders. The least recently seen one is evicted. */
 const sendersMax = 16_384;
-/** Rate limit for failed decryptions from unknown senders, which cost as much as those from members. */
+/**
+ * Limit on failed decryptions from unknown senders. Without it, anyone could use up the node's CPU with
+ * forged datagrams.
+ */
 const unknownSendersPerSecond = 1_000;
 const secondMs = 1_000;
 

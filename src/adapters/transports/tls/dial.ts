@@ -27,7 +27,7 @@ export interface DialOptions {
   readonly helloMs: number;
   /** Whether to wait for a hello frame. A joining node does not get one. */
   readonly expectsHello: boolean;
-  /** Message size limit until `become` is called. */
+  /** Message size limit until `Connection.setHandlers` is called. */
   readonly messageBytesMax: number;
 }
 
@@ -36,7 +36,7 @@ export interface DialEvents {
   accepted?(): void;
   /** Called when the first attempt is refused, before the single retry. */
   refusedOnce?(): void;
-  /** Called with a verified connection. The receiver owns it and must call `become` immediately. */
+  /** Called with a verified connection. The callee owns it and must call its `setHandlers` immediately. */
   connected(connection: Connection): void;
   failed(failure: DialFailure): void;
 }

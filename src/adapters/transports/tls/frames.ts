@@ -28,7 +28,10 @@ export const frameTypes = {
   root: 32,
 } as const;
 
-/** Frame IDs of a `refuse` frame in response to `join`. */
+/**
+ * Kinds of join refusal, sent in the ID field of the `refuse` frame. `ofMember`: this member refuses, but
+ * another may accept. `objection`: every member would refuse.
+ */
 export const joinRefusals = { ofMember: 1, objection: 2 } as const;
 
 export type FrameType = (typeof frameTypes)[keyof typeof frameTypes];
@@ -45,7 +48,8 @@ export const fragmentBytes = 64 * 1024;
 /** Maximum size of a payload plus its name prefix. */
 export const messageBodyMax = frameBytesMax + 256;
 /**
- * Maximum number of partly received messages. A sender interleaves one per lane, and the rest is headroom.
+ * Maximum number of partly received messages. A sender has at most two in progress, one for each priority
+ * lane (outbox.ts). The rest is headroom.
  */
 const assembliesMax = 4;
 
@@ -157,7 +161,10 @@ export class FrameDecoder {
   }
 }
 
-/** Returns false for stream control frames, which may overtake the fragments of a chunk with the same ID. */
+/**
+ * Returns whether a frame of this type can be the last fragment of a message. Stream control frames cannot:
+ * they may arrive between the fragments of a chunk with the same ID.
+ */
 function isFragmented(type: FrameType): boolean {
   return type !== frameTypes.credit && type !== frameTypes.abort && type !== frameTypes.opened;
 }
@@ -189,7 +196,10 @@ export function encodeNamed(name: string): Uint8Array {
   return prefix;
 }
 
-/** Throws FrameError if the name is truncated or not UTF-8. */
+/**
+ * Splits a message body into its channel or method name and its payload. Throws FrameError if the name is
+ * truncated or not UTF-8.
+ */
 export function decodeNamed(body: Uint8Array): { readonly name: string; readonly payload: Uint8Array } {
   const length = body[0];
   if (length === undefined || 1 + length > body.byteLength) throw new FrameError("a truncated name");

@@ -1,4 +1,7 @@
-/** Rate limiter for join requests. Requests over the limit wait in FIFO order. */
+/**
+ * Rate limiter for requests to join the fleet. Requests over the limit wait in FIFO order. A guest is the
+ * connection of a machine that asks to join.
+ */
 
 const joinsPerSecond = 10;
 const secondMs = 1_000;

@@ -1,7 +1,7 @@
 /**
- * The send queue of one connection, with two FIFO lanes. The urgent lane (posts, small calls and responses,
- * control frames) always goes first. The bulk lane (stream chunks and anything larger than a fragment) fills
- * the gaps.
+ * The send queue of one connection, with two FIFO lanes. The urgent lane (one-way messages, small calls and
+ * responses, control frames) always goes first. The bulk lane (stream chunks, and calls and responses larger
+ * than one frame) is sent only while the urgent lane is empty.
  */
 import { fragmentBytes, frameHeaderBytes, frameTypes, writeHeader, type FrameType } from "./frames.ts";
 

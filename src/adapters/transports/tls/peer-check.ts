@@ -1,6 +1,7 @@
 /**
- * Authentication of the peer of a TLS connection. The runtime must report it as `authorized`, and the
- * certificate is also verified here against the fleet's root, so that no single library decides.
+ * Authentication of the peer of a TLS connection. Bun's TLS stack must report the peer as `authorized`, and
+ * the certificate is verified again here against the fleet's root, so that a bug in one library cannot admit
+ * a peer.
  */
 import { createPublicKey, X509Certificate, type KeyObject } from "node:crypto";
 import type { NodeId } from "../../../model/ids.ts";
@@ -17,7 +18,7 @@ export interface TlsIdentity {
   readonly keyPem: string;
   readonly certificatePem: string;
   readonly rootPem: string;
-  /** 32 bytes, shared by the fleet. */
+  /** The key from which datagram encryption keys are derived: 32 bytes, shared by the fleet. */
   readonly datagramKey: Uint8Array;
 }
 
@@ -95,8 +96,8 @@ export function tlsOptions(
     cert: identity.certificatePem,
     ca: [...roots],
     requestCert: true,
-    // Guests without a certificate may send a join request, so the caller checks `authorized` instead of TLS
-    // enforcing it.
+    // A machine that asks to join has no certificate yet, so TLS must not reject it. The caller checks
+    // `authorized` instead.
     rejectUnauthorized: false,
     minVersion: 0x0304,
   };

@@ -1,9 +1,10 @@
 /**
  * All outgoing traffic to one peer: dials the connection and sends on it.
  *
- * A connection that is unresponsive for about a second is set aside. Its pending requests keep waiting, and
- * new ones use a new connection. While a machine is unresponsive, UDP probes ("knocks") detect its return,
- * because an earlier TCP connect would miss it while in SYN backoff.
+ * A connection that is unresponsive for about a second gets no new requests. Its pending requests keep
+ * waiting, and new ones use a new connection. While the peer's machine is unresponsive, UDP probes ("knocks")
+ * detect its return. A pending TCP connect would notice the return late, because its SYN retransmissions back
+ * off exponentially.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -28,7 +29,10 @@ const backoffMinMs = 50;
 const backoffMaxMs = 1_000;
 const idleMs = 60_000;
 const quietStreamMs = 4_000;
-/** A timer that is this late means that this process stalled, possibly along with the peer. */
+/**
+ * A timeout that fires this much too late means that this process stalled. The peer may have stalled too, if
+ * both share a host.
+ */
 const stallMs = 100;
 const catchUpMs = 1_000;
 
@@ -61,7 +65,8 @@ export class PeerLink {
   }
 
   /**
-   * Sends a post. It is dropped if the queue is full, the machine is unresponsive, or dialling is in backoff.
+   * Sends a post (a one-way message). It is dropped if the queue is full, the machine is unresponsive, or
+   * dialling is in backoff.
    */
   post(addresses: readonly Address[], channel: string, payload: Uint8Array): void {
     this.#use(addresses);
@@ -265,7 +270,7 @@ export class PeerLink {
     clearTimeout(this.#overdue);
     this.#backoffMs = Math.min(backoffMaxMs, Math.max(backoffMinMs, this.#backoffMs * 2));
     this.#dropPosts();
-    // `unreachable` adds no information, but any other failure shows that the machine itself responds.
+    // Any failure other than `unreachable` is a reply from the peer's machine, so the machine is responsive.
     if (failure.kind !== "unreachable") this.#isUnresponsive = false;
     this.#failWaiters(failure);
   }

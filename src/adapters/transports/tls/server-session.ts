@@ -20,7 +20,10 @@ export interface ServerSessionPorts {
   readonly connection: Connection;
   readonly handlers: TransportHandlers;
   readonly logger: Logger;
-  /** Returns false once the peer has a newer connection. Posts on this one are then ignored. */
+  /**
+   * Returns false once the peer has a newer connection. One-way messages (posts) on this connection are then
+   * ignored, so that they cannot arrive out of order.
+   */
   isCurrent(): boolean;
   bound(): void;
 }

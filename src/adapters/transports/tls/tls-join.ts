@@ -30,11 +30,14 @@ export class JoinDialError extends Error {
 export interface JoinDialOptions {
   /** SHA-256 of the fleet's root certificate (DER), 64 hex digits. */
   readonly fingerprint: string;
-  /** Fingerprint of another root that the fleet must have had. */
+  /**
+   * Fingerprint of another root certificate that must be among the fleet's current or past roots. A machine
+   * that rejoins sets it, to verify that this is the fleet that it was in.
+   */
   readonly kin?: string;
   /** The request, sent only after the server has proved that it belongs to the fleet. */
   readonly request: Uint8Array;
-  /** Timeout for the server's proof. */
+  /** Timeout for the server to prove that it belongs to the fleet. */
   readonly timeoutMs: number;
 }
 
@@ -44,7 +47,10 @@ export interface JoinDialOptions {
  */
 const responseTimeoutMs = 25_000;
 
-/** The response includes all past keys of the fleet, and the members under each. */
+/**
+ * Size limit for the response, which includes the fleet's whole key history, with the member list at each
+ * rotation.
+ */
 const responseBytesMax = 16 * 1024 * 1024;
 
 const pemPattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
@@ -125,9 +131,10 @@ function refusalIn({ id, body }: Message): JoinDialError {
 }
 
 /**
- * Returns the reason to distrust the server, if any. One of its roots must be the pinned root, and that root
- * must certify the server's TLS key. The proof is the connection's certificate or, if the fleet's keys were
- * rotated after the member joined, another certificate sent with the roots.
+ * Returns the reason to distrust the server, if any. One of the root certificates in its `greeting` must
+ * match the invite's `fingerprint`, and that root must have signed a certificate for the server's TLS key.
+ * That is normally the connection's own certificate. If the fleet's keys were rotated after the server
+ * joined, it is another certificate in the greeting.
  */
 function verifyServer(
   greeting: string,

@@ -52,8 +52,8 @@ export interface TlsTransportOptions {
 export interface TransportKeys {
   readonly chain: KeyChain;
   /**
-   * This node's certificate from the newest root, for guests that know only that root. Undefined if the
-   * identity's certificate is already from it.
+   * This node's certificate from the newest root, for joining machines that know only that root. Undefined if
+   * the identity's certificate is already from that root.
    */
   readonly proofPem?: string | undefined;
 }
@@ -94,7 +94,7 @@ export class TlsTransport implements Transport {
     this.#datagrams = new DatagramSockets({ received: (from, bytes) => this.#received(from, bytes) });
   }
 
-  /** Throws the system error if an address is in use, and then leaves nothing bound. */
+  /** Starts listening. If an address is in use, releases all addresses and throws the system error. */
   async start(handlers: TransportHandlers): Promise<void> {
     assert(this.#acceptor === undefined, "a transport starts once");
     this.#handlers = handlers;
@@ -278,7 +278,10 @@ export class TlsTransport implements Transport {
     }
   }
 
-  /** `faultOf` returns the reason to reject the member that responds, if any. */
+  /**
+   * Dials an address and verifies that a member of the fleet responds. `faultOf` returns the reason to reject
+   * that member, if any.
+   */
   #dial(address: Address, faultOf: (id: NodeId) => string | undefined, events: DialEvents): () => void {
     return dial(
       {
@@ -358,16 +361,16 @@ function identityMismatch(wanted: NodeId, id: NodeId): string | undefined {
 
 /**
  * Expands a wildcard to the addresses of the machine's interfaces, using loopback only if there are no
- * others. Interfaces with the prefix `inward` are skipped, because peers would route their addresses into the
- * tunnel.
+ * others. Interfaces whose name starts with `inward` connect to this machine's replicas. They are skipped,
+ * because other nodes would route their addresses through the overlay network.
  */
 export function reachableAt(bound: Address, inward?: string): Address[] {
   const parsed = parseAddress(bound);
   if (parsed === undefined || !isWildcard(parsed.host)) return [bound];
   const all = Object.entries(networkInterfaces())
     .flatMap(([name, list]) => (inward !== undefined && name.startsWith(inward) ? [] : (list ?? [])))
-    // An IPv4 wildcard covers only IPv4. Link-local addresses are not routable, and every node with replicas
-    // has the same ones as its gateway.
+    // An IPv4 wildcard covers only IPv4. Link-local addresses are skipped: they are not routable, and every
+    // node uses the same ones as its replicas' gateway.
     .filter(
       ({ address }) => (parsed.host === "::" || !isIpv6(address)) && !/^(fe80:|169\.254\.)/.test(address),
     );

@@ -1,6 +1,6 @@
 /**
- * Sends the blocks of a file that differ from the receiver's copy, which is tracked as a hash of each block
- * sent.
+ * Sends the blocks of a file that differ from the receiver's copy, during a volume copy. The sender detects
+ * differences by keeping a hash of each block that it has sent.
  */
 import { createCipheriv, randomBytes } from "node:crypto";
 import { readSync } from "node:fs";
@@ -9,8 +9,8 @@ import { dataBytesMax, type RecordWriter } from "./records.ts";
 
 const blockBytesMin = 16 * 1024;
 /**
- * The block size doubles whenever the data would exceed this many blocks. Hashes take 32 MiB for 64 GiB, and
- * 16 MiB more for each doubling.
+ * Limits the memory for block hashes: later files get twice the block size whenever the data would exceed
+ * this many blocks. The hashes take 32 MiB for 64 GiB of data, and 16 MiB more each time the data doubles.
  */
 const blocksMax = 4 * 1024 * 1024;
 const pageBlocks = 256;
@@ -19,7 +19,10 @@ const pageBlocks = 256;
 export interface SentBlocks {
   readonly blockBytes: number;
   size: number;
-  /** Block hashes, paged so that holes take no memory. A zero or missing hash means a hole. */
+  /**
+   * Block hashes, in pages of `pageBlocks` by page number, so that the holes of a sparse file take no memory.
+   * A zero or missing hash means a hole.
+   */
   readonly pages: Map<number, number[]>;
 }
 
@@ -44,8 +47,9 @@ export class BlockSender {
   }
 
   /**
-   * Sends changes to the file that the receiver has open. Returns the updated record, or undefined for a file
-   * too small to track.
+   * Sends the changes of the file `fd`, which the receiver has already opened. `before` describes the
+   * receiver's copy. Returns its new description, or undefined for a file that is too small to track and is
+   * always sent whole.
    */
   send(fd: number, status: Status, before: SentBlocks | undefined): SentBlocks | undefined {
     const sent = before ?? this.ofNewFile(status);
@@ -82,7 +86,7 @@ export class BlockSender {
       filled += count;
     }
     this.readBytes += filled;
-    // Pad with zeros if the file has shrunk. The next pass corrects that.
+    // Pad with zeros if the file has shrunk during the read. The next copy pass corrects the content.
     piece.fill(0, filled);
     if (sent.size <= blockBytesMin) return this.#out.put({ op: "write", at }, piece);
     let from = 0;

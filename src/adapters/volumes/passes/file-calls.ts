@@ -4,7 +4,7 @@ import { constants } from "node:os";
 import { openLibc, SystemCallError } from "../../../linux/libc.ts";
 import { openFlags } from "../../../linux/file-syscalls.ts";
 
-/** From the kernel's headers. */
+/** Constants from the kernel's headers. */
 const statxNumber = process.arch === "arm64" ? 291 : 332;
 const basicStats = 0x7ff;
 const atSymlinkNoFollow = 0x100;
@@ -15,10 +15,13 @@ const punchHoleKeepSize = 0x03;
 const waitBeforeAndWrite = 0x03;
 const attributeBytesMax = 65_536;
 const tmpfs = 0x01021994;
-/** ext4, XFS and Btrfs, whose files own their page cache, so that sync_file_range(2) works on them. */
+/**
+ * The statfs(2) types of ext4, XFS and Btrfs. sync_file_range(2) works on these, unlike on stacked
+ * filesystems such as overlayfs, whose page cache belongs to an underlying file.
+ */
 const plainSystems = new Set([0xef53, 0x58465342, 0x9123683e]);
 
-/** Not copied, because the target labels files by its own SELinux policy. */
+/** This attribute is not copied, because the receiving node labels files by its own SELinux policy. */
 const ownAttribute = "security.selinux";
 
 export interface Status {
@@ -124,8 +127,9 @@ export class FileCalls {
   }
 
   /**
-   * Flushes a file's dirty pages, because a write through mmap(2) updates the timestamps only if the page was
-   * clean. Returns false if that is not possible.
+   * Flushes a file's dirty pages, so that any later write changes its timestamps. A write through mmap(2) to
+   * a page that is already dirty would not change them. Returns false on tmpfs, where pages cannot be
+   * flushed.
    */
   flushDirtyPages(fd: number): boolean {
     if (this.#system === tmpfs) return false;

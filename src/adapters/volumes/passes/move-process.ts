@@ -1,6 +1,7 @@
 /**
- * The agents' side of the sending and receiving child processes. The agents forward records without parsing
- * them, and the receiving agent acknowledges each pass with a line of JSON.
+ * The agents' side of the child processes that send and receive a volume (move-child.ts). A volume is copied
+ * in passes, each of which sends the changes since the previous one. The agents forward the children's data
+ * without parsing it, and the receiving agent acknowledges each pass with a line of JSON.
  */
 import * as v from "valibot";
 import { TransportError, type Duplex } from "../../../ports/transport.ts";
@@ -73,8 +74,9 @@ export class SendingProcess implements VolumeSender {
 }
 
 /**
- * Receives passes until the child has synced and verified the last one, which the caller must acknowledge.
- * The child has always exited when this settles.
+ * Feeds the stream to a receiving child, and acknowledges every pass except the last. Resolves once the child
+ * has synced and verified the last pass, which the caller must acknowledge. The child has always exited when
+ * the promise settles.
  */
 export async function receivePasses(args: readonly string[], stream: Duplex): Promise<void> {
   const child = Bun.spawn([...args], { stdio: ["pipe", "ignore", "pipe"], env: {} });

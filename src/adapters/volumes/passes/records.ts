@@ -1,7 +1,8 @@
 /**
- * The wire format of a copy pass. Each record has two 4-byte lengths, then JSON of the first length and data
- * of the second. Names are byte strings (one character per byte), relative to the directory entered last.
- * Records contain no paths, so a tree may be deeper than PATH_MAX allows.
+ * The wire format of a volume copy: a sequence of records, each of which is one operation on the receiver's
+ * tree. A record has two 4-byte lengths, then JSON of the first length and file data of the second. Names are
+ * byte strings (one character per byte), relative to the directory entered last. Records contain no paths, so
+ * a tree may be deeper than PATH_MAX allows.
  */
 import { readSync, writeSync } from "node:fs";
 import * as v from "valibot";

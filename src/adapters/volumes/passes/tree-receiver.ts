@@ -1,6 +1,6 @@
 /**
- * Applies the records of copy passes to a tree that no other process touches. Never follows a symlink or
- * reads a file.
+ * The receiving end of a volume copy: applies the sender's records (records.ts) to a directory tree that no
+ * other process touches. Never follows a symlink or reads a file.
  */
 import { ftruncateSync, writeSync } from "node:fs";
 import { removeTree } from "../../../linux/remove-tree.ts";
@@ -9,9 +9,15 @@ import { failureAt } from "./failure-at.ts";
 import type { FileCalls } from "./file-calls.ts";
 import { depthMax, treeName, type PassRecord, type Traits } from "./records.ts";
 
-/** A directory next to the tree, with an extra hard link to each numbered file. */
+/**
+ * A directory next to the tree. It holds an extra link to each file with several hard links, named by the
+ * number that the sender gave the file, so that `link` records can find it.
+ */
 const numberedName = "numbered";
-/** Limit on dirty data, because the agent's own syncs wait behind all dirty data on the disk. */
+/**
+ * Writeback is started after this many bytes. The agent's own fsyncs can wait behind all dirty data on the
+ * disk, so the copy must not accumulate much.
+ */
 const unwrittenBytesMax = 8 * 1024 * 1024;
 
 export class TreeReceiver {
@@ -115,7 +121,8 @@ export class TreeReceiver {
   }
 
   /**
-   * The order matters: chown clears file capabilities and set-ID bits, and setting an ACL changes the mode.
+   * Sets an entry's owner, extended attributes, mode and times, in that order: chown clears file capabilities
+   * and set-ID bits, and setting an ACL changes the mode.
    */
   #setTraits(name: string, traits: Traits): void {
     const [tree, directory] = [this.#tree, this.#directory];
@@ -142,7 +149,10 @@ export class TreeReceiver {
     this.#directory = above.directory;
   }
 
-  /** Syncs after every pass, so that the last pass waits only for its own changes. */
+  /**
+   * Ends a copy pass. After the last pass, verifies the file and byte counts. Syncs after every pass, so that
+   * the last pass, during which the replica is stopped, waits only for its own changes.
+   */
   #end(end: Extract<PassRecord, { op: "end" }>): void {
     if (this.#above.length > 0 || this.#file !== undefined)
       throw new Error("the pass ended with a file or directory still open");

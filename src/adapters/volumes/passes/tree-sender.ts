@@ -1,7 +1,7 @@
 /**
- * Walks a tree that may be changing, and sends the differences from its model of the receiver's tree. The
- * model records what was sent, not what was observed, so a pass over a quiesced tree makes both trees equal
- * regardless of earlier passes.
+ * The sending end of a volume copy. Each pass walks the volume, which may be changing, and sends the
+ * differences from a model of the receiver's tree. The model records what was actually sent. So once nothing
+ * writes to the volume, one more pass makes both trees equal, even if files changed during earlier passes.
  */
 import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
@@ -13,7 +13,10 @@ import type { FileCalls, Status } from "./file-calls.ts";
 import { failureAt } from "./failure-at.ts";
 import { depthMax, type PassRecord, type RecordWriter } from "./records.ts";
 
-/** Timestamps are coarse, so a file changed this recently could change again without a new timestamp. */
+/**
+ * Timestamps are coarse, so a file that changed less than this long ago could change again without getting a
+ * new timestamp. The next pass reads such a file again.
+ */
 const settledNs = 1_000_000_000n;
 
 /** The model of one entry at the receiver. Hard links to one inode share it. */
@@ -25,7 +28,7 @@ interface Sent {
   blocks?: SentBlocks | undefined;
   /** Set for a directory. */
   names?: Map<string, Sent>;
-  /** Set for a file that has had several hard links. */
+  /** The number by which the receiver knows this file. Set if the file has had several hard links. */
   number?: number;
   /** The last pass that visited this entry. */
   pass: number;
@@ -172,7 +175,8 @@ export class TreeSender {
       try {
         if (sent.stamp !== undefined && !this.#isLast && !calls.flushDirtyPages(fd)) sent.stamp = undefined;
         this.#put({ op: "open", name });
-        // Do not truncate a new file, or ext4 would flush it to disk when it is closed.
+        // A file that was never sent is new and empty at the receiver. Say so, to avoid a truncation, after
+        // which ext4 would flush the file to disk when it is closed.
         const before = sent.pass === 0 ? this.#blocks.ofNewFile(status) : sent.blocks;
         sent.blocks = this.#blocks.send(fd, status, before);
         this.#put({ op: "close" });

@@ -34,8 +34,8 @@ interface Fillable {
   readonly source: string;
   readonly target: string;
   /**
-   * Path of the completed copy, next to the volume. If it exists after a crash, the next container finishes
-   * moving it in.
+   * Path next to the volume at which the complete copy of the image's files waits to be moved into the
+   * volume. If it still exists after a crash, the next container finishes the move.
    */
   readonly completedCopy: string;
 }
@@ -102,9 +102,9 @@ async function fillEmpty(
 }
 
 /**
- * Copies the image's directory aside, then moves its entries into the volume. The volume's directory is kept,
- * because other containers may have it open. Copying directly into it is unsafe: a running replica could
- * plant a symlink to host files.
+ * Copies the image's directory `from` to the temporary path `copy`, then moves its entries into the volume.
+ * The volume's directory itself is not replaced, because other containers may have it open. Copying directly
+ * into the volume is unsafe: a running replica could plant a symlink to host files there.
  */
 async function fill(
   id: string,
@@ -114,7 +114,8 @@ async function fill(
 ): Promise<void> {
   await copyTree(id, from, copy);
   if (tryRename(copy, completedCopy)) return moveIn(completedCopy, volume);
-  // The volumes are on another filesystem. With this prefix, the next volume removal cleans up after a crash.
+  // The rename failed because the volume is on another filesystem, so copy again, next to the volume. If the
+  // agent crashes here, the next volume removal deletes any directory with the prefix `.removed-`.
   const beside = join(dirname(completedCopy), `.removed-${Bun.randomUUIDv7()}`);
   try {
     await copyTree(id, from, beside);
@@ -132,8 +133,8 @@ function completedCopyOf({ source, subpath }: Volume): string {
 async function moveIn(completedCopy: string, volume: string): Promise<void> {
   for (const name of readdirSync(completedCopy)) {
     const place = join(volume, name);
-    // Skip entries that another container has created meanwhile. A volume that is itself a mount point stays
-    // empty.
+    // Skip entries that another container has created meanwhile. If the volume is itself a mount point, the
+    // rename crosses filesystems and fails, so the volume stays empty.
     if (lstatSync(place, { throwIfNoEntry: false }) === undefined)
       tryRename(join(completedCopy, name), place);
   }
