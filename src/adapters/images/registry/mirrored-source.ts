@@ -58,12 +58,14 @@ export class MirroredSource implements ImageSource {
     signal: AbortSignal,
     request: (from: ImageReference) => Promise<T>,
   ): Promise<T> {
+    const failures: string[] = [];
     for (const mirror of this.#mirrors.get(reference.registry) ?? []) {
       try {
         return await request({ ...reference, registry: mirror });
       } catch (error) {
         signal.throwIfAborted();
         if (!(error instanceof ImageError)) throw error;
+        failures.push(formatMirrorFailure(mirror, reference, error));
         this.#log.info("a mirror failed; trying the next source", {
           mirror,
           image: reference.written,
@@ -71,6 +73,19 @@ export class MirroredSource implements ImageSource {
         });
       }
     }
-    return request(reference);
+    try {
+      return await request(reference);
+    } catch (error) {
+      // A node with mirrors often has no route to the registry, so the mirrors' failures are the real cause.
+      const isUnreachable = error instanceof ImageError && error.info.code === "registry-unreachable";
+      if (!isUnreachable || failures.length === 0) throw error;
+      throw new ImageError(`${failures.join(", ")}, and ${error.message}`, error.info, { cause: error });
+    }
   }
+}
+
+function formatMirrorFailure(mirror: string, { written }: ImageReference, error: ImageError): string {
+  return error.info.code === "not-found"
+    ? `the mirror ${mirror} has no ${written}`
+    : `the mirror ${mirror} failed (${error.message})`;
 }

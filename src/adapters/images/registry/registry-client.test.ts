@@ -10,6 +10,7 @@ import {
 import { ImageError } from "../../../ports/image-store.ts";
 import { sha256 } from "../oci/digest.ts";
 import { parseReference } from "../oci/reference.ts";
+import { MirroredSource } from "./mirrored-source.ts";
 import { isLoopback, type RegistryHttp } from "./registry-http.ts";
 
 const manifest = JSON.stringify({ schemaVersion: 2, layers: [] });
@@ -68,9 +69,9 @@ test("the registry's error message reaches the user, also after all retries", as
   expect(error.message).toContain(words);
   const response = (type: string) => () =>
     new Response("<b>no</b>\n", { status: 400, headers: { "content-type": type } });
-  expect((await refusal(askFor(serve(response("text/html"))))).message).toEndWith("answered 400");
+  expect((await refusal(askFor(serve(response("text/html"))))).message).toEndWith("returned HTTP 400");
   expect((await refusal(askFor(serve(response("text/plain"))))).message).toEndWith(
-    'answered 400: "<b>no</b>"',
+    'returned HTTP 400: "<b>no</b>"',
   );
 });
 
@@ -190,4 +191,20 @@ test.each([
   expect(http("reg.test:5000", "auth.test").mayLogIn(new URL(tokenServer), new URL(registry))).toBe(
     isAllowed,
   );
+});
+
+test("the error for an unreachable registry also says why each mirror failed", async () => {
+  const withStatus = (status: number): string => serve(() => new Response(null, { status }));
+  const [lacking, broken, down, empty] = [withStatus(404), withStatus(400), withStatus(503), withStatus(404)];
+  const ports = { client: openRegistryClient().client, log: { info: () => {} } };
+  const source = new MirroredSource(ports, { [down]: [lacking, broken], [empty]: [lacking] });
+  const pullFrom = (host: string) => refusal(source.manifest(parseReference(`${host}/app:1`), "1", signal));
+
+  const unreachable = await pullFrom(down);
+  expect(unreachable.info).toMatchObject({ code: "registry-unreachable", registry: down });
+  expect(unreachable.message).toStartWith(
+    `the mirror ${lacking} has no ${down}/app:1, the mirror ${broken} failed (`,
+  );
+  expect(unreachable.message).toContain(`HTTP 400), and the registry ${down} cannot be reached`);
+  expect((await pullFrom(empty)).message).toBe(`there is no image ${empty}/app:1`);
 });

@@ -33,7 +33,7 @@ export async function requireSuccess(exchange: Exchange, reference: string): Pro
       reference,
     });
   throw new ImageError(
-    `the request for ${reference} failed: the registry answered ${status}${quotedSuffix(errorText)}`,
+    `the request for ${reference} failed: the registry returned HTTP ${status}${quotedSuffix(errorText)}`,
     {
       code: "failed",
       detail: `unexpected status ${status}`,
@@ -45,7 +45,7 @@ export async function requireSuccess(exchange: Exchange, reference: string): Pro
 export async function throwIfTransient(exchange: Exchange): Promise<void> {
   const { status, headers } = exchange.response;
   if (status !== 429 && status !== 408 && status < 500) return;
-  const what = status === 429 ? "too many requests (429)" : `it answered ${status}`;
+  const what = status === 429 ? "too many requests (429)" : `it returned HTTP ${status}`;
   const waitMs = retryAfterMs(headers);
   const when = waitMs === 0 ? "" : `, retry after ${Math.ceil(waitMs / 1000)} s`;
   throw new TransientFailure(`${what}${when}${quotedSuffix(await errorTextOf(exchange))}`, {

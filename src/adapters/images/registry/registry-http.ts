@@ -354,6 +354,7 @@ function asTransient(error: unknown, url: string): unknown {
 
 function describeFetchCode(code: string): string {
   const known: Readonly<Record<string, string>> = {
+    EAI_AGAIN: "DNS lookup failed (EAI_AGAIN)",
     ECONNREFUSED: "connection refused",
     ECONNRESET: "connection reset",
     ENOTFOUND: "no such host",
@@ -364,7 +365,7 @@ function describeFetchCode(code: string): string {
 
 function plainHttpError(registry: string): ImageError {
   return new ImageError(
-    `the registry ${registry} does not speak TLS; to allow plain HTTP, add it to plainHttpRegistries`,
+    `the registry ${registry} does not support TLS; to allow plain HTTP, add it to the setting plainHttpRegistries`,
     { code: "plain-http", registry },
   );
 }
