@@ -377,7 +377,7 @@ test("a member whose clock is years behind logs an error at startup", async () =
   }
   expect(logged).toEqual([
     [
-      "no node of the fleet will talk to this one: set this machine's clock",
+      "this node's certificate is not valid, so other nodes will reject it; check this machine's clock",
       { cause: expect.stringContaining("the clock here says") },
     ],
   ]);

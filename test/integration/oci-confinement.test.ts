@@ -303,7 +303,7 @@ for (const program of ociPrograms()) {
             "1000 1001\n1000 1234\nsecret\nrefused\n",
           );
         const wrong = await createError({ files: [{ ...file, owner: "no-one" }] });
-        expect(wrong.message).toContain('the owner of /mine: no user "no-one"');
+        expect(wrong.message).toContain('invalid owner of the file /mine: no user "no-one"');
       });
 
       describe("volumes that the image declares", () => {

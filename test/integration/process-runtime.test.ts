@@ -153,7 +153,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
     test("settings that need a root filesystem are rejected by name", async () => {
       const spec = rig.spec("x", ["sleep", "1"]);
       const files = [{ path: "/etc/x", content: "", mode: 0o644 }];
-      expect((await refusal(runtime.create({ ...spec, files }))).message).toContain("files cannot be given");
+      expect((await refusal(runtime.create({ ...spec, files }))).message).toContain("does not support files");
       const missing = await refusal(runtime.create({ ...spec, workingDirectory: "/no/such" }));
       expect(missing.message).toContain("/no/such");
       const nobody = await refusal(runtime.create({ ...spec, user: "no-such-user" }));

@@ -123,9 +123,12 @@ export class HostNameServer implements NameServer {
     try {
       for (const held of this.#holder.take(within)) sockets.respond(held);
     } catch (error) {
-      this.#ports.log.warn("DNS queries will not be answered while the agent restarts", {
-        error: String(error),
-      });
+      this.#ports.log.warn(
+        "cannot set up the buffer for DNS queries; replicas' DNS lookups will fail while the agent restarts",
+        {
+          error: String(error),
+        },
+      );
     }
   }
 

@@ -103,7 +103,12 @@ export class MemoryRuntime implements ContainerRuntime {
     const archive = this.#get(id).archives.get(path);
     if (archive !== undefined) return once(archive);
     const detail = `there is no ${path}`;
-    throw new RuntimeError(`copy ${path} of ${id}: ${detail}`, { code: "bad-path", id, path, detail });
+    throw new RuntimeError(`cannot copy ${path} in container ${id}: ${detail}`, {
+      code: "bad-path",
+      id,
+      path,
+      detail,
+    });
   }
 
   async copyIn(id: string, path: string, archive: AsyncIterable<Uint8Array>): Promise<void> {

@@ -136,7 +136,7 @@ export class MemoryStore implements Store {
 }
 
 function closedError(): StoreError {
-  return new StoreError("the store is closed", { code: "closed" });
+  return new StoreError("the local database is closed", { code: "closed" });
 }
 
 function apply(disk: MemoryDisk, write: StoreWrite): void {

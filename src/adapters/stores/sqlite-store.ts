@@ -80,7 +80,7 @@ export class SqliteStore implements Store {
       database?.close();
       if (error instanceof SQLiteError && error.code?.startsWith("SQLITE_BUSY"))
         throw lockedError(directory, path, error);
-      throw storeErrorOf(error, path, "open the store");
+      throw storeErrorOf(error, path, "open the node's database");
     }
   }
 
@@ -107,7 +107,7 @@ export class SqliteStore implements Store {
       keepFreePages(this.#database);
       this.#wipe();
     } catch (error) {
-      throw storeErrorOf(error, this.#path, "reserve disk space for the store");
+      throw storeErrorOf(error, this.#path, "reserve disk space for the node's database");
     }
   }
 
@@ -162,7 +162,7 @@ export class SqliteStore implements Store {
     try {
       return query();
     } catch (error) {
-      throw storeErrorOf(error, this.#path, "read the store");
+      throw storeErrorOf(error, this.#path, "read the node's database");
     }
   }
 
@@ -181,7 +181,7 @@ export class SqliteStore implements Store {
     } catch (error) {
       // After some errors, SQLite has already rolled back.
       if (this.#database.inTransaction) this.#tables.rollback();
-      const reason = storeErrorOf(error, this.#path, "write to the store");
+      const reason = storeErrorOf(error, this.#path, "write to the node's database");
       for (const { done } of pending) done.reject(reason);
       return;
     }
@@ -231,7 +231,7 @@ function sinceOf(pidPath: string): string {
 }
 
 function closedError(): StoreError {
-  return new StoreError("the store is closed", { code: "closed" });
+  return new StoreError("the local database is closed", { code: "closed" });
 }
 
 function storeErrorOf(error: unknown, path: string, attempt: string): unknown {

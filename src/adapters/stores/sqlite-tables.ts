@@ -134,10 +134,13 @@ function migrate(database: Database): void {
   const found = database.query<{ user_version: number }, []>("PRAGMA user_version").get()?.user_version ?? 0;
   if (found === schemaVersion) return;
   if (found !== 0)
-    throw new StoreError(`the store has format ${found}, and this program reads ${schemaVersion}`, {
-      code: "failed",
-      detail: `format ${found}`,
-    });
+    throw new StoreError(
+      `the node's database has schema version ${found}, but this version of Muster supports only ${schemaVersion}`,
+      {
+        code: "failed",
+        detail: `format ${found}`,
+      },
+    );
   database.run(
     "CREATE TABLE records (kind TEXT NOT NULL, key TEXT NOT NULL, value BLOB NOT NULL, PRIMARY KEY (kind, key)) WITHOUT ROWID",
   );

@@ -27,7 +27,9 @@ function connected(host: string, port: number): Promise<Socket> {
       socket.destroy();
       reject(error);
     };
-    socket.setTimeout(connectTimeoutMs, () => refuse(new Error(`${host} does not answer at port ${port}`)));
+    socket.setTimeout(connectTimeoutMs, () =>
+      refuse(new Error(`the connection to ${host}, port ${port}, timed out`)),
+    );
     socket.once("error", refuse);
     socket.once("connect", () => {
       socket.setTimeout(0);

@@ -146,7 +146,7 @@ class LocalCopier implements VolumeCopier {
       if (part !== undefined)
         throw volumeFailure(`volume ${part} cannot be used`, part, "its copy is incomplete");
       for (const { path, copy } of copies)
-        await wrapErrors(`volume ${copy.volume} cannot be used`, copy.volume, async () => {
+        await wrapErrors(`the received copy cannot replace volume ${copy.volume}`, copy.volume, async () => {
           const place = this.#volumePathOf(copy);
           const tree = join(path, treeName);
           // The data has already been renamed into place, and power failed before this empty directory was
@@ -171,7 +171,7 @@ class LocalCopier implements VolumeCopier {
       }
       for (const { path, copy } of await this.#found("incoming", "whole"))
         if (copy.move === move)
-          await wrapErrors(`the copy of volume ${copy.volume} cannot be dropped`, copy.volume, () =>
+          await wrapErrors(`the copy of volume ${copy.volume} cannot be deleted`, copy.volume, () =>
             discard(path),
           );
     });
@@ -180,7 +180,7 @@ class LocalCopier implements VolumeCopier {
 
   setAside(old: OldCopy): Promise<void> {
     return this.#steps.run(old.move, () =>
-      wrapErrors(`volume ${old.volume} cannot be set aside`, old.volume, async () => {
+      wrapErrors(`volume ${old.volume} cannot be renamed to keep it as an old copy`, old.volume, async () => {
         const place = this.#volumePathOf(old);
         const [done] = await this.#oldOf(old.owner.deployment, old.volume, old.move);
         if (done !== undefined) await syncDirectory(dirname(place));

@@ -305,7 +305,7 @@ async function isLink(path: string): Promise<boolean> {
 async function sharedPath(path: string): Promise<string | undefined> {
   if (!(await isLink(path))) return undefined;
   const to = await readlink(path);
-  if (!/^\.\.\/[0-9a-f]{32}\/[^/]+$/.test(to)) throw new Error("it is a link to something else");
+  if (!/^\.\.\/[0-9a-f]{32}\/[^/]+$/.test(to)) throw new Error("it is a symlink that Muster did not create");
   const place = join(dirname(path), to);
   if ((await ifExists(lstat(place)))?.isDirectory() === true) return place;
   await rm(path);

@@ -12,7 +12,7 @@ export function isVolumeName(text: string): boolean {
 /** Throws VolumeError unless the deployment ID and volume name are safe path components. */
 export function checkVolumePath(deployment: DeploymentId, volume: string): void {
   if (idPattern.test(deployment) && isVolumeName(volume)) return;
-  throw new VolumeError(`${JSON.stringify(volume)} cannot be the name of a volume`, {
+  throw new VolumeError(`${JSON.stringify(volume)} is not a valid volume name`, {
     code: "bad-volume",
     volume,
   });

@@ -50,7 +50,7 @@ export class DiskSpace {
     const used = Math.round((await this.#after(0)).percent);
     const wanted = Math.ceil(bytes / 1e6);
     return new ImageError(
-      `the disk of ${this.#path} is ${used} % full and at least ${wanted} MB more are needed; images may fill it to ${diskHighPercent} %`,
+      `not enough disk space for the image: the filesystem of ${this.#path} is ${used} % full and at least ${wanted} MB more are needed; images may fill it to ${diskHighPercent} %`,
       { code: "disk-full", path: this.#path },
     );
   }

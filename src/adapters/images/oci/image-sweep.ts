@@ -71,7 +71,9 @@ export class ImageSweep {
       );
       if (images.length === 0) break;
     }
-    log.warn("the disk was full; unused images were removed", { bytes: (await disk.free()) - before });
+    log.warn("the disk was too full to pull an image; unused images were removed", {
+      bytes: (await disk.free()) - before,
+    });
   }
 
   async #discardUnused(records: readonly ImageRecord[]): Promise<void> {
@@ -94,7 +96,10 @@ export class ImageSweep {
       const { config, layers } = parsed.manifest;
       return [record.digest, config.digest, ...layers.map(({ digest }) => digest)];
     } catch (error) {
-      log.warn("the manifest of an image cannot be read", { image: record.written, error: String(error) });
+      log.warn("cannot read the manifest of an image; its blobs may be garbage-collected", {
+        image: record.written,
+        error: String(error),
+      });
       return [record.digest];
     }
   }

@@ -148,7 +148,7 @@ export function parseConfig(bytes: Uint8Array, manifest: Manifest, reference: st
   if (diffIds.length !== manifest.layers.length)
     throw badManifest(
       reference,
-      `its manifest has ${manifest.layers.length} layers and its configuration ${diffIds.length}`,
+      `its manifest has ${manifest.layers.length} layers, but its configuration has ${diffIds.length}`,
     );
   const run = parsed.config;
   const stopSignal = run?.StopSignal ?? "";

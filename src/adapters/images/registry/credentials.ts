@@ -62,7 +62,7 @@ export class DockerCredentials {
       const isAbsent = isErrno(error, "ENOENT");
       // Do not log the error: it may quote the file, which contains passwords.
       if (!isAbsent)
-        this.#log.warn("the registry credentials file cannot be used", {
+        this.#log.warn("cannot read or parse the registry credentials file; continuing without credentials", {
           path: this.#path,
         });
       return emptyConfig;

@@ -115,7 +115,7 @@ export class RegistrySession {
     const url = new URL(path, base);
     if (this.#http.isAllowed(url)) return url.href;
     throw new ImageError(
-      `${registry} wants an upload to ${url.protocol}//${url.host}, which is not encrypted`,
+      `the registry ${registry} asked for an upload to ${url.protocol}//${url.host}, which is not encrypted`,
       {
         code: "plain-http",
         registry: url.host,
@@ -139,7 +139,7 @@ export class RegistrySession {
     const url = new URL(realm);
     const registryUrl = new URL(this.#originOf(reference));
     if (!this.#http.mayLogIn(url, registryUrl)) {
-      const message = `${reference.registry} wants a login at ${url.origin}, which is not encrypted`;
+      const message = `the registry ${reference.registry} asked for a login at ${url.origin}, which is not encrypted`;
       throw registryUrl.protocol === "https:"
         ? new ImageError(`${message}, although the registry uses TLS`, { code: "failed", detail: message })
         : new ImageError(message, { code: "plain-http", registry: url.host });

@@ -84,7 +84,10 @@ function changeRoot(root: string, owner: number): (path: Buffer) => void {
   check(symbols.chroot(Buffer.from(`${root}\0`)), "cannot chroot into the container's filesystem");
   process.chdir("/");
   if (owner !== 0) {
-    check(symbols.prctl(setSecureBits, keepPrivileges), "privileges cannot be kept");
+    check(
+      symbols.prctl(setSecureBits, keepPrivileges),
+      "cannot keep capabilities while switching to the container's user",
+    );
     symbols.setfsgid(owner);
     symbols.setfsuid(owner);
   }

@@ -83,7 +83,7 @@ function failureOf({ id, path }: CopyTarget, stderr: string): RuntimeError {
     isBadPath: false,
     detail: stderr.trim() || "the copy process exited without an error message",
   };
-  const message = `copy ${path} of ${id}: ${detail}`;
+  const message = `cannot copy ${path} in container ${id}: ${detail}`;
   return isBadPath
     ? new RuntimeError(message, { code: "bad-path", id, path, detail })
     : new RuntimeError(message, { code: "failed", id, detail });

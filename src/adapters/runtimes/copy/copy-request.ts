@@ -26,5 +26,5 @@ export type CopyFailure = v.InferOutput<typeof copyFailureSchema>;
 
 /** Thrown in the child when the caller gave an invalid path. */
 export class BadPathError extends Error {
-  override readonly name = "PathRefusal";
+  override readonly name = "BadPathError";
 }

@@ -102,7 +102,10 @@ export class TreeWriter implements TarSink {
         return chmodSync(path, entry.mode);
       case "character-device":
       case "block-device":
-        throw new ArchiveError(entry.path, `${displayName(entry.path)} is a device: not copied`);
+        throw new ArchiveError(
+          entry.path,
+          `${displayName(entry.path)} is a device node, which cannot be copied into a container`,
+        );
     }
   }
 
@@ -199,7 +202,10 @@ export class TreeWriter implements TarSink {
     if (first === undefined) return Buffer.from(this.#directory, "latin1");
     this.#firstName ??= first;
     if (this.#renamed !== undefined && first !== this.#firstName)
-      throw new ArchiveError(name, "cannot copy several entries to one name: give a directory that exists");
+      throw new ArchiveError(
+        name,
+        "cannot copy several entries to one name: the destination must be an existing directory",
+      );
     return Buffer.from([this.#directory, this.#renamed?.name ?? first, ...rest].join("/"), "latin1");
   }
 }

@@ -83,7 +83,10 @@ export class ProcessGuard implements Guard {
     const reader = child.stdout.getReader();
     const { done } = await reader.read();
     await reader.cancel();
-    if (done) throw new Error("the lease guard failed to start");
+    if (done)
+      throw new Error(
+        "the guard process, which kills exclusive replicas when their lease expires, failed to start",
+      );
     void child.exited.then(() => {
       this.#guard = undefined;
       if (this.#isNeeded) this.#restart(child.signalCode ?? child.exitCode);
@@ -97,9 +100,12 @@ export class ProcessGuard implements Guard {
   #restart(how: unknown): void {
     this.#log.warn("the lease guard exited; restarting it", { how: String(how) });
     this.#ensure().catch((error: unknown) => {
-      this.#log.error("cannot restart the lease guard; instances that need it will stop on this node", {
-        error: String(error),
-      });
+      this.#log.error(
+        "cannot restart the lease guard; replicas of exclusive deployments will stop on this node",
+        {
+          error: String(error),
+        },
+      );
       setTimeout(() => this.#isNeeded && this.#restart(error), retryMs).unref();
     });
   }

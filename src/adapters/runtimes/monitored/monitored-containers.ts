@@ -180,7 +180,8 @@ export class MonitoredContainers implements ContainerRuntime {
     if (existsSync(started)) return;
     const status = this.#status(id);
     if (status?.phase === "exited") return;
-    if (status?.phase !== "created") throw failed(id, "start", "it was not fully created; remove it");
+    if (status?.phase !== "created")
+      throw failed(id, "start", "the container was not fully created; remove it and create it again");
     try {
       await this.#open().kind.begin(container, status.pid);
     } catch (error) {
@@ -432,7 +433,7 @@ export class MonitoredContainers implements ContainerRuntime {
   }
 
   #container(id: string): MonitoredContainer {
-    if (!isContainerId(id)) throw failed(id, "find", "not a container id");
+    if (!isContainerId(id)) throw failed(id, "find", "invalid container ID");
     const paths = bundlePaths(this.#directories, id);
     return { id, paths, cgroup: this.#metas.read(paths)?.cgroup || this.#cgroupOf(id) };
   }
@@ -440,7 +441,7 @@ export class MonitoredContainers implements ContainerRuntime {
   #existing(id: string): MonitoredContainer {
     const container = this.#container(id);
     if (existsSync(container.paths.directory)) return container;
-    throw new RuntimeError(`no container ${id}`, { code: "no-such-container", id });
+    throw new RuntimeError(`there is no container ${id}`, { code: "no-such-container", id });
   }
 }
 

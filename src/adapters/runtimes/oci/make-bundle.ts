@@ -94,7 +94,7 @@ export function openBundle(
 function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeProgram): string | undefined {
   const requested = new Set(mounts.map((mount) => (mount.kind === "bind" ? mount.propagation : undefined)));
   if (requested.has("shared") && !program.canShareMounts)
-    return `${program.name} cannot share mounts with this node: use slave propagation, or the runtime runc`;
+    return `the runtime ${program.name} does not support shared mount propagation on this node: use slave propagation, or the runtime runc`;
   return requested.has("slave") && !program.sharesKernel
     ? `${program.name} has its own kernel, which does not support slave mount propagation`
     : undefined;
@@ -203,7 +203,8 @@ function rangeFor(spec: ContainerSpec, program: RuntimeProgram, metas: BundleMet
   const sibling = shifted.find(({ sandbox }) => sandbox !== undefined && sandbox === spec.sandbox);
   const used = new Set(shifted.flatMap(({ idBase }) => idBase ?? []));
   const range = sibling?.idBase === undefined ? freeIdRange(used) : idRange(sibling.idBase);
-  if (range === undefined) throw badSpec(spec.id, "all user ids for containers are in use on this node");
+  if (range === undefined)
+    throw badSpec(spec.id, "all user ID ranges for user namespaces are in use on this node");
   return range;
 }
 

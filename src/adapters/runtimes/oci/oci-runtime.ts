@@ -81,14 +81,17 @@ class OciContainers implements ContainerKind {
     const ports = { mounts: this.#machine.mounts, metas };
     this.#sandboxes = new Sandboxes(ports, { directory: directories.sandboxes });
     this.#sandboxes.sweep().catch((error: unknown) => {
-      log.warn("cannot remove leftover sandboxes", { error: String(error) });
+      log.warn("cannot remove the IPC namespaces and /dev/shm mounts of deleted containers", {
+        error: String(error),
+      });
     });
   }
 
   async make(container: NewContainer): Promise<ConmonResult> {
     const { id, spec } = container;
-    if (spec.layers.length === 0) throw failed(id, "create", "an image without layers has no root");
-    if (spec.args.length === 0) throw badCommand(id, "no command is given");
+    if (spec.layers.length === 0)
+      throw failed(id, "create", "the image has no layers, and so no root filesystem");
+    if (spec.args.length === 0) throw badCommand(id, "neither the spec nor the image specifies a command");
     if (spec.sandbox !== undefined && !isContainerId(spec.sandbox))
       throw badSpec(id, `${JSON.stringify(spec.sandbox)} is not a valid sandbox name`);
     const program = this.#commands.programFor(spec);
@@ -166,7 +169,7 @@ class OciContainers implements ContainerKind {
     const place = copyLocation({ merged: paths.merged, config, path, isWriting, isSandboxed });
     if (place.ok) return { ...target, root: place.root, path: place.path };
     const { detail, helps } = place;
-    throw new RuntimeError(`copy ${path} of ${id}: ${detail}`, {
+    throw new RuntimeError(`cannot copy ${path} in container ${id}: ${detail}`, {
       code: "bad-path",
       id,
       path,

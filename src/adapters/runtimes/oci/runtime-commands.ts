@@ -145,7 +145,10 @@ export class RuntimeCommands {
   }
 
   #warn(id: string, detail: string): void {
-    this.#ports.log.warn("runtime could not delete its state", { container: id, detail });
+    this.#ports.log.warn(
+      "the OCI runtime failed to delete its state for a container; removing the state files directly",
+      { container: id, detail },
+    );
   }
 }
 

@@ -24,7 +24,7 @@ export function refusedField(spec: ContainerSpec): string | undefined {
   const [need] = treeNeedsOf(spec);
   return need === undefined
     ? undefined
-    : `the process runtime runs programs in the machine's own file tree: ${need.text} cannot be given`;
+    : `the process runtime does not support ${need.text}, because it runs programs directly in the machine's file system`;
 }
 
 export function launchRequestOf(

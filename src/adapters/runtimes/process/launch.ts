@@ -54,7 +54,7 @@ function launch(request: LaunchRequest): never {
   if (request.hasOwnSession) libc.setsid();
   if (request.networkNamespace !== undefined) {
     const fd = openSync(request.networkNamespace, "r");
-    check(`join the network ${request.networkNamespace}`, libc.setns(fd, newNetwork));
+    check(`join the network namespace ${request.networkNamespace}`, libc.setns(fd, newNetwork));
     closeSync(fd);
   }
   process.chdir(request.workingDirectory);
@@ -68,11 +68,11 @@ function launch(request: LaunchRequest): never {
   const lines = request.env.map(cString);
   limitOpenFiles(libc);
   for (const [number, soft, hard] of request.rlimits)
-    check("set a limit", libc.setrlimit(number, ptr(BigUint64Array.of(BigInt(soft), BigInt(hard)))));
+    check("set a ulimit", libc.setrlimit(number, ptr(BigUint64Array.of(BigInt(soft), BigInt(hard)))));
   // Join the cgroups as the last privileged step, so that little of the launcher counts towards their limits.
   for (const file of request.groupFiles) writeFileSync(file, String(process.pid));
   const gids = Uint32Array.from(request.additionalGids);
-  check("set the groups", libc.setgroups(BigInt(gids.length), ptr(gids)));
+  check("set the supplementary groups", libc.setgroups(BigInt(gids.length), ptr(gids)));
   check("set the group", libc.setgid(request.gid));
   check("set the user", libc.setuid(request.uid));
   if (request.noNewPrivileges) check("set no_new_privs", libc.prctl(setNoNewPrivileges, 1, 0, 0, 0));

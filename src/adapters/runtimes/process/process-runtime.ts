@@ -96,7 +96,7 @@ class ProcessContainers implements ContainerKind {
       !hasThreads(pid) ||
       (livesInCgroup(pid, cgroup) && !livesWithArgument(pid, paths.config));
     if (!(await openGate(gatePath(paths), hasLeft, this.#clock)))
-      throw failed(id, "start", "its launcher did not respond");
+      throw failed(id, "start", "the launcher process did not start the program in time");
   }
 
   async signal(_container: MonitoredContainer, pid: number, signal: number): Promise<void> {
@@ -113,7 +113,12 @@ class ProcessContainers implements ContainerKind {
 
   copyTarget({ id }: MonitoredContainer, path: string): never {
     const detail = "a program in the process runtime has no file system of its own";
-    throw new RuntimeError(`copy ${path} of ${id}: ${detail}`, { code: "bad-path", id, path, detail });
+    throw new RuntimeError(`cannot copy ${path} in container ${id}: ${detail}`, {
+      code: "bad-path",
+      id,
+      path,
+      detail,
+    });
   }
 
   async release(): Promise<void> {}

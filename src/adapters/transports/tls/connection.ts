@@ -127,7 +127,7 @@ export class Connection {
       }
     } catch (error) {
       if (!(error instanceof FrameError)) throw error;
-      this.abort(`malformed: ${error.message}`);
+      this.abort(`malformed data from the peer: ${error.message}`);
     }
   }
 

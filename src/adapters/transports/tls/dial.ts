@@ -72,7 +72,7 @@ export function dial(options: DialOptions, events: DialEvents): () => void {
   };
   const target = parseAddress(options.address);
   if (target === undefined) {
-    queueMicrotask(() => fail("unreachable", `${options.address} is not an address`));
+    queueMicrotask(() => fail("unreachable", `${options.address} is not a valid host:port address`));
     return end;
   }
   const greeting: ConnectionEvents = {

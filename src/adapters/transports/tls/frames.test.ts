@@ -125,9 +125,9 @@ test("the decoder rejects oversized frames and messages, too many partial messag
   expect(push(new Uint8Array([0, 0, 0, 4, 10, 0, 0, 0, 1]))).toThrow(FrameError);
   const more = (id: number, size: number): Uint8Array =>
     encodeFrame(frameTypes.more, id, new Uint8Array(size));
-  expect(push(more(1, 600), more(1, 600))).toThrow(/beyond/);
-  expect(push(more(1, 600), encodeFrame(frameTypes.call, 1, new Uint8Array(600)))).toThrow(/beyond/);
-  expect(push(more(1, 1), more(2, 1), more(3, 1), more(4, 1), more(5, 1))).toThrow(/at once/);
+  expect(push(more(1, 600), more(1, 600))).toThrow(/exceeds/);
+  expect(push(more(1, 600), encodeFrame(frameTypes.call, 1, new Uint8Array(600)))).toThrow(/exceeds/);
+  expect(push(more(1, 1), more(2, 1), more(3, 1), more(4, 1), more(5, 1))).toThrow(/too many/);
   expect(push(more(1, 0))).toThrow(FrameError);
   expect(push(encodeFrame(frameTypes.post, 1, new Uint8Array(900)))()).toHaveLength(1);
   expect(() => decodeNamed(new Uint8Array())).toThrow(FrameError);

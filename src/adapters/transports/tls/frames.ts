@@ -117,7 +117,7 @@ export class FrameDecoder {
       if (left < frameHeaderBytes) break;
       const size = 4 + view.getUint32(at);
       if (size < frameHeaderBytes || size > frameHeaderBytes + Math.min(fragmentBytes, this.#bodyMax))
-        throw new FrameError(`a frame of ${size} bytes`);
+        throw new FrameError(`invalid frame size of ${size} bytes`);
       this.#wanted = size;
       if (left < size) break;
       const message = this.#frame(
@@ -133,14 +133,15 @@ export class FrameDecoder {
   }
 
   #frame(type: number, id: number, body: Uint8Array): Message | undefined {
-    if (!isFrameType(type)) throw new FrameError(`a frame of unknown type ${type}`);
+    if (!isFrameType(type)) throw new FrameError(`unknown frame type ${type}`);
     const assembly = this.#assemblies.get(id);
     if (type === frameTypes.more) {
       const bytes = (assembly?.bytes ?? 0) + body.byteLength;
       if (bytes > this.#bodyMax || body.byteLength === 0)
-        throw new FrameError(`a message beyond ${this.#bodyMax} bytes`);
+        throw new FrameError(`a message has an empty fragment or exceeds ${this.#bodyMax} bytes`);
       if (assembly === undefined) {
-        if (this.#assemblies.size === assembliesMax) throw new FrameError("too many messages at once");
+        if (this.#assemblies.size === assembliesMax)
+          throw new FrameError("too many fragmented messages in progress");
         this.#assemblies.set(id, { parts: [copyOf(body)], bytes });
       } else {
         assembly.parts.push(copyOf(body));
@@ -151,7 +152,7 @@ export class FrameDecoder {
     if (assembly === undefined || !isFragmented(type)) return { type, id, body: copyOf(body) };
     this.#assemblies.delete(id);
     const bytes = assembly.bytes + body.byteLength;
-    if (bytes > this.#bodyMax) throw new FrameError(`a message beyond ${this.#bodyMax} bytes`);
+    if (bytes > this.#bodyMax) throw new FrameError(`a message exceeds ${this.#bodyMax} bytes`);
     return { type, id, body: concat([...assembly.parts, body], bytes) };
   }
 
@@ -202,7 +203,8 @@ export function encodeNamed(name: string): Uint8Array {
  */
 export function decodeNamed(body: Uint8Array): { readonly name: string; readonly payload: Uint8Array } {
   const length = body[0];
-  if (length === undefined || 1 + length > body.byteLength) throw new FrameError("a truncated name");
+  if (length === undefined || 1 + length > body.byteLength)
+    throw new FrameError("a channel or method name is truncated");
   return { name: decodeText(body.subarray(1, 1 + length)), payload: body.subarray(1 + length) };
 }
 
@@ -215,6 +217,6 @@ export function decodeText(bytes: Uint8Array): string {
   try {
     return decoder.decode(bytes);
   } catch (cause) {
-    throw new FrameError("text that is not UTF-8", { cause });
+    throw new FrameError("a text is not valid UTF-8", { cause });
   }
 }

@@ -6,7 +6,7 @@
  * detect its return. A pending TCP connect would notice the return late, because its SYN retransmissions back
  * off exponentially.
  */
-import type { NodeId } from "../../../model/ids.ts";
+import { shortId, type NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { TransportError, type Address, type Duplex } from "../../../ports/transport.ts";
 import { ClientSession, postQueueBytesMax, type PendingResponse } from "./client-session.ts";
@@ -162,11 +162,14 @@ export class PeerLink {
         this.#waiters.delete(waiter);
         forget();
         reject(
-          new TransportError(`no answer within ${Math.round(timeoutMs)} ms`, {
-            code: "timeout",
-            peer: this.#peer,
-            timeoutMs,
-          }),
+          new TransportError(
+            `node ${shortId(this.#peer)} did not respond within ${Math.round(timeoutMs)} ms`,
+            {
+              code: "timeout",
+              peer: this.#peer,
+              timeoutMs,
+            },
+          ),
         );
       });
       const response: PendingResponse<T> = {

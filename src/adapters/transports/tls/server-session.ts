@@ -113,7 +113,7 @@ export class ServerSession {
 
   #open(message: Message): void {
     const { name, payload } = decodeNamed(message.body);
-    if (this.#streams.has(message.id)) throw new FrameError("a stream opened twice");
+    if (this.#streams.has(message.id)) throw new FrameError("a stream was opened twice");
     if (this.#streams.size >= streamsMax) {
       this.#refuse(message.id, `more than ${streamsMax} streams at once`);
       return;
@@ -132,7 +132,7 @@ export class ServerSession {
     try {
       run();
     } catch (error) {
-      this.#ports.logger.error("a transport handler threw", {
+      this.#ports.logger.error("a handler for a message from another node threw an exception", {
         handler: what,
         peer: this.#peer,
         error: String(error),

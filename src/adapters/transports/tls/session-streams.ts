@@ -77,7 +77,7 @@ function signalOf(message: Message): StreamSignal | undefined {
     case frameTypes.abort:
       return { kind: "abort" };
     case frameTypes.credit:
-      if (message.body.byteLength !== 4) throw new FrameError("a credit of the wrong size");
+      if (message.body.byteLength !== 4) throw new FrameError("a stream credit frame has the wrong size");
       return {
         kind: "credit",
         bytes: new DataView(message.body.buffer, message.body.byteOffset, 4).getUint32(0),

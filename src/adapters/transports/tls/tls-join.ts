@@ -69,7 +69,7 @@ export function requestJoin(address: Address, options: JoinDialOptions): Promise
     const fail = (code: JoinFault, message: string): void =>
       end(() => reject(new JoinDialError(code, message)));
     const startTimeout = (ms: number): ReturnType<typeof setTimeout> =>
-      setTimeout(() => fail("silent", `no answer within ${ms} ms`), ms);
+      setTimeout(() => fail("silent", `no response within ${ms} ms`), ms);
     let timer = startTimeout(options.timeoutMs);
     const receive = (message: Message): void => {
       switch (message.type) {
@@ -145,15 +145,15 @@ function verifyServer(
   try {
     shown = (greeting.match(pemPattern) ?? []).map((pem) => new X509Certificate(pem));
   } catch {
-    return "it shows no readable root certificate";
+    return "it sent no valid root certificate";
   }
-  if (shown.length === 0) return "it shows no readable root certificate";
+  if (shown.length === 0) return "it sent no valid root certificate";
   const found = (wanted: string): X509Certificate | undefined =>
     shown.find(({ raw }) => createHash("sha256").update(raw).digest("hex") === wanted);
   const pinned = found(fingerprint);
   if (kin !== undefined && found(kin) === undefined) return "it belongs to another fleet than this machine";
   if (pinned === undefined) return "it belongs to another fleet, or the fleet's keys have changed since";
-  if (certificate === undefined) return "it shows no certificate";
+  if (certificate === undefined) return "it sent no certificate";
   const root = new FleetRoot(pinned.toString());
   const proved = certificate.publicKey;
   const proofs = [certificate, ...shown.filter((one) => one.publicKey.equals(proved))];

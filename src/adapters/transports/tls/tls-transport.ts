@@ -156,7 +156,8 @@ export class TlsTransport implements Transport {
   #checkClock(): void {
     const own = this.#roots.memberOf(new X509Certificate(this.#options.identity.certificatePem), Date.now());
     if (!("fault" in own)) return;
-    const message = "no node of the fleet will talk to this one: set this machine's clock";
+    const message =
+      "this node's certificate is not valid, so other nodes will reject it; check this machine's clock";
     this.#ports.logger.error(message, { cause: own.fault });
   }
 
@@ -330,7 +331,10 @@ export class TlsTransport implements Transport {
     try {
       handlers?.datagram(from, opened.payload);
     } catch (error) {
-      this.#ports.logger.error("a transport handler threw", { handler: "datagram", error: String(error) });
+      this.#ports.logger.error("a handler for a message from another node threw an exception", {
+        handler: "datagram",
+        error: String(error),
+      });
     }
   }
 

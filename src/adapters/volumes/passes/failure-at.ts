@@ -4,7 +4,7 @@ import { hasErrno } from "../../../linux/libc.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 
 class PathError extends Error {
-  override readonly name = "PlacedError";
+  override readonly name = "PathError";
 }
 
 const pathLengthMax = 300;

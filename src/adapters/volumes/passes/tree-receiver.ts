@@ -67,7 +67,7 @@ export class TreeReceiver {
       case "traits":
         return this.#setTraits(record.name ?? ".", record.traits);
       case "enter":
-        if (this.#above.length > depthMax) throw new Error("it is too deep");
+        if (this.#above.length > depthMax) throw new Error(`it is more than ${depthMax} directories deep`);
         this.#directory = this.#openDirectory(directory, record.name);
         this.#above.push({ directory, name: record.name });
         return;

@@ -201,7 +201,9 @@ export class TreeSender {
     if (!this.#isLast) return;
     const after = this.#ports.calls.status(fd);
     if (before === undefined || after === undefined || stampOf(before) !== stampOf(after))
-      throw new Error("something wrote to it during the last pass");
+      throw new Error(
+        "it changed during the final copy of the volume; stop any process that writes to it, and try again",
+      );
   }
 
   #count({ type, size }: Status): void {

@@ -35,7 +35,7 @@ test("a capability that the agent lacks is omitted from ALL and the defaults, an
 });
 
 test("an unknown capability name is refused", () => {
-  expect(granted(["SYS_MAGIC"], [])).toBe("there is no capability SYS_MAGIC");
+  expect(granted(["SYS_MAGIC"], [])).toBe("unknown Linux capability SYS_MAGIC");
 });
 
 test("only root starts with effective capabilities", () => {

@@ -36,7 +36,7 @@ export function grantCapabilities(
   const dropped = new Set((requested?.drop ?? []).map(plainName));
   const known = new Set<string>([...names, everything]);
   const unknown = [...added, ...dropped].find((name) => !known.has(name));
-  if (unknown !== undefined) return { ok: false, detail: `there is no capability ${unknown}` };
+  if (unknown !== undefined) return { ok: false, detail: `unknown Linux capability ${unknown}` };
   const lacking = [...added].find((name) => name !== everything && !own.has(name));
   if (lacking !== undefined)
     return { ok: false, detail: `the capability ${lacking} is not available to the agent or the runtime` };

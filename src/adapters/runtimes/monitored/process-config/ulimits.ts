@@ -48,7 +48,7 @@ export function rlimitsOf(
   const limits: Rlimit[] = [];
   for (const [name, text] of Object.entries(ulimits)) {
     const number = ulimitNumbers.get(name);
-    if (number === undefined) return { ok: false, detail: `there is no limit ${name}` };
+    if (number === undefined) return { ok: false, detail: `unknown ulimit ${name}` };
     const [soft = 0n, hard = soft] = text.split(":").map(amountOf);
     const max = own.has("SYS_RESOURCE")
       ? name === "nofile"

@@ -178,7 +178,9 @@ async function exitCodeOf(status: () => ContainerStatus | undefined, clock: Cloc
     if (now === undefined || now.phase === "unknown") break;
     await pause(clock, exitPauseMs);
   }
-  throw new Error("the program's exit code is unknown: its container or its monitor is gone");
+  throw new Error(
+    "the program's exit code is unknown: the container was removed, or its conmon process is gone",
+  );
 }
 
 function sendResize(directory: string, columns: number, rows: number): void {
@@ -213,13 +215,14 @@ function connectPackets(directory: string): { readonly fd: number; readonly spar
     address.writeUInt16LE(unixFamily, 0);
     path.copy(address, 2);
     const fd = libc.symbols.socket(unixFamily, seqPacket | closeOnExec | nonBlocking, 0);
-    if (fd === -1) throw new SystemCallError("a socket for the container's output", libc.errno());
+    if (fd === -1)
+      throw new SystemCallError("cannot create a socket to attach to the container", libc.errno());
     const isConnected = libc.symbols.connect(fd, ptr(address), 2 + path.length) === 0;
     const spare = isConnected ? libc.symbols.fcntl(fd, duplicateCloseOnExec, 0) : -1;
     if (spare !== -1) return { fd, spare };
     const errno = libc.errno();
     closeSync(fd);
-    throw new SystemCallError("cannot connect to the container's monitor", errno);
+    throw new SystemCallError("cannot connect to the container's conmon process", errno);
   } finally {
     closeSync(directoryFd);
     libc.close();

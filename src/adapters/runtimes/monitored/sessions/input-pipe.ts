@@ -48,7 +48,7 @@ function pipe(): readonly [readEnd: number, writeEnd: number] {
   try {
     const ends = new Int32Array(2);
     if (libc.symbols.pipe2(ptr(ends), closeOnExec) !== 0)
-      throw new SystemCallError("a pipe for the command's input", libc.errno());
+      throw new SystemCallError("cannot create a pipe for the command's input", libc.errno());
     const [readEnd = -1, writeEnd = -1] = ends;
     libc.symbols.fcntl(writeEnd, setFlags, constants.O_NONBLOCK);
     return [readEnd, writeEnd];

@@ -95,7 +95,7 @@ function ownerOf(
   { paths, id }: { readonly paths: BundlePaths; readonly id: string },
 ): Owner {
   const found = resolveImageUser(paths.merged, owner);
-  if (!found.ok) throw badCommand(id, `the owner of ${path}: ${found.detail}`);
+  if (!found.ok) throw badCommand(id, `invalid owner of the file ${path}: ${found.detail}`);
   return found.user;
 }
 

@@ -23,7 +23,7 @@ const newFile = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | cons
 
 /** Thrown when a path component is a symlink or has the wrong type. The message names the component. */
 export class UnsafePathError extends Error {
-  override readonly name = "PlaceRefusal";
+  override readonly name = "UnsafePathError";
   readonly isLink: boolean;
 
   constructor(message: string, isLink = false) {

@@ -23,7 +23,7 @@ export function mountProblem(spec: ContainerSpec): string | undefined {
 function targetProblem(target: string, source: string): string | undefined {
   if (!isAbsolute(target) || normalize(target) !== target || target.includes("\0"))
     return `${JSON.stringify(target)} is not a normalized absolute path`;
-  if (!isPlaceFor(source, target)) return `${target} is reserved for the system`;
+  if (!isPlaceFor(source, target)) return `cannot mount at ${target}: the path is reserved for the system`;
   return undefined;
 }
 

@@ -77,7 +77,7 @@ export class AppArmor {
   async #load(): Promise<boolean> {
     const failure = await loadProfile(this.#options.parser).catch((error: unknown) => String(error));
     if (failure === undefined) return true;
-    this.#log.warn("containers run without an AppArmor profile", { error: failure });
+    this.#log.warn("cannot load the AppArmor profile; containers will run without one", { error: failure });
     return false;
   }
 }
