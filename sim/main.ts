@@ -1,9 +1,12 @@
 /**
- * The simulator's command line, which runs seeded storms over simulated fleets.
+ * The simulator's command line. Each seed runs one storm: random user requests and injected faults on a
+ * simulated fleet.
  *
  *   bun sim/main.ts --seeds 100 [--from 1]          many seeds; prints a line for each that fails
- *   bun sim/main.ts --seeds 100 --from 3 --step 7   every seventh seed: fleets of one kind
- *   bun sim/main.ts --seeds 40 --regressions        also the regression seeds, and the checks of determinism and coverage
+ *   bun sim/main.ts --seeds 100 --from 3 --step 7 every seventh seed from 3: only fleets with high-latency
+ *   links
+ *   bun sim/main.ts --seeds 40 --regressions also the regression seeds, and the determinism and coverage
+ *   checks
  *   bun sim/main.ts --seed 7 [--trace]              one seed, twice; both runs must be the same
  */
 import { parseArgs } from "node:util";
@@ -52,7 +55,7 @@ async function runTwice(seed: number): Promise<void> {
   if (first.problems.length > 0 || !isReproducible) failures += 1;
 }
 
-/** Runs one storm and reports its problems. Returns undefined if the storm threw. */
+/** Runs the simulation for one seed and reports its problems. Returns undefined if it threw. */
 async function run(seed: number, coverage: Coverage): Promise<StormResult | undefined> {
   currentSeed = seed;
   try {

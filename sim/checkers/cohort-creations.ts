@@ -1,5 +1,6 @@
 /**
- * Tracks whether a cohort, when it was created, could have known of another cohort of the same deployment.
+ * Simulator checker that records whether a new cohort could have known that its deployment already had
+ * another cohort. `writes.ts` uses this to tell an unavoidable duplicate cohort from a bug.
  */
 import type { GroupId, NodeId } from "../../src/model/ids.ts";
 import type { Charter } from "../../src/model/cohort/charter.ts";
@@ -7,8 +8,9 @@ import type { NodeView } from "../../src/model/views.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 
 /**
- * How long the fleet must have been free of faults. A new leader may have queried the directory nodes this
- * long ago, because its claim and then its directory record each wait for unresponsive nodes.
+ * How long the fleet must have been free of faults before a creation. A leader that is seen now may have
+ * queried the directory nodes this long ago: it first reserves the deployment's name there and then publishes
+ * its directory record, and each request waits for unresponsive nodes.
  */
 const calmMs = 1_000;
 /**
@@ -22,7 +24,7 @@ interface Member {
   readonly isCurrentSteward: boolean;
 }
 
-/** The parts of a simulated world that this checker reads. */
+/** The parts of the simulated fleet that this checker reads. */
 export interface WatchedFleet {
   readonly clock: Pick<Clock, "now">;
   readonly live: readonly {
@@ -99,8 +101,8 @@ export class CohortCreations {
   }
 
   /**
-   * Returns whether all live nodes see each other as alive. After a partition heals this takes seconds, and
-   * until then neither side queries the other's directory nodes.
+   * Returns whether all live nodes see each other as alive or suspect. After a partition heals this takes
+   * seconds, during which neither side queries the directory nodes on the other side.
    */
   #haveMet(live: WatchedFleet["live"]): boolean {
     return live.every(({ agent }) => {

@@ -1,4 +1,4 @@
-/** Convergence checks: conditions that must become true after the faults end. */
+/** Convergence checks of the simulator: conditions that must become true after the injected faults end. */
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isWaiting } from "../../src/core/cohort/dependencies.ts";
 import { isReached } from "../../src/model/deployment/start-order.ts";
@@ -44,8 +44,8 @@ function memberWithoutLeader(world: World, name: string): string | undefined {
 }
 
 /**
- * Checks a deployment that waits for dependencies: it must have no promises, and no awaited milestone may be
- * reached yet.
+ * Checks a deployment that still waits for the dependencies in its `after` list. It must have no promises,
+ * and none of those dependencies may already be in the awaited state.
  */
 function orderDifference(ledger: WriteLedger, { spec, awaits, promises }: CohortState): string | undefined {
   if (promises.size > 0) return `${spec.name} has promises but still waits for ${Object.keys(awaits).join()}`;
@@ -214,11 +214,15 @@ function containersDifference(
   return undefined;
 }
 
-/** Returns a fingerprint that changes with any activity: log positions, containers and promise tables. */
+/**
+ * Returns a text snapshot of all log positions, containers and promise tables. Two equal snapshots mean that
+ * the fleet was idle in between.
+ */
 export function activity(world: World): string {
   const labelsAndTaints: string[] = [];
   for (const node of world.live) {
-    // Skip deleted cohorts, which linger for their members and then disappear.
+    // Skip deleted cohorts. They remain until all members know of the deletion, and dropping them later is
+    // not activity.
     for (const group of node.agent?.cohorts() ?? [])
       if (group.state?.status === "active")
         labelsAndTaints.push(`${node.name} ${group.id} ${group.state.index}`);

@@ -1,4 +1,7 @@
-/** The check that a set of storms has contained every profile, request and fault that `sim/README.md` lists. */
+/**
+ * Checks that a set of storms, taken together, has exercised every profile, request and fault that
+ * `sim/README.md` lists.
+ */
 
 /** For each kind of event, the trace line that shows it. A line is matched without its timestamp. */
 const patterns: Readonly<Record<string, RegExp>> = {

@@ -1,12 +1,12 @@
 /**
- * Checks a scheduled job's history. Each due time must have a run or an entry that explains why not, and the
- * list must match what the nodes saw. No run starts twice, unless both sides of a partition continued and
- * both runs are listed.
+ * Checks the run history of a scheduled job against the containers that the simulated nodes started. Each due
+ * time must be listed as run, or as skipped or missed with a reason. A run may start twice only if both sides
+ * of a partition started it, and the history must then list both.
  */
 import { isPlaceholder } from "../../src/core/cohort/jobs/runs.ts";
 import type { Run } from "../../src/model/jobs/job.ts";
 
-/** A try of a run, as observed on a node. */
+/** One attempt of a job run, as observed on a node. */
 export interface StartedTry {
   readonly dueMs: number;
   readonly try: number;
@@ -21,7 +21,10 @@ export interface JobRecord {
   readonly begun: readonly StartedTry[];
 }
 
-/** The outcome of a due time. `twice` means that it started on both sides of a partition. */
+/**
+ * The outcome of a due time. `twice` means that the run started on both sides of a partition, and `unbegun`
+ * that it is listed but no container started.
+ */
 export type DueTimeOutcome = "once" | "twice" | "unbegun" | "skipped" | "missed";
 
 export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord): {
@@ -40,12 +43,14 @@ export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
       fault(dueMs, "skipped or missed without a reason");
     if (listed.filter((run) => run.isOfOtherSide !== true).length > 1)
       fault(dueMs, "two runs on the same side of a partition");
-    // A cohort that loses all voters also loses its last entries, and the next cohort's entry reports that.
+    // If all voters are lost, the latest log entries are lost too. The recovered cohort then lists the due
+    // time as "may have run", which accounts for one start.
     const doubted = listed.some(({ reason }) => reason?.includes("may have run") === true) ? 1 : 0;
     if (isExclusive && times > 1) fault(dueMs, `exclusive, but started ${times} times`);
     else if (times > Math.max(real.length, doubted))
       fault(dueMs, `started ${times} times, listed ${real.length}`);
-    // For a run that did not succeed, the start of the last try may be unreported.
+    // A run that did not succeed may have one more attempt than is listed, because the node may not have
+    // reported the last start.
     const recordedTries = real.reduce((sum, run) => sum + run.tries + (run.result === "ok" ? 0 : 1), doubted);
     if (times < tries.length && real.length >= times && tries.length > recordedTries)
       fault(dueMs, `${tries.length} tries, listed ${recordedTries}`);

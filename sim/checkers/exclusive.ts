@@ -5,6 +5,7 @@
 import type { World } from "../world/world.ts";
 
 /**
+ * Checks two invariants after every simulated event:
  * - W9: no slot of an exclusive deployment ever has two running instances.
  * - W10: each instance that starts in a slot has a greater fencing token than all earlier ones.
  */

@@ -1,9 +1,12 @@
-/** V1: all replicas of one version run the image that the version pins for each tag. */
+/**
+ * Checks that all replicas of one version run the image digest that the version pins for each tag (invariant
+ * V1 in `sim/README.md`).
+ */
 import { pinFor, taggedOf } from "../../src/model/images/pin.ts";
 import type { World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
 
-/** Returns a violation of V1, or undefined if there is none. */
+/** Describes a replica that runs another image than its version pins. Returns undefined if there is none. */
 export function imageDifference(
   world: World,
   ledger: WriteLedger,

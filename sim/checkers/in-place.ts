@@ -1,7 +1,7 @@
 /**
- * P1: a replica that cannot run elsewhere is never stopped while its machine has power, because no other
- * replica can have replaced it. This covers replicas with data, replicas pinned to a node, and deployments
- * that run on every node.
+ * Checks that a replica that cannot run elsewhere is never stopped while its machine has power (invariant P1
+ * in `sim/README.md`). Nothing can replace such a replica, so there is no reason to stop it. This covers
+ * replicas with data, replicas pinned to a node, and deployments that run on every node.
  *
  * The checker declares these deployments itself, and no simulated user changes them.
  */

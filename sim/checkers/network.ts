@@ -17,9 +17,7 @@ const goneMs = 1_000;
 
 export class NetworkChecker {
   readonly #world: World;
-  /**
-   * The time since which a node has routed to a node that it considers dead, keyed by a text that names both.
-   */
+  /** When each route to a dead node was first seen. The key is the route's description from `deadTargets`. */
   readonly #since = new Map<string, number>();
   readonly violations: string[] = [];
 
@@ -61,7 +59,10 @@ function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly str
   );
 }
 
-/** Returns a violation of N2, or undefined if there is none. */
+/**
+ * Describes how the routes of a converged fleet differ from the expected ones (invariant N2 above). Returns
+ * undefined if they match.
+ */
 export function networkDifference(
   world: World,
   ledger: Pick<WriteLedger, "activeCohort">,

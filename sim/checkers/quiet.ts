@@ -1,8 +1,12 @@
 /**
- * Q1: an idle fleet sends few messages. Each node sends and receives one membership ping per 300 ms. If a
- * group cannot quiesce, for example because of a dead voter, its leader sends each other member a heartbeat
- * every 200 ms and gets a response. Nodes that share a group but exchange no heartbeats send a greeting every
- * 500 ms. All other traffic is rare.
+ * Checks that an idle fleet sends few messages (invariant Q1 in `sim/README.md`). The expected traffic is:
+ * - Each node sends and receives one membership ping per 300 ms.
+ * - If a Raft group cannot quiesce, for example because of a dead voter, its leader sends each other member a
+ *   heartbeat every 200 ms and gets a response.
+ * - Nodes that share a Raft group but exchange no heartbeats send each other a keepalive ("greeting") every
+ *   500 ms.
+ *
+ * All other traffic is rare.
  */
 import type { SimulatedNode, World } from "../world/world.ts";
 
@@ -53,9 +57,9 @@ export class QuietChecker {
 }
 
 /**
- * Returns a node's expected heartbeats and greetings per second if none of its groups is quiesced. A deleted
- * cohort exchanges heartbeats until its members drop it one by one. If the leader drops it first, another
- * member leads for the remaining time.
+ * Returns the Raft heartbeats and keepalives per second that a node sends if none of its groups is quiesced.
+ * In a deleted cohort every member is counted as a possible leader: members drop the cohort one by one, and
+ * if the leader drops it first, another member takes over.
  */
 function postsDueOf(node: SimulatedNode): number {
   let heartbeats = 0;

@@ -6,13 +6,15 @@ import { canonicalJson } from "../../src/wire/encoding/digest.ts";
 import type { World } from "../world/world.ts";
 
 /**
- * - W1: no promise ever has two running containers. Two lineages can give one ID to two different promises,
- *   if one lineage started from an entry that the other never committed.
+ * Checks these invariants on the live nodes:
+ * - W1: no promise ever has two running containers. Promises are identified by ID and lineage, because a
+ *   lineage that is recovered after quorum loss can reuse an ID of the old one.
  * - W2: members of a cohort that have applied the same index have the same state.
  * - W3: each term of a cohort has at most one leader.
  * - W4: no promise table exceeds its node's CPU or memory, or assigns a published port twice.
  * - W5: every running container is in its node's promise table.
- * - W6: in a cohort's state, at most one promise occupies a slot (H1 of the cohort protocol).
+ * - W6: in a cohort's state, at most one promise occupies a slot (invariant H1 in
+ *   docs/internals/protocols/cohort.md).
  * - W7: a cohort's history is append-only.
  * - W8: no promise table violates anti-affinity or a deployment's per-node replica limit.
  */
@@ -64,7 +66,8 @@ export class SafetyChecker {
         for (const { id, node: holder } of state.promises.values())
           if (!this.#givers.has(`${id} ${holder}`)) this.#givers.set(`${id} ${holder}`, state.group);
       }
-      // Use Raft's own status, because the cohort learns of a new leader only after the store's next commit.
+      // Use Raft's own status, because the cohort learns of a new leader only after the next commit to the
+      // local database.
       const status = group.status();
       if (status.leader !== node.id) continue;
       const term = `${group.id}#${status.term}`;
@@ -157,8 +160,8 @@ export class SafetyChecker {
   }
 
   /**
-   * The time at which each container without a promise was first seen. A new agent needs a moment to remove
-   * those of a crashed run.
+   * The time at which each container without a promise was first seen. Such a container is tolerated for
+   * `strayGraceMs`, because a restarted agent needs a moment to remove the leftovers of its crash.
    */
   readonly #strays = new Map<string, number>();
 }

@@ -1,6 +1,6 @@
 /**
- * Returns the shared volumes that exist on more than one node. This is allowed only after a user has
- * abandoned a copy.
+ * Returns the shared volumes that exist on more than one node. A second copy is legitimate only if a user has
+ * told the fleet to continue without the first.
  */
 import type { SimulatedNode } from "../world/world.ts";
 

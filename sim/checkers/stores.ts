@@ -1,7 +1,11 @@
-/** Checks the responses to the users of one lock and one counter, in the simulation's true time. */
+/**
+ * Checks the responses that clients get from one lock and one counter in a store: leases never overlap,
+ * fencing tokens only grow, and no increment is lost. Times are those of the simulation, not of a node's
+ * drifting clock.
+ */
 export class StoreChecker {
   readonly violations: string[] = [];
-  /** The end of each lease, by fencing token. */
+  /** The expiry time of each lease, by fencing token. */
   readonly #until = new Map<number, number>();
   readonly #counted = new Set<number>();
   readonly #fenced: { readonly fence: number; readonly version: number }[] = [];
@@ -26,7 +30,10 @@ export class StoreChecker {
     if (this.#until.has(fence)) this.#until.set(fence, 0);
   }
 
-  /** Records an acknowledged write that used `If-Held`. */
+  /**
+   * Records an acknowledged write that was conditional on holding the lock (`If-Held`). A write with a
+   * greater fencing token must have a greater version.
+   */
   fenced(fence: number, version: number): void {
     if (this.#fenced.some((one) => (one.fence - fence) * (one.version - version) < 0))
       this.violations.push(`a write with the fencing token ${fence} is out of order at version ${version}`);

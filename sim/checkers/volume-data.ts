@@ -9,7 +9,10 @@ import type { World } from "../world/world.ts";
 
 export class VolumeDataChecker {
   readonly faults = new Set<string>();
-  /** Interval between two rows. During a move it must be shorter than any step of the move. */
+  /**
+   * Interval between two row writes. To detect a lost write during a volume move, it must be shorter than
+   * each phase of the move.
+   */
   pauseMs = 50;
   readonly #world: World;
   readonly #mounts: ReadonlyMap<string, readonly { readonly owner: string; readonly mount: VolumeMount }[]>;
@@ -49,7 +52,7 @@ export class VolumeDataChecker {
           this.faults.add(`${deployment}/${replica} runs on ${node.name} without all rows of ${volume}`);
           continue;
         }
-        // Add bulk data, so that the first copy pass takes a while.
+        // Add bulk data, so that the initial copy of a volume move takes a while.
         if (written === 0) files.set("ballast", "x".repeat(20_000));
         files.set("rows", String(written + 1));
         this.#written.set(key, written + 1);

@@ -1,6 +1,7 @@
 /**
- * Checks W1 to W5 of docs/internals/protocols/watch.md, with watch clients that switch nodes and resume from
- * their last versions.
+ * Checks the watch API with clients that switch nodes and resume from the last versions that they received.
+ * Each client must end with the fleet's true states and events (invariants W1 to W5 in
+ * docs/internals/protocols/watch.md).
  */
 import type { WatchQuery } from "../../src/api/watch.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
@@ -19,13 +20,16 @@ export class WatchClient {
   readonly states = new Map<string, { readonly version: string; readonly is: WatchedDeployment }>();
   readonly events = new Map<string, HistoryEvent[]>();
   readonly missed = new Set<string>();
-  /** Undefined until the current node has sent `synced`. */
+  /**
+   * The deployments whose state may be stale, according to the latest `synced` message. Undefined until the
+   * current node has sent one.
+   */
   unsure: readonly string[] | undefined;
   node: SimulatedNode | undefined;
   receivedAt = 0;
-  /** Delay between two batches. */
+  /** Delay after each batch of messages, to simulate a slow client. */
   slowMs = 0;
-  /** Called before each line is processed. */
+  /** Called before each watch message is processed. */
   onLine: (line: WatchLine) => void = () => {};
   readonly #world: World;
   readonly #bookmarks = new Map<string, string>();
@@ -120,12 +124,18 @@ export class WatchChecker {
    */
   readonly #followers: readonly WatchClient[];
   readonly #noted = new WeakSet<CohortState>();
-  /** The greatest rank of a deleted cohort, by deployment name. */
+  /**
+   * For each deleted deployment name, the greatest epoch at which a deleted cohort of that name was first
+   * created (see `rankOf`).
+   */
   readonly #deleted = new Map<string, number>();
   readonly #lineages = new Map<string, Set<string>>();
   /** The greatest number of times that each event occurred in any one history. */
   readonly #written = new Map<string, number>();
-  /** Lineages that a client abandoned for one with an earlier first epoch. */
+  /**
+   * Lineages from which a client switched to a lineage that was created earlier. This is allowed only if the
+   * abandoned lineage does not survive.
+   */
   readonly #left = new Set<string>();
 
   constructor(world: World) {
@@ -194,7 +204,8 @@ export class WatchChecker {
             .join();
       if (!isSame) found.push(`W1: ${name} is ${version}, not ${state.group} at ${state.index}`);
       const reported = new Set(events.get(name)?.map(labelOf));
-      // Skip the first event, which a cohort that is recovered from its directory record synthesizes.
+      // Skip the first event. A cohort that is recovered from its directory record generates it, so the
+      // client may have a different one.
       const lacked = state.history.slice(1).find((event) => !reported.has(labelOf(event)));
       if (lacked !== undefined)
         found.push(`W5: ${name} lacks ${labelOf(lacked)} (missed: ${missed.has(name)})`);

@@ -28,28 +28,29 @@ interface Read {
   readonly requestedAt: number;
 }
 
-/** The latest state of a cohort ever seen on any member. */
+/** The latest state of a cohort that was observed on any member. */
 interface Seen {
   charter: Charter;
   state: CohortState;
-  /** Index of each request that was answered with "done". */
+  /** The log index of each successful request, by request ID. */
   readonly requests: Map<string, number>;
   /** The spec version after each request, if the state was observed at exactly that index. */
   readonly versions: Map<string, number>;
 }
 
 /**
+ * Records the users' writes and reads, and checks these invariants after the storm:
  * - X1: an acknowledged write stays in its cohort's log, at the reported index.
  * - X2: writes to a cohort are logged in real-time order. A write that was sent after another was
  *   acknowledged comes after it.
  * - X3: a cohort is succeeded by a new epoch only after a deletion.
  * - X4: if several cohorts are created concurrently across a partition, one survives. While all directory
- *   nodes respond, there is never more than one. A cohort never wins over one that it could have known of
- *   when it was created.
+ *   nodes respond, there is never more than one. A cohort never replaces one that it could have known of when
+ *   it was created.
  * - X5: a read from the leader includes every write acknowledged before the read. This is checked only
  *   without partitions and pauses, during which a leader may not know that it was replaced.
- * - X6: a cohort that was recovered after quorum loss, or that others yielded to, knows all their
- *   declarations. A deleted cohort is exempt, because it accepts no more declarations (R5).
+ * - X6: a cohort that succeeds other lineages, by recovery after quorum loss or by a merge, knows all their
+ *   declarations. A deleted cohort is exempt, because it accepts no more declarations.
  */
 export class WriteLedger {
   readonly #world: World;
@@ -91,14 +92,15 @@ export class WriteLedger {
   }
 
   /**
-   * Finds the cohort whose log has the write. A creation that lost to another is retried as an update of the
-   * winner, so the index decides which cohort counts.
+   * Finds the cohort whose log has the write. Two logs can have it: if two cohorts are created concurrently,
+   * the loser's create request is retried as an update of the winner. The acknowledged index shows which of
+   * them responded.
    */
   #locate(write: Write): void {
     const { index, epoch } = write;
     const holders = [...this.#seen].filter(([, { requests }]) => requests.has(write.requestId));
     const atIndex = holders.filter(([, { requests }]) => requests.get(write.requestId) === index);
-    // Fall back to any epoch, because a cohort that has since won against others has a later one.
+    // Fall back to any epoch, because a cohort's epoch rises when it wins a merge with another lineage.
     const matching = atIndex.find(([, { state }]) => state.epoch === epoch) ?? atIndex[0];
     const group = (matching ?? holders[0])?.[0];
     if (group !== undefined) write.group = group;
@@ -199,8 +201,8 @@ export class WriteLedger {
     const matching = acknowledged.flatMap(({ group }) =>
       group === undefined ? [] : (this.#seen.get(group) ?? []),
     );
-    // Derive the record from the current state, not from the one at join time: a cohort that won against
-    // others has a later epoch.
+    // Derive the directory record from the current state. The record from when the member joined is outdated
+    // if the cohort has since won a merge, which raises its epoch.
     const charterOf = ({ state }: Seen): Charter => charterWithDeclaration(state);
     return matching.toSorted((a, b) => compareCharters(charterOf(b), charterOf(a)))[0]?.state;
   }
@@ -238,8 +240,8 @@ export class WriteLedger {
   }
 
   /**
-   * Returns the latest spec version of `group` that `last` knows, also indirectly through the lineages that
-   * it has met.
+   * Returns the latest spec version of lineage `group` that the cohort `last` knows, directly or through the
+   * lineages that were merged into it.
    */
   #knownOf(last: CohortState, group: GroupId): number | undefined {
     const states = new Set([last]);
@@ -289,7 +291,8 @@ export class WriteLedger {
       ({ charter, state }) =>
         state.spec.name === name && (state.status !== "active" || isAcknowledged(charter.group)),
     );
-    // A cohort that was recovered from a lineage deleted elsewhere is gone as well.
+    // Group cohorts by the epoch at which a user created them. Deleting a lineage also deletes the lineages
+    // that were recovered from it.
     const declared = ({ state: { group, relations } }: Seen): number =>
       creationEpochOf({ group, ...(relations === undefined ? {} : { ancestry: relations }) });
     const newest = Math.max(...groups.map(declared));
@@ -302,19 +305,20 @@ export class WriteLedger {
 
   #mayBeDeleted(name: string, group: GroupId): boolean {
     if (this.#seen.get(group)?.state.status !== "active") return true;
-    // The members that know of the deletion may not have been observed since, or it may be in a lost lineage.
+    // The deletion may not be visible here: the members that applied it may not have been observed since, or
+    // its lineage may be lost.
     const wasRequested = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
     return this.canTie && wasRequested;
   }
 }
 
 /**
- * Returns the latest spec version of lineage `group` that this cohort knows, or undefined for an unknown
- * lineage.
+ * Returns the latest spec version of lineage `group` that the given cohort state knows, or undefined if it
+ * knows none.
  */
 function knownOf({ relations }: CohortState, group: GroupId): number | undefined {
   const all = [...(relations?.line ?? []), ...(relations?.met ?? [])];
-  // Version 0 means that this cohort has seen only replicas of that lineage.
+  // Version 0 means that the cohort has seen running replicas of that lineage, but none of its specs.
   const known = all.filter((one) => one.group === group && one.specVersion > 0);
   return known.length === 0 ? undefined : Math.max(...known.map(({ specVersion }) => specVersion));
 }

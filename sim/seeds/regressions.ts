@@ -1,6 +1,6 @@
 /**
- * Regression seeds, each with the bug that it reproduces. Each seed failed without its fix when it was added.
- * They run with every change.
+ * Simulator seeds that once exposed a bug, each with a description of the bug. Each seed failed without its
+ * fix when it was added. `sim/main.ts --regressions` runs them.
  */
 export const regressions: readonly { readonly seed: number; readonly broke: string }[] = [
   {

@@ -10,11 +10,17 @@ import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { templateOf } from "./profile.ts";
 
 const replicas = 4;
-/** The product's default, after which a non-exclusive deployment would be recovered. */
+/**
+ * The product's default delay before recovery after quorum loss. An exclusive deployment must not be
+ * recovered automatically, even after this delay.
+ */
 const recoverAfterMs = 5_000;
 const rounds = 40;
 const roundMsMax = 4_000;
-/** The longest time until a missing node counts as lost, plus one lease. */
+/**
+ * Time limit for all replicas to run again: the longest time until a missing node is declared lost, plus one
+ * lease.
+ */
 const convergeMs = 120_000;
 
 export interface ExclusiveStormResult {

@@ -13,7 +13,10 @@ const lossyLink = {
   reordering: 0.2,
   reorderingMs: 60,
 };
-/** Minimum time between two permanent node losses, so that cohorts can replace the first. */
+/**
+ * Minimum time between two permanent node losses, so that cohorts can replace the first lost node before the
+ * second is lost.
+ */
 const restoreMs = 6_000;
 /** Faults that cannot delay a directory node's response. */
 const harmless: ReadonlySet<keyof Weights> = new Set(["crashContainer", "skewClock", "join"]);
@@ -48,7 +51,8 @@ export class Faults {
   }
 
   async act(kind: Exclude<keyof Weights, "request">): Promise<void> {
-    // A rolled-back node counts as lost until it has caught up, and another fault could cost a majority.
+    // After a disk rollback, inject no serious fault for a while. The node counts as lost until it has caught
+    // up, so another fault could cause a quorum loss.
     const isLearning = this.#world.clock.now() < this.#setBackAt + restoreMs;
     if (isLearning && !harmless.has(kind) && !repairActions.has(kind)) return;
     if (!(await this.#carryOut(kind))) return;
@@ -57,8 +61,8 @@ export class Faults {
   }
 
   /**
-   * May kill agents right after a write is acknowledged: the leader's, or those of all members. The write
-   * must survive.
+   * With the profile's `killOnAckRate`, kills agents right after a write is acknowledged: either the leader's
+   * agent or those of all cohort members. The write must survive.
    */
   afterAcknowledgement(name: string): void {
     const world = this.#world;
@@ -99,7 +103,7 @@ export class Faults {
       const isOpen = async (): Promise<boolean> => (await agent.fleet.availabilities.set(name, "open")).ok;
       for (let attempt = 0; attempt < 20 && (await world.settle(isOpen(), 5_000)) !== true; attempt++) {
         await world.run(1_000);
-        // The last user requests may complete in the meantime.
+        // Keep observing, because pending user requests may complete during this wait.
         this.#ledger.observe();
       }
     }
@@ -160,8 +164,8 @@ export class Faults {
   }
 
   /**
-   * Sets a node's availability through a random node. The request is refused while some nodes do not support
-   * it, or if the target does not respond.
+   * Drains, cordons or reopens a node, by a request to a random node. The request is refused while some nodes
+   * do not support this feature, or if the target does not respond.
    */
   #setAvailability(node: SimulatedNode, availability = this.#pick(availabilities) ?? "open"): void {
     const agent = this.#pick(this.#world.live)?.agent;
@@ -259,8 +263,8 @@ export class Faults {
     for (const node of lost.slice(0, count)) {
       world.powerOff(node);
       const image = this.#images.get(node);
-      // Roll back at most one node. If most voters of a cohort forget its configuration, two cohorts may
-      // continue.
+      // Roll back at most one disk. If most voters lose a change of the Raft membership, the old and the new
+      // voters may each continue as a separate cohort.
       const isSpared = this.hasForgotten || this.#rng.int(2) === 0;
       if (this.#profile.hasOldDisks !== true || image === undefined || isSpared) continue;
       world.trace(`${node.name} will come back with an old disk`);
@@ -323,7 +327,7 @@ export class Faults {
       for (const group of other.agent?.cohorts() ?? []) {
         const { voters } = group.status();
         if (voters.some((id) => gone.has(id)) || voters.length < 3) return false;
-        // A voter without state yet cannot make up for the loss of another.
+        // A voter that has not received the cohort's state yet cannot make up for the loss of another voter.
         const holders = this.#world.live.filter(
           ({ id, agent }) =>
             voters.includes(id) &&

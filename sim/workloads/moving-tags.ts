@@ -1,6 +1,6 @@
 /**
- * A workload that pushes new builds to the tags in use, and prunes and pulls images on nodes. It has its own
- * RNG, so it does not affect the storm's other draws.
+ * A workload that pushes new builds to the image tags in use, and prunes and pulls images on nodes. It has
+ * its own RNG, so it does not change the storm's other random choices.
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import type { Pin } from "../../src/model/images/pin.ts";
@@ -21,7 +21,7 @@ export class MovingTags {
   readonly #isMoving: boolean;
   #builds = 0;
 
-  /** Tags move in half of the fleets. */
+  /** The seed decides whether this workload is active, which it is in half of the fleets. */
   constructor(world: World, seed: number) {
     this.#world = world;
     this.#rng = createRng(seed ^ 0x7a65);

@@ -10,7 +10,7 @@ type Side = readonly SimulatedNode[];
 
 export class PartitionSchedule {
   readonly #world: World;
-  /** A separate RNG, so that the storm's draws are the same with and without partitions. */
+  /** A separate RNG, so that the storm's other random choices are the same with and without partitions. */
   readonly #rng: Rng;
   /** The remaining steps, timed from the start of the storm. */
   readonly #plan: { readonly atMs: number; readonly act: () => void }[];

@@ -12,7 +12,10 @@ import {
 } from "../../src/model/deployment/template.ts";
 import type { LogOptions } from "../../src/node/log-options.ts";
 
-/** The probability of each action per step, in percent. In the remaining steps nothing happens. */
+/**
+ * The probability of each action per simulation step, in percent. If they sum to less than 100, some steps do
+ * nothing.
+ */
 export interface Weights {
   readonly request: number;
   readonly powerOff: number;
@@ -62,7 +65,7 @@ export interface Profile {
   readonly weights: Weights;
   /** Maximum number of replicas in a request. */
   readonly replicasMax: number;
-  /** Probability that the agents with a write are killed at the moment it is acknowledged. */
+  /** Probability that the agents that store a write are killed at the moment it is acknowledged. */
   readonly killOnAckRate: number;
   /** Initial minimum and maximum duration of a disk sync. */
   readonly syncMs: readonly [number, number];

@@ -1,6 +1,6 @@
 /**
- * A workload for stores: every node competes for one lock and increments one counter, under the faults of
- * `exclusive.ts`.
+ * A simulator workload for stores: every node competes for one lock and increments one counter. The faults
+ * come from `exclusive.ts`: partitions, pauses, killed agents and power losses.
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import type { Holding } from "../../src/model/storage/lock.ts";
@@ -22,7 +22,8 @@ interface Scenario {
 }
 
 /**
- * Runs one storm over a store, which the first request creates. `slowest` is the rate of the slowest clock.
+ * Runs one fault-injection simulation against a store, which the first request creates. `slowest` is the rate
+ * of the slowest clock.
  */
 export async function storeStorm(seed: number, slowest = 0.9) {
   const rng = createRng(seed * 7_919);
@@ -88,8 +89,8 @@ export async function repairAll(world: World): Promise<void> {
 }
 
 /**
- * Holds the lock like `withLock`: the client measures the lease on its node's clock from before the request,
- * and outlives its agent.
+ * Acquires the lock and holds it for a while, as the client's `withLock` does. The client measures the lease
+ * on its node's clock, starting before it sends the request, and keeps using the lease if its agent dies.
  */
 async function hold(scene: Scenario, node: SimulatedNode, agent: Agent): Promise<void> {
   const { world, rng, checker } = scene;
@@ -140,5 +141,5 @@ async function count({ rng, checker }: Scenario, _node: SimulatedNode, agent: Ag
   if (written.ok) checker.counted(seen + 1);
 }
 
-/** A write whose agent dies has no response to check. */
+/** Ignores the error of a write whose agent died, because there is no response to check. */
 function ignore(): void {}

@@ -46,16 +46,23 @@ export interface StormResult {
 
 const stormMs = 25_000;
 /**
- * Invariants that cannot hold once most voters have lost their state. Promise IDs are reused in that case
- * too.
+ * Matches violations of the invariants that cannot hold once most voters have lost their state: W1, W2, W3
+ * and W7 (`checkers/safety.ts`) and X1 to X6 (`checkers/writes.ts`). W1 is among them because promise IDs are
+ * then reused.
  */
 const voidedByDataLoss = /\b(?:W[1237]|X[1-6]):/;
 const drainWeight = 6;
 const majorityWeight = 6;
 const recoverAfterMs = 3_000;
-/** Twice the longest backoff, and a crash loop's pause. */
+/**
+ * Time limit for convergence: twice the longest retry backoff, plus the restart delay of a crash-looping
+ * container.
+ */
 const convergeMs = 130_000;
-/** The longest backoff before an unschedulable replica is retried and its reasons are updated. */
+/**
+ * Time to wait before the fleet must be idle. It covers the longest backoff after which an unschedulable
+ * replica is retried, which may still update its status.
+ */
 const settleMs = 34_000;
 const calmMs = 15_000;
 /**
@@ -83,7 +90,8 @@ export async function storm(options: StormOptions): Promise<StormResult> {
   // In every fourth fleet, deployments lose their quorum and are recovered.
   const testsQuorumLoss = options.seed % 4 === 1 && options.profile === undefined;
   const majority = testsQuorumLoss ? majorityWeight : drawn.weights.majority;
-  // Half of those fleets have nodes that return with an old disk. The others have one exclusive deployment.
+  // Half of the fleets that test quorum loss have one exclusive deployment. In the other half, a node may
+  // return with an old disk.
   const isExclusive = testsQuorumLoss && options.seed % 8 === 5;
   // Every eighth fleet has repeated partitions.
   const isParted = [10, 15].includes(options.seed % 16) && options.profile === undefined;
@@ -132,8 +140,8 @@ function extraFaultsOf(seed: number, { deployments }: Profile): Partial<Profile>
 }
 
 /**
- * A9: returns the history causes that blame a recovery on lost voter state. Without a disk rollback there
- * must be none.
+ * Returns the history events that attribute a recovery to voters that lost their state (rule A9 in
+ * docs/internals/protocols/bootstrap.md). There must be none unless the storm rolled back a disk.
  */
 function spuriousDataLoss(world: World): readonly string[] {
   const states = world.live.flatMap(

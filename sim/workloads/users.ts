@@ -13,7 +13,7 @@ import { failingTemplate, isFailing, templateOf, type Profile } from "./profile.
 const responseTimeoutMs = 20_000;
 const pollForMs = 1_500;
 const pollIntervalMs = 150;
-/** Number of requests between two attempts to open or close the namespace. */
+/** Every n-th request also opens or closes the namespace to traffic from other namespaces. */
 const turnsEach = 7;
 const taintsEach = 3;
 
@@ -126,8 +126,8 @@ export class Users {
   }
 
   /**
-   * Opens or closes the namespace. The request is refused if the namespace is not known yet, or too many
-   * nodes are down.
+   * Opens or closes the namespace to traffic from other namespaces. The request is refused if the namespace
+   * is not known yet, or too many nodes are down.
    */
   #toggleNamespace(agent: Agent, isOpen: boolean): void {
     agent.namespaces.set("default", isOpen).catch((error: unknown) => {

@@ -1,6 +1,6 @@
 /**
- * A short, dense storm over the values of one store, cheap enough for thousands of runs. `stores.ts` has the
- * long storm, with locks.
+ * A short fault-injection workload with frequent writes to one store, cheap enough for thousands of seeds.
+ * `stores.ts` has a longer one that also tests locks.
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { ProblemError } from "../../src/model/problems/problem.ts";
@@ -27,8 +27,8 @@ const fiveFaults: Faults = async (world, rng, employ) => {
 };
 
 /**
- * Runs one storm. Each key is written only once, so every lost write is visible in the end. The first write
- * creates the store.
+ * Runs one fault-injection simulation. Each key is written only once, so a final read reveals every lost
+ * write. The first write creates the store.
  */
 export async function valueStorm(seed: number, faults = fiveFaults) {
   const rng = createRng(seed * 7_919);

@@ -1,6 +1,6 @@
 import type { ExecSession } from "../../src/model/container/exec.ts";
 
-/** The echo server of simulated containers: sends its port number, then echoes all input. */
+/** The default server inside simulated containers: sends its port number, then echoes all input. */
 export function echoSession(port: number): ExecSession {
   const chunks: Uint8Array[] = [new TextEncoder().encode(`port ${port}\n`)];
   const exit = Promise.withResolvers<number>();

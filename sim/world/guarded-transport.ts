@@ -1,4 +1,7 @@
-/** Wraps a transport so that it rejects forgotten nodes, as the real transport does by their certificates. */
+/**
+ * Wraps a transport so that it rejects nodes that were removed with `muster node forget`, as the real
+ * transport does by their certificates.
+ */
 import type { NodeId } from "../../src/model/ids.ts";
 import type { Keyring } from "../../src/node/identity/keyring.ts";
 import type { Transport } from "../../src/ports/transport.ts";

@@ -15,8 +15,8 @@ interface Timer {
 const wallOriginMs = 1_767_225_600_000;
 
 /**
- * A state machine whose deadline is always the current time would stop the clock. This limit turns such a
- * hang into an error.
+ * Limit on events at one instant. A state machine whose deadline is always the current time would stop the
+ * clock, and this limit turns that hang into an error.
  */
 const eventsPerInstantMax = 100_000;
 
@@ -24,7 +24,7 @@ export class VirtualClock implements Clock {
   #now: Instant = 0;
   #eventsNow = 0;
   #order = 0;
-  /** A binary heap by time, then order. */
+  /** A binary min-heap, ordered by time and then by scheduling order. */
   readonly #heap: Timer[] = [];
 
   now(): Instant {

@@ -69,7 +69,7 @@ export interface Doubles {
   readonly images?: (images: MemoryImageStore, node: SimulatedNode) => MemoryImageStore;
   readonly fabric?: (fabric: Fabric, node: SimulatedNode) => Fabric;
   readonly overlay?: (overlay: Overlay, node: SimulatedNode) => Overlay;
-  /** Accepts the connections of `forward`, instead of the default echo server. */
+  /** Accepts port-forwarded connections to containers, instead of the default echo server. */
   readonly connect?: (port: number, node: SimulatedNode) => Promise<ReturnType<typeof echoSession>>;
 }
 
@@ -143,9 +143,9 @@ export interface SimulatedNode {
   store: MemoryStore | undefined;
   life: AgentRun;
   isPowered: boolean;
-  /** Left the fleet, or was destroyed: it never comes back. */
+  /** The node has left the fleet or was destroyed, and never returns. */
   isGone: boolean;
-  /** How far the wall clock is off. */
+  /** The offset of the node's wall clock. */
   skewMs: number;
   /** Minimum and maximum duration of a disk sync. */
   syncMs: readonly [number, number];
@@ -212,7 +212,7 @@ export class World {
     return defined(this.nodes[index - 1], `node ${index}`);
   }
 
-  /** A fresh machine, not started yet. */
+  /** Adds a new machine, without starting its agent. */
   addNode(): SimulatedNode {
     const node = this.#makeNode(this.nodes.length + 1);
     this.nodes.push(node);
@@ -411,7 +411,7 @@ export class World {
     );
   }
 
-  /** The machine is lost with its disk. */
+  /** Destroys the machine and its disk permanently. */
   destroy(node: SimulatedNode): void {
     this.trace(`destroy ${node.name}`);
     this.powerOff(node);
@@ -502,8 +502,8 @@ export class World {
   }
 
   /**
-   * Returns all remaining nodes as seeds, because a node that joins through one learns of all. The first node
-   * has no seeds and creates the fleet.
+   * Returns the peers that a starting node contacts: all other nodes that are not gone. A real node that
+   * joins through one peer also learns of all others. The first node gets none, and creates the fleet.
    */
   #seedsOf(node: SimulatedNode): { id: NodeId; addresses: string[] }[] {
     if (node.index === 1 || node.isApart === true) return [];
@@ -602,7 +602,10 @@ function drainMicrotasks(): Promise<void> {
   return new Promise<void>((resolve) => process.nextTick(resolve));
 }
 
-/** Resolves after a turn of the event loop, so real I/O and the test runner's timers go on as well. */
+/**
+ * Resolves after one iteration of the event loop, so that real I/O and the test runner's timers also make
+ * progress.
+ */
 async function drain(): Promise<void> {
   await new Promise<void>((resolve) => setImmediate(resolve));
 }
