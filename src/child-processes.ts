@@ -19,15 +19,15 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   ["internal-copy", copyMain],
   // Stops containers whose lease has expired.
   ["internal-guard", guardMain],
-  // Becomes a replica's process under the process runtime.
+  // Applies a container's settings and then executes its command, under the process runtime.
   ["internal-launch", launchMain],
-  // Stops a command that has lost its lock.
+  // Stops a command started by `muster lock` when its lock is lost.
   ["internal-lock", lockGuardMain],
   // Sends or receives a volume that moves between nodes.
   ["internal-move", moveMain],
   // Talks to image registries.
   ["internal-registry", registryMain],
-  // Restores a fleet from a backup, after checking whether the fleet still runs.
+  // Restores a fleet from a backup, after checking whether the original fleet is still running.
   ["internal-restore", () => restoreMain(requestJoin)],
   // Unpacks an image layer.
   ["internal-unpack", unpackMain],

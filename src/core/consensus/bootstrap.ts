@@ -19,7 +19,8 @@ export function bootstrapState(voters: readonly MemberId[], data: Uint8Array, le
 }
 
 /**
- * Returns the empty stored state of a member that joins an existing group and waits to hear from the leader.
+ * Returns the empty stored state of a member that joins an existing Raft group and waits for the leader to
+ * contact it.
  */
 export function joiningState(): StoredState {
   return { hardState: { term: 0, vote: undefined, commit: 0 }, snapshot: undefined, entries: [], applied: 0 };

@@ -9,7 +9,7 @@ import type { Message } from "./message.ts";
 import { type RaftStatus, RawNode, type Ready } from "./raw-node.ts";
 import { TickClock } from "./tick-clock.ts";
 
-/** A member's whole log, including uncommitted entries. `term` and `index` identify the last entry. */
+/** A member's whole Raft log, including uncommitted entries. `term` and `index` identify the last entry. */
 export interface LogDump {
   readonly term: number;
   readonly index: number;
@@ -23,13 +23,13 @@ export interface ConsensusOptions {
   readonly id: MemberId;
   readonly tickMs: number;
   /**
-   * The stored state is from an earlier agent run. The member withholds its vote for one election timeout, so
-   * that a leader can detect lost entries first.
+   * True if the agent has restarted with existing stored state. The member then withholds its vote for one
+   * election timeout, so that the leader can first detect whether its disk lost entries.
    */
   readonly isResumed: boolean;
   /**
-   * Members are promoted to voter only after they catch up as learners. A voter with an empty log has
-   * therefore been reset, and must become a learner again.
+   * True if new members always catch up as learners before they become voters. A voter with an empty log has
+   * then lost its state, and must become a learner again.
    */
   readonly votersLearnFirst: boolean;
   /**
@@ -82,7 +82,10 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   #sequence = 0;
   /** Ready batches to acknowledge once the writes up to their sequence number are durable. */
   #pendingAcks: { sequence: number; ready: Ready }[] = [];
-  /** The configuration at the last few applied indexes, for snapshots taken there. */
+  /**
+   * The Raft configuration at recently applied indexes. A snapshot taken at such an index must record the
+   * configuration that was in effect there.
+   */
   #confs: { index: number; conf: ConfState }[];
   #isSnapshotRequested = false;
 
@@ -122,8 +125,8 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   /**
-   * Returns the messages to send before this member shuts down. They wake quiesced peers, whose timers are
-   * stopped and which would not notice otherwise.
+   * Returns the messages to send before this member shuts down. They wake quiesced peers, which run no timers
+   * and would otherwise not notice the shutdown.
    */
   shutdownMessages(): readonly Message[] {
     return this.#raw.shutdownMessages();
@@ -148,9 +151,9 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   /**
-   * Advances the Raft clock. Only a "timeout" input can fire a timer, so after a pause the messages queued in
-   * the driver are processed before this member concludes that a peer is gone. However long the pause was,
-   * only one timer fires, once.
+   * Advances the Raft clock to `now`. For any input other than "timeout", the clock stops one tick before the
+   * next timer. After a process pause, the messages queued in the driver are thus handled before this member
+   * concludes that a peer is gone. However long the pause was, only one timer fires, once.
    */
   #advanceClock(now: Instant, isTimeout: boolean): void {
     const pending = this.#clock.pending(now);
@@ -162,7 +165,9 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     this.#clock.take(isHeldBack ? Math.min(pending, limit) : pending);
   }
 
-  /** Discards the ticks that were held back, if the input postponed the timer that was about to fire. */
+  /**
+   * Discards the ticks that `advanceClock` withheld, if the input postponed the timer that was about to fire.
+   */
   #dropBacklog(now: Instant): void {
     if (this.#raw.ticksUntilDue !== 1) this.#clock.take(this.#clock.pending(now));
   }
@@ -262,8 +267,8 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
 
   /**
    * Emits a persist effect if one is needed, and returns whether it did. A change to the commit index alone
-   * is not written: the index is a lower bound that the next leader updates, and the applied index gives the
-   * same information.
+   * is not written. After a restart, the member uses its applied index as the commit index, and the leader
+   * then advances it.
    */
   #persist(ready: Ready): boolean {
     const { entries, snapshot } = ready;

@@ -3,7 +3,7 @@ import type { Entry, HardState, MemberId, Snapshot } from "./entry.ts";
 import type { ConsensusEvent, Refusal, Role } from "./event.ts";
 import type { Message } from "./message.ts";
 
-/** Inputs from the driver to a member. */
+/** Inputs from the node's driver to one member of a Raft group. */
 export type ConsensusInput =
   /** The deadline has passed. */
   | { readonly kind: "timeout" }
@@ -19,9 +19,9 @@ export type ConsensusInput =
   /** Starts a campaign. `leaderDead` also marks the leader as dead, like "leader-suspected". */
   | { readonly kind: "campaign"; readonly leaderDead?: boolean }
   /**
-   * A majority of the initial voters has persisted its vote for this member, which becomes leader without an
-   * election. Send this input at most once and never after a restart: a leader that has lost track of the
-   * entries it sent must not lead the same term again.
+   * Makes this member the first leader of a new group without an election, once a majority of the initial
+   * voters has persisted a vote for it. Send this input at most once and never after a restart: a leader that
+   * has lost track of the entries it sent must not lead the same term again.
    */
   | { readonly kind: "founded" }
   /**
@@ -29,9 +29,9 @@ export type ConsensusInput =
    */
   | { readonly kind: "leader-suspected" }
   /**
-   * The members whose nodes the driver monitors, all of which support quiescence. The driver sends a new set
-   * as soon as one of the nodes is suspect, restarts or stops responding, which it detects in less than an
-   * election timeout.
+   * The members that support quiescence and whose nodes the driver currently sees as healthy. A quiesced
+   * group sends no heartbeats and relies on this set instead. The driver sends a new set as soon as one of
+   * the nodes is suspect, restarts or stops responding, which it detects in less than an election timeout.
    */
   | { readonly kind: "watched"; readonly members: ReadonlySet<MemberId> }
   | { readonly kind: "transfer-leadership"; readonly to: MemberId }

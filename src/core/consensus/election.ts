@@ -23,7 +23,7 @@ export function campaign(raft: RaftState, reason: CampaignReason): void {
     return;
   }
   raft.campaignReason = reason;
-  // A leadership transfer skips the pre-vote, because the leader has given up its lease.
+  // A leadership transfer skips the pre-vote, because the current leader itself asked for this election.
   if (raft.options.preVote && reason !== "transfer") requestVotes(raft, "pre-vote");
   else requestVotes(raft, "vote");
 }
@@ -154,7 +154,8 @@ export function learnCommit(raft: RaftState, response: VoteResponse): void {
   const before = raft.log.committed;
   if (!response.rejected || commit <= before || !raft.log.matches(commit, commitTerm)) return;
   raft.log.commitTo(commit);
-  // The votes so far were counted in a configuration that may be outdated.
+  // If a configuration change was just committed, abort the campaign: its votes were counted against outdated
+  // voters.
   const isConfChanged = raft.log.slice(before + 1, commit).some((entry) => entry.kind === "conf-change");
   const isCandidate = raft.role === "candidate" || raft.role === "pre-candidate";
   if (isCandidate && isConfChanged) raft.becomeFollower(raft.term, undefined);
@@ -163,7 +164,8 @@ export function learnCommit(raft: RaftState, response: VoteResponse): void {
 function handleVoteResponse(raft: RaftState, response: VoteResponse): void {
   const awaited = raft.role === "pre-candidate" ? "pre-vote-response" : "vote-response";
   if (response.kind !== awaited) return;
-  // A grant from an earlier pre-vote may carry the current term. It belongs to another campaign.
+  // Ignore a delayed grant from an earlier pre-vote. A grant for this campaign carries the next term, not the
+  // current one.
   if (raft.role === "pre-candidate" && !response.rejected && response.term !== raft.term + 1) return;
   const verdict = raft.tracker.recordVote(response.from, !response.rejected);
   if (verdict === "pending") return;

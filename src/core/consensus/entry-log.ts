@@ -4,7 +4,7 @@ import { emptyConfState, type Entry, entryBytes, type HardState, type Snapshot }
 /** The state that a member loads from disk at startup. */
 export interface StoredState {
   readonly hardState: HardState;
-  /** Undefined for a member that has yet to hear from its group. */
+  /** Undefined for a new member that the leader has not contacted yet. */
   readonly snapshot: Snapshot | undefined;
   /**
    * Contiguous entries up to the last index. The first has an index of at most the snapshot's index plus one.

@@ -44,11 +44,11 @@ export interface Snapshot {
 export interface HardState {
   readonly term: number;
   readonly vote: MemberId | undefined;
-  /** A lower bound: losing an update to it alone is harmless. */
+  /** A lower bound of the commit index. Losing an update to this field alone is harmless. */
   readonly commit: number;
 }
 
-/** A configuration without members: the state of a member that has yet to hear from its group. */
+/** A configuration without members: the state of a new member that the leader has not contacted yet. */
 export const emptyConfState: ConfState = {
   voters: [],
   votersOutgoing: [],

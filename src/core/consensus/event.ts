@@ -44,7 +44,10 @@ export type ConsensusEvent =
       readonly isGranted: boolean;
       readonly isPreVote: boolean;
     }
-  /** A vote request was ignored, because the leader lease has not expired. */
+  /**
+   * A vote request was ignored, because this member heard from a leader within the last election timeout (the
+   * leader lease).
+   */
   | { readonly kind: "vote-ignored"; readonly candidate: MemberId; readonly term: number }
   /** The leader stepped down because it lost contact with a quorum. */
   | { readonly kind: "quorum-lost"; readonly term: number }
@@ -67,13 +70,13 @@ export type ConsensusEvent =
       readonly error: ChangeError;
     }
   /**
-   * The stored log ends before an index that this member acknowledged. The member stops voting and must be
-   * reset.
+   * This member's disk lost data: its log ends before an index that it had acknowledged. The member stops
+   * voting, and the driver must reset its state.
    */
   | { readonly kind: "self-forgot"; readonly acknowledged: number; readonly lastIndex: number }
   /**
-   * A majority of voters lost the entries starting at `from` and continued without them. This member must be
-   * reset.
+   * A majority of voters lost the entries starting at `from` and continued without them. This member's log
+   * now conflicts with the group's, so the driver must reset its state.
    */
   | { readonly kind: "self-overruled"; readonly from: number; readonly committed: number }
   /**

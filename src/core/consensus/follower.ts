@@ -34,9 +34,10 @@ export function handleAppend(raft: RaftState, message: Append): void {
 }
 
 /**
- * C12: returns the first locally committed index at which the leader has a different entry. A leader has all
- * committed entries, unless the disks of a majority were rolled back. In that case the group has lost the
- * entries that only the minority has.
+ * Returns the first locally committed index at which the leader has a different entry, or undefined if there
+ * is none. In standard Raft this cannot happen. It does if the disks of a majority were rolled back: they
+ * elect a leader that lacks committed entries, and the group continues without them (invariant C12 in
+ * docs/internals/protocols/consensus.md).
  */
 function firstCommittedConflict(
   { log }: RaftState,
@@ -61,9 +62,10 @@ export function handleHeartbeat(raft: RaftState, message: Heartbeat): void {
 }
 
 /**
- * C10: handles a heartbeat whose commit index is beyond this log. A heartbeat only commits entries that this
+ * Handles a heartbeat whose commit index is beyond this log. A heartbeat only commits entries that this
  * member acknowledged, and entries are durable before they are acknowledged. The disk must therefore have
- * been rolled back, and votes may be lost too. A member with an empty log has already been reset.
+ * been rolled back, and past votes may be lost too, so the member stops voting (invariant C10 in
+ * docs/internals/protocols/consensus.md). A member with an empty log has already been reset.
  */
 function handleLostEntries(raft: RaftState, { from, commit }: Heartbeat): void {
   const { lastIndex } = raft.log;
@@ -90,8 +92,9 @@ function rejectAppend(
 }
 
 /**
- * C12: returns whether the given position conflicts with the committed log. Terms never decrease along a log,
- * so a later term at an earlier index cannot be from this log.
+ * Returns whether the leader's entry at `index` and `term` conflicts with the locally committed log. This
+ * also works for a compacted index: terms never decrease along a log, so an entry at or before the commit
+ * index cannot have a later term than the last committed entry.
  */
 function conflictsWithLog(
   log: RaftState["log"],

@@ -73,7 +73,8 @@ function handleAppendResponse(raft: RaftState, progress: Progress, response: App
   } else if (progress.mode === "replicate") {
     progress.inflights.freeUpTo(response.index);
   } else if (progress.match + 1 >= raft.log.firstIndex) {
-    // The follower can be served from the log again, whether or not this particular snapshot caught it up.
+    // The entries that the follower needs are in the log again, whether or not the pending snapshot is what
+    // caught it up.
     progress.becomeReplicate();
   }
   if (maybeCommit(raft)) broadcastAppend(raft);
@@ -85,8 +86,9 @@ function handleAppendResponse(raft: RaftState, progress: Progress, response: App
 }
 
 /**
- * Picks the next index to probe after a rejection. The follower's hint rules out all higher indexes. If the
- * follower's term at the hint is lower than the leader's, the leader's log rules out more, as in etcd/raft.
+ * Picks the next index to probe after a rejection. The logs cannot match above the follower's hint index.
+ * They also cannot match where the leader's term is greater than the follower's term at the hint, so those
+ * entries are skipped too, as in etcd/raft.
  */
 function handleRejection(raft: RaftState, progress: Progress, response: AppendResponse): void {
   const { from, index, hintIndex, hintTerm } = response;

@@ -21,8 +21,9 @@ export function validateMessage(raft: RaftState, message: Message): string | und
 }
 
 /**
- * C13: returns whether a follower acknowledges entries that this leader, and the majority that elected it,
- * must have lost.
+ * Returns whether a follower acknowledges entries beyond this leader's log. That happens only if the leader,
+ * and the majority that elected it, lost those entries in a disk rollback (invariant C13 in
+ * docs/internals/protocols/consensus.md).
  */
 export function acksBeyondLog(raft: RaftState, message: Message): boolean {
   if (message.kind !== "append-response" || message.rejected || raft.role !== "leader") return false;
@@ -30,8 +31,9 @@ export function acksBeyondLog(raft: RaftState, message: Message): boolean {
 }
 
 /**
- * C14: returns whether the message is from a second leader of this term while the first is unresponsive. Two
- * leaders are possible only after voters lost their votes.
+ * Returns whether the message is from a second leader of this term, while the first leader is unresponsive. A
+ * term can have two leaders only if a disk rollback made voters vote twice (invariant C14 in
+ * docs/internals/protocols/consensus.md).
  */
 function isFromSecondLeader(raft: RaftState, { kind, term, from }: Message): boolean {
   const isOfLeader = kind === "append" || kind === "heartbeat" || kind === "snapshot";
@@ -41,8 +43,9 @@ function isFromSecondLeader(raft: RaftState, { kind, term, from }: Message): boo
 }
 
 /**
- * C14: returns whether this member has entries from the first leader that conflict with the second leader's
- * at the same index and term.
+ * Returns whether the message is from a second leader of this term, and this member already has entries of
+ * this term from the first. The two leaders' entries may differ at the same index and term, which Raft's log
+ * matching cannot detect.
  */
 export function conflictsWithSecondLeader(raft: RaftState, message: Message): boolean {
   return raft.log.lastTerm === raft.term && isFromSecondLeader(raft, message);

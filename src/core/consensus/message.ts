@@ -1,10 +1,11 @@
 import type { Entry, MemberId, Snapshot } from "./entry.ts";
 
 /**
- * The reason for a campaign.
- * - "transfer": the leader requested it, so voters ignore the leader lease.
- * - "leader-dead": membership reported the leader's node as dead. Only voters with the same report ignore the
- *   lease.
+ * The reason for a campaign. A voter that recently heard from a leader normally ignores vote requests (the
+ * leader lease), with these exceptions:
+ * - "transfer": the leader requested the campaign, so all voters respond.
+ * - "leader-dead": the failure detector reported the leader's node as dead. Voters respond if their own
+ *   failure detector agrees.
  */
 export type CampaignReason = "timeout" | "transfer" | "leader-dead";
 
@@ -59,8 +60,8 @@ export interface Heartbeat extends Envelope {
   /** Sequence number of the latest read that waits for a quorum, or 0 if there is none. */
   readonly readSequence: number;
   /**
-   * The group is idle, and a follower that has the whole log may quiesce. Sent only to members that support
-   * quiescence.
+   * Set if the group is idle. A follower that has the whole log may then quiesce, that is, stop its timers.
+   * Sent only to members that support quiescence.
    */
   readonly rests?: true;
 }

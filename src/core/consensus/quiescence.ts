@@ -1,18 +1,19 @@
 /**
- * Quiescence of idle groups, modelled on CockroachDB's quiescent ranges. A quiesced group sends no messages
- * and runs no timers. The leader stays in place, because the drivers monitor the group's nodes and report as
- * soon as one becomes suspect.
+ * Quiescence of idle Raft groups, modelled on CockroachDB's quiescent ranges. A quiesced group sends no
+ * messages and runs no timers. Instead of Raft heartbeats, each node's driver monitors the other nodes, and
+ * wakes the group as soon as one becomes suspect.
  *
  * Safety does not depend on quiescence: votes, commits and reads need the same quorums as always. A member
- * that quiesces by mistake is either woken or only reacts late.
+ * that quiesces by mistake is either woken or only reacts late. Q1 to Q6 below are invariants in
+ * docs/internals/protocols/consensus.md.
  */
 import type { MemberId } from "./entry.ts";
 import type { Heartbeat, Message } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 
 /**
- * Q1: returns whether the leader may quiesce the group. Every member must have the whole log and be
- * monitored, and the whole log must be committed.
+ * Returns whether the leader may quiesce the group (invariant Q1). Every member must have the whole log and
+ * be monitored, and the whole log must be committed.
  */
 export function canQuiesce(raft: RaftState): boolean {
   const { log, tracker, reads, watched } = raft;
@@ -27,18 +28,19 @@ export function canQuiesce(raft: RaftState): boolean {
 }
 
 /**
- * Q2: a follower quiesces only if the leader requests it, it has the whole log, and its own driver monitors
- * the leader.
+ * Quiesces a follower if the leader requests it, the follower has the whole log, and its own driver monitors
+ * the leader (invariant Q2).
  */
 export function maybeQuiesceFollower(raft: RaftState, { rests, commit, from }: Heartbeat): void {
   const { lastIndex, committed } = raft.log;
   raft.isQuiesced =
     rests === true && commit === lastIndex && committed === lastIndex && raft.watched.has(from);
-  // C11: this member has the leader's whole log, so it has lost nothing and may vote.
+  // End the wait after a restart. This member has the leader's whole log, so its disk has lost nothing and it
+  // may vote.
   if (raft.isQuiesced) raft.awakeningTicks = 0;
 }
 
-/** Q3: the leader quiesces once all other members have confirmed that they did. */
+/** Quiesces the leader once all other members have confirmed that they are quiesced (invariant Q3). */
 export function maybeQuiesceLeader(raft: RaftState): void {
   const others = [...raft.tracker.progress].filter(([member]) => member !== raft.id);
   raft.isQuiesced = others.every(([, progress]) => progress.isQuiesced) && canQuiesce(raft);
@@ -52,22 +54,25 @@ export function watch(raft: RaftState, members: ReadonlySet<MemberId>): void {
   if (needed.some((member) => member !== undefined && member !== raft.id && !members.has(member))) wake(raft);
 }
 
-/** Q4: wakes this member on any message from a member, except a quiescing heartbeat or its response. */
+/**
+ * Wakes this member on any message from another member, except a heartbeat that requests quiescence or its
+ * response (invariant Q4).
+ */
 export function wakeOnMessage(raft: RaftState, message: Message): void {
   const isOfRest = message.kind === "heartbeat" || message.kind === "heartbeat-response";
   if (!raft.isQuiesced || !raft.tracker.progress.has(message.from)) return;
   if (isOfRest && message.rests === true && message.term === raft.term) return;
   const isLeaders = message.from === raft.leader;
   wake(raft, isLeaders);
-  // A leader that requests votes has restarted, so its lease is void.
+  // A leader that requests votes has restarted and no longer leads, so expire the leader lease immediately.
   if (isLeaders && (message.kind === "vote" || message.kind === "pre-vote"))
     raft.electionElapsed = raft.options.electionTicks;
 }
 
 /**
- * Wakes a quiesced member and restarts its clock. A leader has one election timeout to hear from a quorum;
- * earlier contact does not count. A follower wakes its leader, which may still be quiesced, and times out
- * after one election timeout.
+ * Wakes a quiesced member and restarts its clock. A leader then has one election timeout to hear from a
+ * quorum; earlier contact does not count. A follower also wakes its leader, which may still be quiesced, and
+ * campaigns if the leader does not respond within its election timeout.
  */
 export function wake(raft: RaftState, isByLeader = false): void {
   if (!raft.isQuiesced) return;
@@ -82,8 +87,9 @@ export function wake(raft: RaftState, isByLeader = false): void {
 }
 
 /**
- * Q6: returns whether this is a learner that needs a timer only to wake its leader. The leader may have
- * quiesced because it mistook a delayed response for the learner's latest.
+ * Returns whether this member is a learner that needs a timer to wake its leader (invariant Q6). The leader
+ * may have quiesced because of a delayed response, while this learner is awake. A voter would wake the leader
+ * by campaigning, but a learner never campaigns.
  */
 export function needsLeaderWakeTimer({ tracker, id, leader, watched }: RaftState): boolean {
   return tracker.progress.get(id)?.isLearner === true && leader !== undefined && watched.has(leader);
@@ -93,7 +99,9 @@ export function wakeLeader(raft: RaftState): void {
   if (raft.leader !== undefined) raft.send(wakeMessage(raft, raft.leader));
 }
 
-/** Q5: returns the messages that wake all other members when this member shuts down while quiesced. */
+/**
+ * Returns the messages that wake all other members when this member shuts down while quiesced (invariant Q5).
+ */
 export function shutdownMessages(raft: RaftState): readonly Message[] {
   if (!raft.isQuiesced) return [];
   return raft.tracker.members

@@ -32,11 +32,11 @@ export interface RaftOptions {
   readonly inflightBytesMax: number;
   /** Limit on a leader's uncommitted payload. Proposals beyond it are dropped. */
   readonly uncommittedBytesMax: number;
-  /** The stored state is from an earlier agent run. */
+  /** True if the agent has restarted with existing stored state (see `awakeningTicks`). */
   readonly isResumed: boolean;
   /**
-   * Members are promoted to voter only after they catch up as learners. A voter with an empty log has
-   * therefore been reset, and must become a learner again.
+   * True if new members always catch up as learners before they become voters. A voter with an empty log has
+   * then lost its state, and must become a learner again.
    */
   readonly votersLearnFirst: boolean;
   readonly preVote: boolean;
@@ -81,11 +81,15 @@ export class RaftState {
 
   /** Membership reported the last leader's node as dead, and no leader has been heard from since. */
   isLeaderSuspected = false;
-  /** C10: this member's disk lacks entries that it has acknowledged. */
+  /**
+   * True if this member's disk lacks entries that it has acknowledged. It then neither votes nor campaigns
+   * (invariant C10 in docs/internals/protocols/consensus.md).
+   */
   hasForgotten = false;
   /**
-   * C11: remaining ticks after a restart during which this member withholds its vote. Its disk may have been
-   * rolled back, and a leader needs time to detect that.
+   * Remaining ticks after a restart during which this member withholds its vote. Its disk may have been
+   * rolled back, and a leader needs time to detect that (invariant C11 in
+   * docs/internals/protocols/consensus.md).
    */
   awakeningTicks: number;
   /** The member is quiesced: its clock is stopped until an input wakes it (see `canQuiesce`). */
@@ -209,7 +213,8 @@ export class RaftState {
     own.becomeReplicate();
     own.isRecentlyActive = true;
     this.isLeaderSuspected = false;
-    // Conservative: one of the entries not yet applied may be a conf change.
+    // Assume that an unapplied entry is a configuration change, so that no new change is accepted until the
+    // whole log is applied.
     this.pendingConfIndex = this.log.lastIndex;
   }
 

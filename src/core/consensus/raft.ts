@@ -27,8 +27,8 @@ export function tick(raft: RaftState): void {
   const isPromotable = raft.isPromotable;
   if (raft.electionElapsed < raft.electionTimeout || (!isPromotable && !needsLeaderWakeTimer(raft))) return;
   if (!isPromotable) {
-    // A learner's leader lease expires like a voter's, because a candidate may need its vote before it learns
-    // of its own promotion.
+    // A learner cannot campaign, but its leader lease must expire like a voter's. It may have been promoted
+    // without knowing it yet, and a candidate may need its vote.
     raft.electionElapsed = raft.options.electionTicks;
     raft.electionTimeout = 2 * raft.options.electionTicks;
     return wakeLeader(raft);
@@ -37,7 +37,11 @@ export function tick(raft: RaftState): void {
   campaign(raft, raft.isLeaderSuspected ? "leader-dead" : "timeout");
 }
 
-/** C13: campaigns for a later term, so that followers can distinguish this log from the one that was lost. */
+/**
+ * Makes a leader that has lost entries step down and campaign again. Its new entries then have a later term
+ * than the lost ones at the same indexes, so followers can tell them apart (invariant C13 in
+ * docs/internals/protocols/consensus.md).
+ */
 function campaignInNextTerm(raft: RaftState): void {
   raft.becomeFollower(raft.term, undefined);
   campaign(raft, "transfer");

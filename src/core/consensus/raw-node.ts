@@ -136,8 +136,8 @@ export class RawNode {
   }
 
   /**
-   * Q1, Q2: sets the monitored members. This member quiesces only while they include every peer that it
-   * depends on.
+   * Sets the members whose nodes the driver monitors. This member quiesces only while they include every peer
+   * that it depends on (see quiescence.ts).
    */
   watch(members: ReadonlySet<MemberId>): void {
     watch(this.#raft, members);
@@ -148,7 +148,10 @@ export class RawNode {
     campaign(this.#raft, reason);
   }
 
-  /** See the machine's input "founded". */
+  /**
+   * Makes this member the first leader of a new group without an election. See the input "founded" in
+   * effect.ts for the conditions.
+   */
   leadBootstrapTerm(): void {
     leadBootstrapTerm(this.#raft);
   }

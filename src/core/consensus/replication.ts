@@ -36,8 +36,9 @@ export function maybeSendAppend(raft: RaftState, to: MemberId, sendIfEmpty: bool
 }
 
 /**
- * C10: marks a voter that lost acknowledged entries as inactive. Such a voter can neither vote nor count
- * toward a commit, so the leader steps down if a majority is in this state.
+ * Marks a voter that lost acknowledged entries as inactive. Such a voter can neither vote nor count toward a
+ * commit, so the leader steps down if a majority is in this state (invariant C10 in
+ * docs/internals/protocols/consensus.md).
  */
 export function markDataLoss(raft: RaftState, member: MemberId, progress: Progress): void {
   progress.isRecentlyActive = false;
@@ -48,8 +49,8 @@ export function markDataLoss(raft: RaftState, member: MemberId, progress: Progre
 
 function maybeSendSnapshot(raft: RaftState, to: MemberId, progress: Progress): boolean {
   if (progress.denials > 0 && !progress.isLearner) {
-    // The log is compacted too far to probe this voter again, and a snapshot would let it vote as if it had
-    // lost nothing.
+    // This voter seems to have lost entries, and the log is compacted too far to confirm that by probing.
+    // Send no snapshot, which would let it vote as if it had lost nothing.
     markDataLoss(raft, to, progress);
     return false;
   }
@@ -80,7 +81,7 @@ export function broadcastHeartbeat(raft: RaftState): void {
   for (const to of raft.tracker.members) {
     if (to === raft.id) continue;
     const progress = defined(raft.tracker.progress.get(to), "a member's progress");
-    // Beyond `match`, the follower's entries may differ from the leader's.
+    // Cap the commit index at `match`, because the follower's entries beyond it may differ from the leader's.
     const commit = Math.min(progress.match, raft.log.committed);
     raft.send({
       kind: "heartbeat",

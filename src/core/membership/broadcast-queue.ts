@@ -1,9 +1,9 @@
 /**
- * The queue of updates to gossip, like memberlist's TransmitLimitedQueue. Each update is sent a limited
- * number of times, least transmitted first. A newer update about a member replaces the older one.
+ * The queue of membership updates to gossip, like memberlist's TransmitLimitedQueue. Each update is sent a
+ * limited number of times, least transmitted first. A newer update about a member replaces the older one.
  *
- * Suspicions, deaths and refutations take priority over ordinary alive updates, because in a large fleet some
- * node's free memory is always changing.
+ * Suspicions, deaths and refutations take priority over ordinary alive updates. Alive updates carry a node's
+ * free capacity, which changes constantly in a large fleet, so they would otherwise delay the urgent ones.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Update } from "./protocol.ts";

@@ -1,4 +1,7 @@
-/** Builds datagrams: the body, any accusation that the receiver must refute, then as much gossip as fits. */
+/**
+ * Builds membership datagrams. Each has the message body, then any claim that the receiver is suspect or dead
+ * (so that it can refute the claim), then as much gossip as fits.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import { updateBytes, type BroadcastQueue } from "./broadcast-queue.ts";
 import type { MembershipOptions } from "./options.ts";

@@ -5,7 +5,7 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 
-/** Beyond this size, the first member in the list is abandoned. */
+/** Beyond this size, the member that is next in ping order is dropped and never pinged again. */
 const LOST_MAX = 256;
 
 export interface LostMember {

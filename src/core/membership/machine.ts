@@ -36,7 +36,10 @@ export interface LocalMember {
   readonly rng: Rng;
 }
 
-/** From this fleet size on, the full state is too large to exchange after every membership change. */
+/**
+ * From this fleet size on, membership changes trigger no early push/pull, because the full state is too large
+ * to exchange that often.
+ */
 const SETTLE_MEMBERS = 32;
 
 type Phase = "idle" | "running" | "leaving" | "left";
@@ -65,7 +68,10 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   /** Cached result of `deadline`, valid until the next step. Both the driver and the next step read it. */
   #due: { readonly at: Instant | undefined } | undefined;
 
-  /** A restarted node needs no stored state: it raises its incarnation above any that the others remember. */
+  /**
+   * A restarted node needs no stored state. It starts at incarnation 0, and raises its incarnation when it
+   * learns that other members remember a higher one.
+   */
   constructor(local: LocalMember, options: MembershipOptions) {
     const { rng, ...facts } = local;
     const self: MemberRecord = { ...facts, incarnation: 0, status: "alive" };
@@ -98,7 +104,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     return this.#roster.self;
   }
 
-  /** 0 when healthy, up to awarenessMax - 1. */
+  /** The Lifeguard local health score: 0 when healthy, up to `awarenessMax - 1`. */
   get healthScore(): number {
     return this.#awareness.score;
   }
@@ -114,8 +120,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   }
 
   /**
-   * Returns the extra time to wait for a member, on top of LAN timeouts. Without `id`, returns the value for
-   * the farthest member.
+   * Returns the extra time to wait for a distant member, on top of LAN timeouts, based on measured round-trip
+   * times. Without `id`, returns the value for the farthest member.
    */
   leewayMs(id?: NodeId): number {
     return this.#roundTrips.leewayMs(id);
@@ -225,8 +231,9 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   }
 
   /**
-   * M6: detects a pause of this process. Timers that expired during the pause are no evidence against other
-   * members. This is an addition to Lifeguard.
+   * Detects a pause of this process, and extends the probe and suspicion timers, so that the pause does not
+   * make other members look dead. This is an addition to Lifeguard (invariant M6 in
+   * docs/internals/protocols/membership.md).
    */
   #detectLocalPause(now: Instant): void {
     const deadline = this.deadline();
@@ -381,8 +388,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   }
 
   /**
-   * Pings one lost member. A node that is pinged by an unknown member starts a push/pull, which merges both
-   * sides of a partition.
+   * Pings one member that was dropped from the member list after being dead for a long time. If that node is
+   * alive, it no longer knows this one and starts a push/pull, which merges both sides of the partition.
    */
   #pingLost(now: Instant): void {
     const lost = this.#lost.due(now, (id) => this.#view.get(id) !== undefined);

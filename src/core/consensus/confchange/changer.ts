@@ -42,7 +42,7 @@ export function applyChange(before: Membership, change: ConfChange, context: Cha
   }
 }
 
-/** Applies steps that change at most one voter, without a joint configuration. */
+/** Applies member changes that affect at most one voter, without a joint configuration. */
 export function changeSimply(
   before: Membership,
   changes: readonly MemberChange[],
@@ -57,7 +57,10 @@ export function changeSimply(
   return { ok: true, membership: draft.finish(false) };
 }
 
-/** Enters a joint configuration with any number of steps. The current voters become the outgoing half. */
+/**
+ * Enters a joint configuration (Raft paper 6) with any number of member changes. The current voters become
+ * the outgoing voters.
+ */
 export function enterJoint(
   before: Membership,
   changes: readonly MemberChange[],
@@ -99,7 +102,7 @@ class Draft {
       this.#progress.set(member, progress.clone(context.flow));
   }
 
-  /** Ignores a step with an empty member ID. */
+  /** Applies one member change. Ignores a change with an empty member ID. */
   apply(change: MemberChange): void {
     if (change.member === "") return;
     switch (change.kind) {
@@ -148,7 +151,10 @@ class Draft {
     if (!this.#setLearner(member, false)) this.#initProgress(member, false);
   }
 
-  /** An outgoing voter stays a voter until the joint configuration is left, hence `learnersNext`. */
+  /**
+   * Adds a learner, or demotes a voter. An outgoing voter must stay a voter until the joint configuration is
+   * left, so its demotion is deferred in `learnersNext`.
+   */
   #makeLearner(member: MemberId): void {
     const known = this.#progress.get(member);
     if (known === undefined) {

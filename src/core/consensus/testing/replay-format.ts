@@ -4,7 +4,10 @@ import type { Role } from "../event.ts";
 import type { Message } from "../message.ts";
 import type { Progress, ProgressMode } from "../tracker/progress.ts";
 
-/** Prints the core's values in the notation of etcd-io/raft's transcripts. */
+/**
+ * Formats Raft messages, entries and states in the notation of etcd-io/raft's test transcripts, so that the
+ * output can be compared with theirs.
+ */
 
 export const roleNames: Readonly<Record<Role, string>> = {
   follower: "StateFollower",

@@ -115,7 +115,7 @@ export class Replay {
     }
   }
 
-  /** etcd replaces a refused change with an empty entry. */
+  /** Proposes a configuration change. If it is refused, proposes an empty entry instead, as etcd does. */
   #proposeConfChange(node: ReplayNode, change: ConfChange): void {
     const refusal = node.raw.propose({ kind: "conf-change", change });
     const isReplaced = refusal?.startsWith("change-") === true;

@@ -66,7 +66,10 @@ export class SimulatedGroup {
   #sent = 0;
   #cutOff = new Set<MemberId>();
   #isFaulty = true;
-  /** Membership changes and crashes per thousand fault draws. Groups without changes stay large. */
+  /**
+   * Membership changes and crashes per thousand simulation steps. Some runs have no membership changes, so
+   * that their group keeps its full size.
+   */
   readonly #changeRate: number;
   readonly #crashRate: number;
   /** The average number of steps that a disk write takes. */
@@ -143,7 +146,7 @@ export class SimulatedGroup {
     const members = [...conf.voters, ...conf.learners].map((id) =>
       defined(this.#members.get(id), "a member"),
     );
-    // A member that never learned of its removal would request votes forever.
+    // Crash the removed members, because one that never learned of its removal would request votes forever.
     for (const member of this.#live()) if (!members.includes(member)) this.#crash(member);
     if (members.length === 1) return;
     const isResting = (): boolean =>

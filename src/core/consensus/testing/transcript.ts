@@ -1,6 +1,7 @@
 /**
- * The format of data-driven tests: a command line with arguments, optional input lines, a line `----`, the
- * expected output up to an empty line. Lines that start with `#` outside a case are comments.
+ * A parser for the files of data-driven tests. Each case is a command line with arguments, optional input
+ * lines, a line `----`, and the expected output up to an empty line. Lines that start with `#` outside a case
+ * are comments.
  */
 export interface TranscriptCase {
   /** Line of the command, counted from 1. */

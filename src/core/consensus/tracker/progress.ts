@@ -15,8 +15,8 @@ export interface FlowLimits {
 }
 
 /**
- * The leader's replication state for one follower. P1: `match < next`. P2: entries in (match, next) are in
- * flight.
+ * The leader's replication state for one follower. `match` is the last index known to be on the follower, and
+ * `next` is the next index to send. `match < next` always holds, and the entries between them are in flight.
  */
 export class Progress {
   match: number;
@@ -34,8 +34,8 @@ export class Progress {
   /** Quorum checks since the snapshot was sent. */
   snapshotAge = 0;
   /**
-   * Consecutive rejections showing that the follower lost acknowledged entries, or is a voter with an empty
-   * log. A single one may be a delayed message.
+   * Number of consecutive rejections showing that the follower lost acknowledged entries, or is a voter with
+   * an empty log. A single rejection is no proof, because it may be a delayed message.
    */
   denials = 0;
   /** The greatest commit index that was sent and that the follower may be able to act on. */

@@ -4,8 +4,10 @@ import type { VoteResult } from "../quorum/majority.ts";
 import type { FlowLimits, Progress } from "./progress.ts";
 
 /**
- * The current configuration. T1: `learners` and the voters are disjoint. T2: `learnersNext` is a subset of
- * `outgoing`. T3: outside a joint change, `outgoing` and `learnersNext` are empty.
+ * The voters and learners of a Raft group. Invariants:
+ * - T1: `learners` and the voters are disjoint.
+ * - T2: `learnersNext` is a subset of `outgoing`.
+ * - T3: outside a joint configuration, `outgoing` and `learnersNext` are empty.
  */
 export interface GroupConfig extends JointVoters {
   readonly learners: ReadonlySet<MemberId>;
@@ -103,7 +105,7 @@ export class Tracker {
     this.#votes.clear();
   }
 
-  /** A voter's first answer counts; later ones are ignored. */
+  /** Records a vote and returns the election's result so far. Only a voter's first response counts. */
   recordVote(voter: MemberId, granted: boolean): VoteResult {
     if (!this.#votes.has(voter)) this.#votes.set(voter, granted);
     return this.tally(this.#votes);
