@@ -10,7 +10,10 @@ export interface MembershipOptions {
    * probeIntervalMs.
    */
   readonly probeTimeoutMs: number;
-  /** How long a direct ping may take before other members and a stream are tried. Well under probeTimeoutMs. */
+  /**
+   * How long to wait for the ack of a direct ping before indirect pings and a TCP probe are tried. Must be
+   * well under probeTimeoutMs.
+   */
   readonly pingTimeoutMs: number;
   /** Number of members asked for an indirect ping when the direct ping times out. */
   readonly indirectProbes: number;
@@ -89,7 +92,10 @@ export const membershipDefaults: MembershipOptions = {
   leaveTimeoutMs: 1000,
 };
 
-/** Returns the defaults with the failure detector's periods and timeouts multiplied by `factor`. Gossip keeps its pace. */
+/**
+ * Returns the defaults with the failure detector's periods and timeouts multiplied by `factor`. The gossip
+ * intervals are unchanged.
+ */
 export function stretchedDefaults(factor: number): MembershipOptions {
   const { probeIntervalMs, probeTimeoutMs, pingTimeoutMs, refusedGraceMs, lateWakeMs } = membershipDefaults;
   return {

@@ -1,7 +1,8 @@
 /**
  * Failure detection (SWIM 3.1, Lifeguard 4.1). Each period, one member gets a direct ping. If that times out,
- * indirect pings and a stream probe run in parallel. If those fail too, the member is suspected and the next
- * probe starts immediately. This file also handles ping requests from other members.
+ * indirect pings through other members ("relays") run in parallel with a TCP connection attempt (the "stream
+ * probe"). If those fail too, the member is suspected and the next probe starts immediately. This file also
+ * relays pings for other members.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -35,18 +36,24 @@ const STREAM_SHARE = 0.8;
  */
 const STREAM_WAIT_MS = 10;
 const STREAM_WAITS_MAX = 30;
-/** An incoming ping advances the next probe if it is due within this fraction of a period (a "step"). */
+/**
+ * An incoming ping starts the next probe early if that probe is due within this fraction of a period (see
+ * `alignNextProbe`).
+ */
 const STEP_SHARE = 0.1;
-/** After an advanced probe, the next period is longer by this fraction. */
+/** After a probe that started early, the next period is longer by this fraction. */
 const FOLLOW_SHARE = 0.02;
-/** Minimum number of periods between two larger advances ("leaps"). */
+/** A probe may start up to half a period early, but at most once in this many periods. */
 const LEAP_PERIODS = 10;
 
 interface Probe {
   readonly id: NodeId;
   readonly incarnation: number;
   readonly sequence: number;
-  /** Includes the member's leeway, but is not scaled by local health. */
+  /**
+   * The timeout of the direct ping. It includes the extra time for a distant member, but is not scaled by
+   * local health.
+   */
   readonly pingTimeoutMs: number;
   readonly pingEndsAt: Instant;
   endsAt: Instant;
@@ -85,7 +92,7 @@ export class Prober {
   #lastIndirect: Pick<Probe, "id" | "sequence"> | undefined;
   #nextAt: Instant = 0;
   #leapAt: Instant = 0;
-  /** The member whose ping advanced the next probe. */
+  /** The member whose ping made the next probe start early. */
   #wokenBy: NodeId | undefined;
   #sequence: number;
 
@@ -96,13 +103,19 @@ export class Prober {
     this.#sequence = parts.rng.int(0x8000_0000);
   }
 
-  /** Nodes started together must not probe in step, so the first probe waits a random part of a period. */
+  /**
+   * Schedules the first probe after a random part of a period, so that nodes that start together do not probe
+   * simultaneously.
+   */
   start(now: Instant): void {
     this.#probe = undefined;
     this.#nextAt = now + this.#parts.rng.int(this.#options.probeIntervalMs);
   }
 
-  /** Discards the running probe and relays. After a local pause, their expired timers mean nothing. */
+  /**
+   * Discards the running probe and the relayed pings after this process was paused. Their timers expired
+   * because of the pause, not because a member failed.
+   */
   restart(now: Instant): void {
     if (this.#probe !== undefined) this.#parts.view.probeSoon(this.#probe.id);
     this.#probe = undefined;
@@ -134,10 +147,10 @@ export class Prober {
   /**
    * Starts the next probe early if it is due soon, because another member's ping has already woken this node.
    *
-   * This is an addition to SWIM. Members converge on probing at the same instants, so each wakes once per
-   * period instead of once per peer; wake-ups are most of an idle node's cost. Advances are small, apart from
-   * an occasional leap that aligns the members. On a slow network, members would otherwise keep speeding each
-   * other up.
+   * This is an addition to SWIM. Wake-ups are most of an idle node's cost. With this rule, members converge
+   * on probing at the same instants, so each wakes once per period instead of once per peer. A probe normally
+   * starts only slightly early, and a larger shift is rate-limited. Without these limits, members on a slow
+   * network would keep triggering each other's probes and probe too often.
    */
   alignNextProbe(wokenBy: NodeId, now: Instant): void {
     const { probeIntervalMs } = this.#options;
@@ -208,7 +221,8 @@ export class Prober {
   #begin(now: Instant): void {
     const { view, awareness, roundTrips } = this.#parts;
     const periodMs = awareness.scaled(this.#options.probeIntervalMs);
-    // After an advanced probe, wait slightly longer, so that the same member pings first again.
+    // After a probe that started early, wait slightly longer, so that the same member's ping arrives first in
+    // the next period too.
     this.#nextAt =
       now + periodMs + (this.#wokenBy === undefined ? 0 : this.#options.probeIntervalMs * FOLLOW_SHARE);
     const member = view.nextProbed(this.#wokenBy);
@@ -267,7 +281,8 @@ export class Prober {
   }
 
   #conclude(probe: Probe, now: Instant): void {
-    // M12: only the stream probe distinguishes a dead machine from a slow agent.
+    // Wait briefly for the TCP probe's result, because only it distinguishes a dead machine from a slow agent
+    // (invariant M12 in docs/internals/protocols/membership.md).
     if (probe.stream === "pending" && probe.streamWaits < STREAM_WAITS_MAX) {
       probe.streamWaits += 1;
       probe.endsAt = now + STREAM_WAIT_MS;
@@ -302,7 +317,8 @@ export class Prober {
     member.detour = { through: from, probes };
     if (!wasCutOff && isCutOff(member))
       outbox.event({ kind: "member-cut-off", member: member.record, through: from });
-    // A single lost datagram looks like a broken link, so probe again to find out.
+    // The direct ping may have failed because of one lost datagram or because the link is down. Probe again
+    // soon to find out which.
     if (probes === 1) view.probeSoon(id);
   }
 

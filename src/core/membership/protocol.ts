@@ -19,8 +19,8 @@ export type Update =
       /** The member whose own probe failed. */
       readonly accuser: NodeId;
       /**
-       * A stamp that orders observations of one incarnation. Even means timeout, odd means refused (see
-       * suspicion.ts).
+       * A counter that orders the probe results for one incarnation. An even value means that the probe timed
+       * out, and an odd value that only the agent did not respond (see suspicion.ts).
        */
       readonly evidence: number;
     }
@@ -65,19 +65,20 @@ export interface FullState {
   readonly from: Sender;
   readonly members: readonly {
     readonly record: MemberRecord;
-    /** For a suspect or dead member: the evidence stamp of the suspicion. */
+    /** For a suspect or dead member: the `evidence` counter of the suspicion (see `Update`). */
     readonly evidence: number;
     /**
-     * For a dead or left member: the time since it went, so that all nodes drop it at about the same time.
+     * For a dead or left member: the time since it died or left, so that all nodes drop it at about the same
+     * time.
      */
     readonly goneForMs: number;
   }[];
 }
 
 /**
- * The result of a stream probe. `accepted` means that the machine accepted the connection but the agent did
- * not respond, as when it is frozen or starved; this counts as refused. `accepted` may be reported
- * immediately and followed by `answered`, or reported at the timeout.
+ * The result of a stream probe, which is a TCP connection attempt to a member. `accepted` means that the
+ * machine accepted the connection but the agent did not respond, as when it is frozen or starved; this counts
+ * as refused. `accepted` may be reported immediately and followed by `answered`, or reported at the timeout.
  */
 export type StreamProbeOutcome = "answered" | "accepted" | "refused" | "timeout";
 
@@ -90,7 +91,10 @@ export type MembershipInput =
   | { readonly kind: "push-pull-response"; readonly state: FullState }
   | { readonly kind: "stream-probe-result"; readonly member: NodeId; readonly outcome: StreamProbeOutcome }
   | { readonly kind: "join"; readonly addresses: readonly string[] }
-  /** Members known to an earlier agent run. Those missing from the member list are pinged periodically. */
+  /**
+   * Members that this node knew before its agent restarted. If one is missing from the member list, it is
+   * pinged periodically.
+   */
   | { readonly kind: "remember"; readonly members: readonly LostMember[] }
   /** Bans members that were removed from the fleet. Later gossip about them is ignored. */
   | { readonly kind: "shut-out"; readonly ids: readonly NodeId[] }
@@ -152,22 +156,25 @@ export type MembershipEvent =
   | { readonly kind: "member-refuted"; readonly member: MemberRecord; readonly suspectedForMs: number }
   /** A member responds only to indirect pings. Traffic for it is relayed by `through`. */
   | { readonly kind: "member-cut-off"; readonly member: MemberRecord; readonly through: NodeId }
-  /** A member that was cut off responds directly again. */
+  /** A member that responded only to indirect pings responds directly again. */
   | { readonly kind: "member-reached"; readonly member: MemberRecord }
   | { readonly kind: "member-dead"; readonly member: MemberRecord; readonly detection: Detection }
   | { readonly kind: "member-left"; readonly member: MemberRecord }
   /**
-   * A member that has been gone for long was dropped from the list. If it was dead, it is still pinged
+   * A member that died or left long ago was dropped from the member list. If it was dead, it is still pinged
    * periodically.
    */
   | { readonly kind: "member-forgotten"; readonly member: MemberRecord }
-  /** A dropped member is not pinged any more. */
+  /** A member that was dropped from the member list is no longer pinged either. */
   | { readonly kind: "member-given-up"; readonly id: NodeId }
-  /** The local node heard that it is suspected or dead, and raised its incarnation. */
+  /**
+   * The local node learned that others consider it suspect or dead, and refuted that by raising its
+   * incarnation.
+   */
   | { readonly kind: "self-refuted"; readonly incarnation: number; readonly accuser: NodeId | undefined }
   /**
-   * Another member reported a record for the local node that this agent run did not announce, with different
-   * addresses. The source is an earlier run, or another machine with the same identity.
+   * Another member has a record of the local node with different addresses. The record comes from before this
+   * agent restarted, or from another machine with the same identity.
    */
   | { readonly kind: "self-elsewhere"; readonly addresses: readonly string[] }
   /** The local node was paused for `lateMs` and restarted its timers. */

@@ -31,7 +31,10 @@ export interface RosterParts {
   readonly rng: Rng;
 }
 
-/** An accusation to send directly to the accused member, so that it can refute immediately. */
+/**
+ * A suspect or dead update to send directly to the member that it is about, so that the member can refute it
+ * immediately.
+ */
 export interface Notice {
   readonly member: MemberRecord;
   readonly update: Update;
@@ -100,7 +103,10 @@ export class Roster {
     return this.#ban.has(id);
   }
 
-  /** M11: bans a member. The member is marked as left, and no gossip can revive it. */
+  /**
+   * Bans a member that an operator removed from the fleet. The member is marked as left, and no gossip can
+   * revive it (invariant M11 in docs/internals/protocols/membership.md).
+   */
   ban(id: NodeId, now: Instant): void {
     if (id === this.#self.id || this.#ban.has(id)) return;
     this.#ban.add(id);
@@ -132,8 +138,9 @@ export class Roster {
   }
 
   /**
-   * Merges another member's full state. Deaths and suspicions in it are not adopted, because old state is
-   * weaker evidence than a response. Instead, the member is probed immediately and notified.
+   * Merges another member's full state. If that state lists a live member as suspect or dead, the status is
+   * not adopted, because it may be outdated. Instead, the listed member is probed immediately, and a notice
+   * is returned so that it can refute the claim.
    */
   applyState(state: FullState, now: Instant): Notice[] {
     const notices: Notice[] = [];
@@ -149,8 +156,8 @@ export class Roster {
         this.#remember(record, evidence, now - goneForMs, now);
       } else if (record.status === "alive") {
         this.#applyAlive(record, now);
-        // The member may be dead here and alive there, as after a partition. Only the member itself can
-        // refute.
+        // This node may consider the member dead while the sender considers it alive, as after a partition.
+        // Notify the member, because only it can refute its death.
         const notice = this.noticeFor(record.id);
         if (notice?.kind === "dead") notices.push({ member: record, update: notice });
       } else if (record.status === "left") {
@@ -201,7 +208,10 @@ export class Roster {
     return { kind: status, id, incarnation, accuser: this.#self.id, evidence };
   }
 
-  /** Declares members dead whose suspicion timed out, and drops members that have been gone for long. */
+  /**
+   * Declares members dead whose suspicion timed out, and drops members that died or left more than
+   * `forgetAfterMs` ago.
+   */
   expire(now: Instant): void {
     const { view } = this.#parts;
     for (const id of this.#suspects) {
@@ -223,7 +233,7 @@ export class Roster {
     }
   }
 
-  /** Adds a member to the lost members, which are pinged periodically in case they are still alive. */
+  /** Registers a node that is not in the member list for periodic pings, in case it is still alive. */
   markLost(id: NodeId, address: string, now: Instant): void {
     const givenUp =
       id === this.#self.id || this.#ban.has(id) ? undefined : this.#parts.lost.add({ id, address }, now);
@@ -391,7 +401,8 @@ export class Roster {
   }
 
   /**
-   * Handles another member's record of this node. An earlier agent run may have reached a higher incarnation.
+   * Handles another member's record of this node. If that record is newer or wrong, for example from before
+   * this agent restarted, this node announces a higher incarnation.
    */
   #handleOwnRecord(record: MemberRecord): void {
     const { incarnation, status } = this.#self;

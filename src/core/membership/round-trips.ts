@@ -1,10 +1,10 @@
 /**
- * Round-trip time (RTT) estimates from pings. Every timeout for a member is extended by its *leeway*: the
- * amount by which 2.5 RTTs exceed the LAN ping timeout. A nearby member has no leeway.
+ * Round-trip time (RTT) estimates from membership pings. Every timeout for a member is extended by its
+ * *leeway*: the amount by which 2.5 RTTs exceed the LAN ping timeout. A nearby member has no leeway.
  *
- * Only one ping per member is timed at once, even past the end of its probe, and the shorter of two
- * consecutive RTTs counts. A member that pauses and then answers its backlog therefore does not appear
- * distant.
+ * A member that pauses and then acks all queued pings must not appear distant. For that reason, only one ping
+ * per member is timed at once, even past the end of its probe, and only the shorter of two consecutive
+ * samples counts.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";

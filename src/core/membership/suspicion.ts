@@ -1,22 +1,25 @@
 /**
- * A suspicion of one incarnation of one member.
+ * The state and timeout of a suspicion against one incarnation of one member.
  *
- * Probes may disagree over time and gossip arrives in any order, so each observation carries an evidence
- * stamp that a node raises only on its own probes. Even stamps (including 0) mean "no response". Odd stamps
- * mean "the machine responds, but the agent does not". A greater stamp is newer. A probe that agrees with the
- * greatest known stamp confirms it, and a probe that disagrees creates the next stamp.
+ * A probe can fail in two ways: nothing responds ("timeout"), or the machine responds but its agent does not
+ * ("refused"). A refusal earns a longer grace period, because the agent may only be restarting.
+ *
+ * Probes may disagree over time and gossip arrives in any order, so each result carries a counter, the
+ * evidence stamp. Even stamps (including 0) mean "timeout", odd stamps mean "refused", and a greater stamp is
+ * newer. A node's own probe confirms the greatest known stamp if it agrees with it, and creates the next
+ * stamp if it disagrees.
  *
  * - An odd stamp grants the grace period, counted once per incarnation from the first refusal.
  * - An even stamp from another member never shortens the grace period, because the machine may be unreachable
- *   from that member only. The stamp is remembered, so that the next local refusal supersedes it. Only a
- *   local probe without any response ends the grace period and starts the ordinary suspicion timeout.
+ *   from that member only. The stamp is remembered, so that the next local refusal gets a greater one.
+ * - Only a local probe without any response ends the grace period and starts the ordinary suspicion timeout.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { SuspicionReason } from "./protocol.ts";
 import { suspicionDurationMs, type SuspicionBounds } from "./timing.ts";
 
-/** Decodes an evidence stamp. */
+/** Returns the kind of probe failure that an evidence stamp encodes. */
 export function reasonOf(evidence: number): SuspicionReason {
   return evidence % 2 === 0 ? "timeout" : "refused";
 }
@@ -24,7 +27,7 @@ export function reasonOf(evidence: number): SuspicionReason {
 /** Maximum number of accusers to track. No suspicion needs more confirmations. */
 const ACCUSERS_MAX = 16;
 
-/** The effect of an observation on the suspicion. `changed` and `confirmed` should be gossiped. */
+/** The effect of a probe result on the suspicion. `changed` and `confirmed` should be gossiped. */
 export type EvidenceOutcome = "changed" | "confirmed" | "known";
 
 export class Suspicion {
@@ -54,7 +57,7 @@ export class Suspicion {
     if (reasonOf(first.evidence) === "refused") this.#graceEndsAt = now + settings.graceMs;
   }
 
-  /** The stamp that decides how this suspicion is timed. */
+  /** The evidence stamp in effect, which decides whether the grace period or the ordinary timeout applies. */
   get evidence(): number {
     return this.#evidence;
   }

@@ -49,7 +49,10 @@ export function retransmitLimit(mult: number, n: number): number {
 /** Fleets up to this size exchange full state at the base interval. */
 const PUSH_PULL_SCALE_MEMBERS = 32;
 
-/** Full state grows with n, so the interval gets one step longer for each doubling past 32 members. */
+/**
+ * Returns the interval of full state exchanges in a fleet of n. The state grows with n, so each doubling past
+ * 32 members adds one base interval.
+ */
 export function pushPullIntervalMs(intervalMs: number, n: number): number {
   if (n <= PUSH_PULL_SCALE_MEMBERS) return intervalMs;
   return intervalMs * (Math.ceil(Math.log2(n) - Math.log2(PUSH_PULL_SCALE_MEMBERS)) + 1);

@@ -1,6 +1,7 @@
 /**
  * The member list: all other nodes known to this node. Only this file decides which members are kept, sampled
- * and probed. The directory and the cohorts receive the whole list, so a partial view would affect them too.
+ * and probed. The list is complete, not a partial view, because the directory and the cohorts depend on
+ * knowing all members.
  */
 import { assert } from "../../model/assert.ts";
 import { shuffled, type Rng } from "../rng.ts";
@@ -13,19 +14,23 @@ import type { Suspicion } from "./suspicion.ts";
 const URGENT_MAX = 64;
 
 /**
- * Up to this many members are probed in a fixed order, unlike in SWIM. With two members, reshuffling could
- * put three periods between two probes of one member, which is a third of the detection time.
+ * With up to this many other members, the probe order is fixed instead of reshuffled each round as in SWIM.
+ * With two members, reshuffling could put three periods between two probes of one member, which is a third of
+ * the failure detection time.
  */
 const STEADY_MEMBERS = 2;
 
 /** A member as this node sees it. Only View may replace `record`. */
 export interface Member {
   record: MemberRecord;
-  /** When its status last changed here. */
+  /** The local time of the member's last status change. */
   changedAt: Instant;
   /** Present exactly while the status is suspect. */
   suspicion: Suspicion | undefined;
-  /** The evidence stamp with which the member was last declared dead, passed on in push/pull. */
+  /**
+   * The evidence stamp (see suspicion.ts) with which the member was last declared dead. It is included in
+   * full state exchanges.
+   */
   evidence: number;
   /**
    * The relay that forwarded the last ack, and the number of consecutive probes that succeeded only
@@ -34,7 +39,10 @@ export interface Member {
   detour: { readonly through: NodeId; readonly probes: number } | undefined;
   /** The ping whose round trip is being measured. */
   timed?: { readonly sequence: number; readonly sentAt: Instant };
-  /** The last RTT sample and, from the second sample on, the estimate from consecutive pairs. */
+  /**
+   * `lastMs` is the last RTT sample. `provenMs` is the estimate, which needs at least two samples (see
+   * round-trips.ts).
+   */
   roundTrip?: { readonly lastMs: number; readonly provenMs?: number };
 }
 
@@ -54,7 +62,7 @@ export function isPresent(member: Member): boolean {
 export class View {
   readonly #rng: Rng;
   readonly #members = new Map<NodeId, Member>();
-  /** The rest of the current round of probes, last first. */
+  /** The members that remain to be probed in the current round. The next one is at the end of the array. */
   #round: NodeId[] = [];
   /** Members to probe with priority, oldest request first. */
   readonly #urgent = new Set<NodeId>();
@@ -115,12 +123,13 @@ export class View {
   }
 
   /**
-   * Returns the next member to probe: a priority member, or else the next present member of the round. Each
-   * member is probed once per round, and larger rounds are shuffled (SWIM 4.3).
-   *
+   * Returns the next member to probe: a member queued by `probeSoon`, or else the next alive or suspect
+   * member of the round. Each member is probed once per round, and larger rounds are shuffled (SWIM 4.3).
    * Priority probes alternate with regular ones, so that constantly suspected members cannot starve the rest.
-   * `last`, which just probed this node, swaps places with the next member in the round. Three members then
-   * probe each other in a ring, and none waits two periods.
+   *
+   * `last` is the member that just pinged this node. If it is next in the round, it swaps places with the
+   * member after it. In a fleet of three, the members then probe each other in a ring, so each is probed in
+   * every period.
    */
   nextProbed(last?: NodeId): Member | undefined {
     const urgent = this.#wasUrgent ? undefined : this.#nextUrgent();

@@ -62,7 +62,10 @@ export class SimulatedFleet {
   /** The send times of all pings. */
   readonly pings: Instant[] = [];
   #longestDatagram = 0;
-  /** Whether `traceHash` and `longestDatagram` are kept up to date, which serializes every effect. */
+  /**
+   * Whether `traceHash` and `longestDatagram` are maintained. This is optional, because it costs a JSON
+   * encoding of every effect.
+   */
   readonly #isTraced: boolean;
   readonly #options: MembershipOptions;
   readonly #cuts = new Set<string>();
@@ -345,7 +348,7 @@ export class SimulatedFleet {
     for (let i = 0; i < text.length; i++) this.#hash = Math.imul(this.#hash ^ text.charCodeAt(i), 0x01000193);
   }
 
-  // A binary heap ordered by time, then by when it was scheduled.
+  // Adds an event to the queue, which is a binary heap ordered by time and then by scheduling order.
   #push(item: Scheduled): void {
     const heap = this.#queue;
     let i = heap.push(item) - 1;
