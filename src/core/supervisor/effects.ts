@@ -1,7 +1,11 @@
 import type { PromiseId } from "../../model/ids.ts";
 import type { PromiseTableRecord, SupervisorEffect, SupervisorEvent } from "./protocol.ts";
 
-/** Collects the effects of one input and orders them around the `persist` effect, as K1 requires. */
+/**
+ * Collects the supervisor's effects for one input, and orders them around the single `persist` effect. This
+ * ensures, for example, that an award is acknowledged only after its promise is on disk (invariant K1 in
+ * docs/internals/protocols/supervisor.md).
+ */
 export class Effects {
   readonly #before: SupervisorEffect[] = [];
   readonly #records: PromiseTableRecord[] = [];

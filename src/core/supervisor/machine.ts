@@ -1,10 +1,10 @@
 /**
- * The supervisor: the state machine that holds one node's promise table and decides the next step for each
- * promise. It knows cohorts only as recipients of reports, and keeps its promises without help from other
- * nodes.
+ * The supervisor: the state machine that runs the replicas in one node's promise table. For each promise it
+ * decides the next step, which is one operation such as pulling an image or starting a container. It sends
+ * status reports to cohorts, but needs no other node to keep its replicas running.
  *
  * It is level-triggered: after every input, the next steps follow from the whole state, not from the input.
- * docs/internals/protocols/supervisor.md describes the state and the invariants K1 to K9.
+ * docs/internals/protocols/supervisor.md describes the state and the invariants.
  */
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -62,12 +62,13 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   /** Container exits that arrived before the `start` input. */
   #early: ObservedContainer[] = [];
   /**
-   * Incremented when a step starts or finishes. Used to detect changes that are newer than an observation.
+   * A counter that is incremented when a step starts or finishes. It shows whether a container has changed
+   * since the runtime's container list was requested.
    */
   #serial = 0;
-  /** The serial of the observation in flight. */
+  /** The value of `#serial` when the pending container list was requested. */
   #observation: number | undefined;
-  /** The serial of the last completed observation. */
+  /** The value of `#serial` when the last received container list was requested. */
   #lastObservation: number | undefined;
   #observeAt: Instant | undefined;
   #observesAgain = false;
@@ -113,7 +114,10 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     return this.#table.summary();
   }
 
-  /** Returns all promises in order of admission, including stopped ones that are not acked yet. */
+  /**
+   * Returns all promises in order of admission, including stopped ones whose final status report the leader
+   * has not acked yet.
+   */
   entries(): readonly PromiseEntryView[] {
     return [...this.#table.instances.values()].map(viewOf);
   }
@@ -128,7 +132,10 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     return [...this.#table.instances.values()].every(isHalted);
   }
 
-  /** Returns true once the selected promises cannot write to their volumes any more after `hold`. */
+  /**
+   * Returns true once the selected replicas, halted by a `hold` input for a volume move, can no longer write
+   * to their volumes.
+   */
   isQuiesced(isMeant: (terms: PromiseTerms) => boolean): boolean {
     return this.#table.instances.values().every((one) => !isMeant(one.entry.terms) || isQuiesced(one));
   }
@@ -184,7 +191,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         return markAttached(this.#table.instances.get(input.promise), input.containerId);
       case "endpoints-changed":
         this.#observeAt = now;
-        // An observation in flight may predate the change.
+        // A pending list of containers and endpoints may predate the change, so request another after it.
         this.#observesAgain = this.#observation !== undefined;
         return;
       case "families-seen":
@@ -236,8 +243,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   }
 
   /**
-   * Finds the instance and part that a finished step belongs to, and frees its lane. Returns undefined if no
-   * such step is in flight.
+   * Finds the instance and container that a finished step belongs to, and frees the step's concurrency slot.
+   * Returns undefined if no such step is in flight.
    */
   #takeInFlight({
     promise,
@@ -302,7 +309,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     instance.needsVisit = true;
     for (const part of instance.parts) {
       const { isDone, retries } = entryOf(instance, part);
-      // A container that runs again needs its sidecars again.
+      // Restarting one container also restarts the sidecars that were stopped when it finished.
       const isMeant = container === undefined || part.name === container || (isDone && isSidecar(part));
       if (part.isInit || !isMeant) continue;
       if (isDone) updateContainerEntry(instance, part, { isDone: false });
@@ -324,7 +331,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const wasEnding = part.ending !== undefined;
     probed(instance, part, input, now);
     const { promise, container } = input;
-    // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
+    // Do not reword: agents of every release match this text to hide the details from restricted users
+    // (model/permissions/redaction.ts).
     const cause = `${input.purpose} probe: ${input.detail}`;
     const { ready } = entryOf(instance, part);
     if (ready !== before) this.#effects.event({ name: "readiness", promise, container, ready, cause });
@@ -386,8 +394,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   }
 
   /**
-   * Reconciles the state with the runtime's list. Parts that changed since the list was requested are left to
-   * the next observation.
+   * Reconciles the state with the runtime's container list. Containers that changed since the list was
+   * requested are skipped until the next list.
    */
   #observed(input: Input<"observed">, now: Instant): void {
     if (input.observation !== this.#observation) return;
@@ -429,7 +437,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
 
   #observe(now: Instant): void {
     if (this.#observation !== undefined) return;
-    // Observe once more after the table becomes empty, because a step of a dead agent may take effect late.
+    // Stop polling the runtime only when the table is empty and one more list has been received. An operation
+    // that a crashed agent started may still create a container later.
     if (this.#table.instances.size === 0 && this.#lastObservation === this.#serial) {
       this.#observeAt = undefined;
       return;

@@ -1,6 +1,6 @@
-/** Settings of the keeper. All times are milliseconds. */
+/** Settings of the supervisor, which runs a node's containers. All times are milliseconds. */
 export interface SupervisorOptions {
-  /** Maximum number of concurrent steps in each lane: image pulls, starts, stops and hooks. */
+  /** Maximum number of concurrent operations of each class: image pulls, starts, stops and hooks. */
   readonly stepsMax: number;
   /** Maximum number of concurrent probes on the node. */
   readonly probesMax: number;
@@ -11,7 +11,10 @@ export interface SupervisorOptions {
   readonly backoffResetMs: number;
   /** Minimum delay after a permanent failure. */
   readonly permanentBackoffMs: number;
-  /** Number of consecutive failures caused by the machine after which the node returns the promise. */
+  /**
+   * Number of consecutive failures caused by the machine after which the node gives the promise back, so that
+   * the replica is scheduled elsewhere.
+   */
   readonly ownFailuresMax: number;
   /** Minimum time between the stop signal and SIGKILL, even if a hook has used up the stop timeout. */
   readonly stopGraceMs: number;
@@ -29,14 +32,17 @@ export interface SupervisorOptions {
   readonly leaseStopMarginMs: number;
   /** Time that an instance waits for its lease before its status message mentions the wait. */
   readonly leaseMessageDelayMs: number;
-  /** Initial delay before an unacked report is resent. The delay doubles after each attempt. */
+  /**
+   * Initial delay before a replica's status report is resent if the leader does not ack it. The delay doubles
+   * after each attempt.
+   */
   readonly reportRetryMinMs: number;
   readonly reportRetryMaxMs: number;
-  /** Interval at which the supervisor's state is compared with the runtime's list. */
+  /** Interval at which the supervisor's state is compared with the runtime's container list. */
   readonly observeIntervalMs: number;
   /**
-   * Time after which a stopped promise is removed even without an ack. Its tombstone is kept for the same
-   * time again.
+   * Time after which a stopped promise is removed even if the leader has not acked its final status report.
+   * Its tombstone is then kept for the same duration.
    */
   readonly forgetAfterMs: number;
   /** Maximum number of tombstones. The oldest are removed first. */

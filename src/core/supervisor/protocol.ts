@@ -1,4 +1,8 @@
-/** The supervisor's inputs, effects and stored records. Most are plain data. */
+/**
+ * The inputs, effects and stored records of the supervisor, the state machine that runs a node's containers.
+ * A "step" is one operation on a container or its network (see `StepName`). A "report" is a replica's status
+ * report to its deployment's leader.
+ */
 import type { AddressFamily, ReplicaNetwork } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { LimitCounts, LimitHits } from "../../model/problems/limit-hits.ts";
@@ -27,7 +31,7 @@ export interface ContainerEntry {
   /** Successful starts; all but the first are restarts. */
   readonly starts: number;
   /**
-   * Restarts that count towards `restartLimit`, since a user last requested a run. Undefined if there are
+   * Restarts that count towards `restartLimit`, since a user last requested a restart. Undefined if there are
    * none or no limit applies.
    */
   readonly retries?: number;
@@ -39,8 +43,8 @@ export interface ContainerEntry {
   /** True if the latest run passed its startup probe, or has none. */
   readonly hasStartedUp: boolean;
   /**
-   * True if the wait for the container's port timed out and the port has not opened since. Later runs are
-   * then ready immediately.
+   * True if the wait for the container to listen on its port timed out, and the port has not opened since.
+   * After a restart, the container is then ready without waiting again.
    */
   readonly isPortSilent?: boolean;
   readonly phase: ContainerPhase;
@@ -79,10 +83,10 @@ export interface PromiseEntry {
   readonly exitCode?: number;
   /** The replica's status message: the reason why it is waiting or has failed. */
   readonly message?: string;
-  /** The host ports chosen for the endpoint. `network` also belongs to the endpoint. */
+  /** The host ports chosen for the replica's network endpoint. `network` has the endpoint's addresses. */
   readonly chosenPorts?: readonly PortSpec[];
   readonly network?: ReplicaNetwork;
-  /** The problems that its program reports; absent when there are none. */
+  /** The problems that the replica reports about itself through the API. Absent if there are none. */
   readonly reported?: { readonly problems: readonly ReportedProblem[]; readonly ttlMs: number };
   /** Wall clock, milliseconds since 1970, when the phase began. */
   readonly sinceMs: number;
@@ -105,8 +109,8 @@ export interface ObservedContainer {
   readonly labels: Readonly<Record<string, string>>;
   readonly phase: "created" | "running" | "exited" | "unknown";
   /**
-   * In phase `unknown`, a container with a pid is still running without a monitor. Without a pid, it has
-   * exited.
+   * In phase `unknown`, a container with a pid is still running but has lost its monitor process. Without a
+   * pid, it has exited.
    */
   readonly pid?: number;
   /** True if the program never started, because the process that created the container died first. */
@@ -117,7 +121,10 @@ export interface ObservedContainer {
   readonly message?: string;
 }
 
-/** The endpoint fields that the supervisor reads. A subset of the fabric port's `Endpoint`. */
+/**
+ * The fields of a replica's network endpoint that the supervisor reads. A subset of the fabric port's
+ * `Endpoint`.
+ */
 export interface ObservedEndpoint {
   readonly id: string;
   readonly networkNamespace: string;
@@ -133,7 +140,7 @@ export type StepName =
    * this step.
    */
   | "ensure-image"
-  /** Create the replica's endpoint. */
+  /** Create the replica's network endpoint. */
   | "attach"
   /** Create the container in the endpoint's network namespace. */
   | "create"
@@ -148,7 +155,10 @@ export type StepName =
   | "detach";
 
 export interface StepFailure {
-  /** The port's error code. The supervisor handles `no-such-container` and `not-running` specially. */
+  /**
+   * The error code from the container runtime, image store or fabric. The supervisor handles
+   * `no-such-container` and `not-running` specially.
+   */
   readonly code: string;
   /** A human-readable description. */
   readonly message: string;
@@ -163,7 +173,10 @@ export interface StepFailure {
 }
 
 export type SupervisorInput =
-  /** Newer versions of configs that are used only by files with `reload`. */
+  /**
+   * New contents of configs whose mounted files all have `reload` set, so that the containers need no
+   * restart.
+   */
   | { readonly kind: "reloaded"; readonly promise: PromiseId; readonly copies: readonly ConfigCopy[] }
   /** The first input, sent once: the stored promise table, and the node's containers and endpoints. */
   | {
@@ -200,7 +213,10 @@ export type SupervisorInput =
    * numbers.
    */
   | { readonly kind: "inquired"; readonly group: GroupId; readonly isAnew: boolean }
-  /** Another machine has reported as this node, so all reports are resent with higher sequence numbers. */
+  /**
+   * A clone of this node has sent reports under the same identity, so all reports are resent with higher
+   * sequence numbers.
+   */
   | { readonly kind: "number-anew" }
   /** The leader has received these reports. A promise that was reported as stopped may leave the table. */
   | {
@@ -251,7 +267,7 @@ export type SupervisorInput =
     }
   /** The leader has granted a lease, which counts from `requestedAt`. */
   | { readonly kind: "leased"; readonly promise: PromiseId; readonly requestedAt: Instant }
-  /** A client has attached to this container of a one-off, so it may start. */
+  /** A client has attached to this container of a one-off run, so the container may start. */
   | { readonly kind: "attended"; readonly promise: PromiseId; readonly containerId: string }
   /** The result of a `probe` effect. Ignored if the container is gone. */
   | {
@@ -264,7 +280,7 @@ export type SupervisorInput =
       /** A human-readable description of the result. */
       readonly detail: string;
     }
-  /** Endpoint addresses have changed. Triggers an immediate observation. */
+  /** Endpoint addresses have changed. The supervisor responds with an immediate `observe` effect. */
   | { readonly kind: "endpoints-changed" }
   /** The address families on which the replica's programs listen, as far as the node can tell. */
   | {
@@ -272,9 +288,12 @@ export type SupervisorInput =
       readonly promise: PromiseId;
       readonly families: readonly AddressFamily[];
     }
-  /** The program's problems have changed or expired. */
+  /** The problems that the replica reports about itself have changed or expired. */
   | { readonly kind: "problems-reported"; readonly promise: PromiseId; readonly report: ProblemReport }
-  /** The kernel's counters of limit hits for a run. Ignored if the run is over. */
+  /**
+   * The kernel's counts of how often a container hit its resource limits. Ignored if the container has
+   * exited.
+   */
   | {
       readonly kind: "limits-counted";
       readonly promise: PromiseId;
@@ -306,12 +325,13 @@ export type SupervisorInput =
   | { readonly kind: "give-back"; readonly promises: readonly PromiseId[]; readonly reason: string }
   /**
    * The machine is shutting down. Containers are stopped, and nothing more is started or admitted. The
-   * promises are kept for the next agent.
+   * promises are kept, and run again after the reboot.
    */
   | { readonly kind: "halt" }
   /**
-   * Halts the matching promises, including ones admitted later, while their data is moved. Applies until the
-   * next `hold`. May arrive before `start`.
+   * Stops the containers of the matching promises, including promises admitted later, while their volumes are
+   * moved. The promises stay in the table. Applies until the next `hold` input, and may arrive before
+   * `start`.
    */
   | { readonly kind: "hold"; readonly isHeld: (terms: PromiseTerms) => boolean }
   /** The node is leaving the fleet. All promises are released, and no more are admitted. */
@@ -323,9 +343,9 @@ export interface SweepTarget {
 }
 
 /**
- * The driver executes effects in array order, and those of an earlier input first. Effects after a `persist`
- * wait until it is durable. `step`, `sweep` and `observe` are only started in that order, and their results
- * come back as inputs.
+ * The supervisor's effects. The driver executes them in array order, and the effects of an earlier input
+ * first. Effects after a `persist` wait until it is durable. The driver starts `step`, `sweep` and `observe`
+ * in order but does not wait for them; their results come back as inputs.
  */
 export type SupervisorEffect =
   /** Write all changes in one commit. A record replaces the existing record of the same promise. */
@@ -518,14 +538,14 @@ export interface HeldContainer {
   readonly isStartingUp?: true;
 }
 
-/** What the placement core needs to know of one promise that is not stopped. */
+/** The facts that the scheduler needs about one promise that has not stopped. */
 export interface HeldPromise extends PortNeeds {
   readonly promise: PromiseId;
   readonly group: GroupId;
   readonly deployment: string;
   readonly epoch: number;
   readonly replica: number;
-  /** `namespace/name`. */
+  /** The deployment's `namespace/name`. */
   readonly holder: string;
   readonly resources: Resources;
   readonly place?: Place;

@@ -1,6 +1,7 @@
 /**
- * Delays the start of a one-off's container until a client has attached to it. The client then misses no
- * output, and no other container of the one-off starts without its knowledge, on this node or another.
+ * Records that a client has attached to a container of a one-off run, which allows the container to start.
+ * The start waits for this, so that the client misses no output, and so that the command never runs without
+ * the client's knowledge, on this node or another.
  */
 import { containerIdOf } from "./container-ids.ts";
 import type { Instance } from "../promises/instance.ts";

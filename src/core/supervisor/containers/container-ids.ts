@@ -1,4 +1,7 @@
-/** Ids and labels of containers and endpoints. A restarted agent uses them to match each to its promise. */
+/**
+ * IDs and labels of containers and network endpoints. A restarted agent uses them to match each container and
+ * endpoint to its promise.
+ */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 
@@ -10,7 +13,10 @@ export const containerLabel = "muster.container";
 
 const nameCharactersMax = 63;
 
-/** Returns `name-replica-hash`. The 64-bit hash of the promise id makes it unique on the node. */
+/**
+ * Returns the ID of a replica's network endpoint: `name-replica-hash`. The 64-bit hash of the promise ID
+ * makes it unique on the node.
+ */
 export function endpointIdOf(terms: PromiseTerms): string {
   const safe = terms.name
     .toLowerCase()

@@ -1,4 +1,7 @@
-/** Container exit handling. The restart policy is applied exactly once per exit, whatever the cause. */
+/**
+ * Handles container exits in the supervisor. The restart policy is applied exactly once per exit, whatever
+ * the cause.
+ */
 import { isPlannedEnd } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import {
@@ -48,8 +51,8 @@ export function abandonUnkillable(instance: Instance, part: Part, now: Instant):
 }
 
 /**
- * Applies the restart policy to an exit, once no step is in flight. Returns the cause of the exit on the
- * first call, and undefined afterwards.
+ * Applies the restart policy to an exit, once no runtime operation is in flight for the container. Returns
+ * the cause of the exit on the first call, and undefined afterwards.
  */
 export function applyRestartPolicy(
   instance: Instance,
@@ -96,8 +99,8 @@ export function applyRestartPolicy(
 }
 
 /**
- * Returns true if the container must not restart. An init container is final after success, or after any exit
- * under `restart: never`. A sidecar is stopped permanently only by `stopSidecars`.
+ * Returns true if the container must not restart. An init container is finished after success, or after any
+ * exit under `restart: never`. A sidecar always restarts, until `stopSidecars` stops it permanently.
  */
 function isFinal(instance: Instance, part: Part, exitCode: number | undefined): boolean {
   const { restart } = instance.entry.terms.template;
@@ -105,7 +108,10 @@ function isFinal(instance: Instance, part: Part, exitCode: number | undefined): 
   return !isSidecar(part) && !shouldRestart(restart, exitCode);
 }
 
-/** Allocates a new attempt number for the next run, so that a container id is never reused (K5). */
+/**
+ * Allocates a new attempt number for the container's next run. The number is part of the container ID, so an
+ * ID is never reused (invariant K5 in docs/internals/protocols/supervisor.md).
+ */
 export function renewAttempt(instance: Instance, part: Part): void {
   if (part.isAttemptFresh || part.inFlight !== undefined) return;
   if (instance.entry.desired === "released" || isCompleted(instance)) return;
@@ -117,8 +123,8 @@ export function renewAttempt(instance: Instance, part: Part): void {
 }
 
 /**
- * Requests a new run and resets the crash backoff. A running container is stopped, and a waiting one starts
- * immediately.
+ * Requests a restart of the container and resets its crash backoff. A running container is stopped first, and
+ * a container in backoff starts immediately.
  */
 export function restartRun(part: Part, cause: string, now: Instant): void {
   part.crashes = 0;

@@ -1,9 +1,9 @@
 /**
- * Stops containers before a machine shutdown, in the same way as on a release, but keeps the promise. Because
- * the node caused the exit, the next agent restarts the container regardless of its exit code, unless it runs
- * only once.
+ * Halts a replica: stops its containers gracefully but keeps the promise. This is used before a machine
+ * shutdown. After the reboot, the agent restarts each container regardless of its exit code, because the node
+ * caused the exit. A container that runs only once is not restarted.
  *
- * A promise whose data is being moved is halted in the same way, and resumes when the move allows it.
+ * A replica whose volumes are being moved is halted in the same way, and resumes when the move allows it.
  */
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "./exits.ts";

@@ -1,14 +1,19 @@
-/** The in-memory state of one container of a replica (a "part"): its current run and the step in flight. */
+/**
+ * The supervisor's in-memory state of one container of a replica, called a "part" in the code. It has the
+ * container's current run, and the operation ("step") in flight, such as an image pull, a start or a stop.
+ */
 import type { Probe } from "../../../model/container/probe.ts";
 import type { ContainerPhase, InstancePhase } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { Instant } from "../../machine.ts";
 import type { ContainerEntry, ProbePurpose, StepName } from "../protocol.ts";
 
-/** The state of the run that exists or may exist. A part has at most one run. */
+/** The state of the container in the runtime. A part has at most one current run. */
 export type RunState =
   | { readonly kind: "none" }
-  /** The container is being created, or a step failed. It may exist in any state. */
+  /**
+   * The container is being created, or an operation on it failed, so it may or may not exist, in any state.
+   */
   | {
       readonly kind: "unsure";
       readonly attempt: number;
@@ -34,8 +39,9 @@ export type RunState =
       /** True once the restart policy has been applied to this exit. */
       readonly isSettled: boolean;
       /**
-       * The remains of the container. `doubtful` means that it may still be running, because it survived
-       * SIGKILL or lost its monitor. It must then be removed before the restart policy is applied.
+       * What is left of the exited container. `logs`: it is kept for its output. `nothing`: it was removed.
+       * `doubtful`: it may still be running, because it survived SIGKILL or lost its monitor process, so it
+       * must be removed before the restart policy is applied.
        */
       readonly remains: "logs" | "doubtful" | "nothing";
     };
@@ -82,13 +88,15 @@ export interface Part {
   readonly template: ContainerTemplate;
   state: RunState;
   hasImage: boolean;
-  /** True if no container was ever created with the entry's attempt number. */
+  /**
+   * True if the attempt number in the container's stored entry has not been used to create a container yet.
+   */
   isAttemptFresh: boolean;
   /**
    * True if the container has started since the replica's network was created, so later containers may start.
    */
   hasStarted: boolean;
-  /** True if any startup step has begun in this agent run. */
+  /** True once this agent process has begun to start the container, for example by pulling its image. */
   isBegun: boolean;
   inFlight: StepInFlight | undefined;
   isAborting: boolean;
@@ -102,8 +110,8 @@ export interface Part {
   /** The probes of the current run. Empty unless the container is running. */
   probes: ProbeRun[];
   /**
-   * The serial of the last step that started or finished. Observations with a lower serial are outdated for
-   * this part.
+   * The supervisor's step counter at the last change to this container. A container list that was requested
+   * from the runtime at a lower count is outdated for this container.
    */
   touched: number;
 }
@@ -147,7 +155,7 @@ export function partsOf({ initContainers, containers }: ReplicaTemplate): Part[]
   }));
 }
 
-/** Returns the initial entry of every container in a template. */
+/** Returns the initial stored entry of every container in a template. */
 export function freshEntries({ initContainers, containers }: ReplicaTemplate): readonly ContainerEntry[] {
   return [...initContainers, ...containers].map(() => ({
     attempt: 0,

@@ -1,4 +1,6 @@
-/** Restart policy and backoff for exited containers and failed steps. */
+/**
+ * Restart policy and backoff for exited containers, and for failed operations such as image pulls and starts.
+ */
 import type { RestartPolicy } from "../../../model/deployment/spec.ts";
 import type { ObservedContainer } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
@@ -23,20 +25,20 @@ export function crashDelayMs(crashes: number, options: SupervisorOptions): numbe
   return crashes <= 1 ? 0 : doubled(crashes - 2, options);
 }
 
-/** Returns the retry delay after `failures` consecutive failed steps. */
+/** Returns the retry delay after `failures` consecutive failed operations. */
 export function failureDelayMs(failures: number, isPermanent: boolean, options: SupervisorOptions): number {
   const delay = doubled(failures - 1, options);
   return isPermanent ? Math.max(delay, options.permanentBackoffMs) : delay;
 }
 
 function doubled(times: number, options: SupervisorOptions): number {
-  // Cap the exponent, so that no number of failures overflows.
+  // Cap the exponent, so that a large failure count cannot overflow.
   return Math.min(options.backoffMaxMs, options.backoffMinMs * 2 ** Math.min(times, 30));
 }
 
 /**
- * Returns a human-readable cause of a container's exit. The text enters the history, and
- * `format/event-cause.ts` matches it.
+ * Returns a human-readable cause of a container's exit. Do not reword it: the text is stored in the
+ * deployment's history, and `format/event-cause.ts` matches it.
  */
 export function describeExit(status: ObservedContainer | undefined): string {
   if (status?.message !== undefined) return status.message;

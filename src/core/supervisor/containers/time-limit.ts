@@ -13,7 +13,8 @@ export function enforceTimeLimit(instance: Instance, now: Instant, wallMs: numbe
   if (limitMs === undefined || desired !== "running") return undefined;
   const running = instance.parts.filter(({ state }) => state.kind === "running");
   if (running.length === 0) return undefined;
-  // Only the wall clock can tell how long the attempt ran under a previous agent.
+  // Use the wall clock to subtract the time that the attempt ran before this agent started. The monotonic
+  // clock does not cover that time.
   instance.limitAt ??= now + limitMs - (phase === "running" ? Math.max(0, wallMs - sinceMs) : 0);
   if (now < instance.limitAt) return instance.limitAt;
   for (const part of running) beginStop(part, `reached its time limit of ${limitMs / 1_000} s`, now);

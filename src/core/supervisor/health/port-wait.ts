@@ -1,7 +1,8 @@
 /**
- * The default readiness check for a replacement replica without probes. The replica is ready once its port
- * accepts connections, because a program starts some time before it listens. A declared port may never be
- * opened, so the wait has a timeout, which the status message reports.
+ * The default readiness check for a replica that replaces another and has no probes. The replica is ready
+ * once a declared port accepts connections, because a process starts some time before it listens. The process
+ * may never open the port, so after a timeout the replica counts as ready anyway, and its status message says
+ * so.
  */
 import type { Probe } from "../../../model/container/probe.ts";
 import type { Instant } from "../../machine.ts";
@@ -16,7 +17,7 @@ const silentPeriodMs = 10_000;
 const timeoutMs = 1_000;
 const namedMax = 3;
 
-/** Returns the TCP ports to wait for, of which any one is enough. Empty if there is no wait. */
+/** Returns the TCP ports to wait for. One open port is enough. Empty if the container need not wait. */
 function awaitedPorts({ entry: { terms } }: Instance, { template }: Part): readonly number[] {
   if (terms.portWaitMs === undefined || terms.template.networkMode === "none") return [];
   const tcp = template.ports.filter(({ protocol }) => protocol === "tcp");

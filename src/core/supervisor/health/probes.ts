@@ -27,15 +27,18 @@ export function beginProbing(instance: Instance, part: Part, now: Instant): void
   if (entryOf(instance, part).ready) beginPortWait(instance, part, now);
 }
 
-/** Sets up the probes of a run that a previous agent started, keeping the results that it recorded. */
+/**
+ * Sets up the probes of a container that was started before the agent restarted, keeping the recorded probe
+ * results.
+ */
 export function resumeProbing(instance: Instance, part: Part, now: Instant): void {
   part.probes = probeRuns(instance, part, now);
   const { startup, readiness } = probesFor(instance, part);
   const hasStartedUp = entryOf(instance, part).hasStartedUp || startup === undefined;
   const { ready, isPortSilent } = entryOf(instance, part);
   if (part.isInit) return;
-  // The previous agent may have been stopping the container. The liveness probe decides again whether it is
-  // healthy.
+  // A stop that was in progress before the agent restarted is not resumed. If the container is still
+  // unhealthy, the liveness probe fails again.
   updateContainerEntry(instance, part, { hasStartedUp });
   const isUnanswered = startup === undefined && readiness === undefined && (!ready || isPortSilent === true);
   if (isUnanswered && beginPortWait(instance, part, now)) return;
@@ -84,9 +87,9 @@ export function activeProbes(instance: Instance, part: Part): readonly ProbeRun[
 const periodMsMin = 100;
 
 /**
- * Bounds of the readiness probe interval while a container is not ready, so that a near miss does not cost a
- * full period. The interval equals the container's uptime within these bounds, so a fast starter is detected
- * early.
+ * Bounds of the readiness probe interval while a container is not ready. Probing more often than configured
+ * avoids a wait of a full period when the container becomes ready just after a probe. Within these bounds,
+ * the interval equals the container's uptime, so a container that starts quickly is detected early.
  */
 const unreadyPeriodMsMin = 1_000;
 const unreadyPeriodMsMax = 5_000;
@@ -131,12 +134,13 @@ function succeeded(instance: Instance, part: Part, purpose: ProbePurpose): void 
 }
 
 function failed(instance: Instance, part: Part, { purpose, detail }: Probed, now: Instant): void {
-  // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
+  // Do not reword: agents of every release match this text to hide the details from restricted users
+  // (model/permissions/redaction.ts).
   const cause = `${purpose} probe failed: ${detail}`;
   const { ready, message } = entryOf(instance, part);
   if (purpose !== "readiness") beginStop(part, cause, now);
-  // Keep the first message while the failure lasts. Details that change with each probe should not cause new
-  // reports.
+  // Keep the first message while the readiness probe keeps failing. Otherwise, details that change with each
+  // probe would cause a new status report each time.
   else if (!ready && message !== undefined) return;
   if (ready) updateContainerEntry(instance, part, { ready: false });
   setPartMessage(instance, part, cause);

@@ -1,4 +1,4 @@
-/** The supervisor's in-memory state of one promise. */
+/** The supervisor's in-memory state of one promise, that is, of one replica on this node. */
 import { defined } from "../../../model/assert.ts";
 import { pinFor, type Pin } from "../../../model/images/pin.ts";
 import type { Probe } from "../../../model/container/probe.ts";
@@ -14,7 +14,7 @@ import { isSidecar, partsOf, type Lane, type Part, type StepInFlight } from "../
 export interface Instance {
   /** The deadline of a job attempt's time limit. Set once a container runs. */
   limitAt?: Instant;
-  /** The entry that is on disk or about to be written. */
+  /** The promise table entry that is on disk or about to be written. */
   entry: PromiseEntry;
   /** True if the entry has changes that must be passed to `persist`. */
   isDirty: boolean;
@@ -25,7 +25,7 @@ export interface Instance {
   readonly parts: readonly Part[];
   endpoint: "none" | "unsure" | "ready";
   networkNamespace: string | undefined;
-  /** The `attach` or `detach` step in flight. */
+  /** The network operation (`attach` or `detach`) in flight. */
   inFlight: StepInFlight | undefined;
   /** Earliest time for the next `attach` or `detach`. */
   retryAt: Instant | undefined;
@@ -34,32 +34,38 @@ export interface Instance {
   lease: Lease | undefined;
   /** True if the instance is about to stop. It then reports not ready, regardless of its probes. */
   isWithdrawn: boolean;
-  /** True if an input has affected the instance since the last pass. */
+  /** True if an input has affected the instance since the supervisor last reconciled it. */
   needsVisit: boolean;
   /**
-   * For a one-off: the container that a client has attached to. Not persisted, because the attachment ends
-   * with the agent.
+   * For a one-off run: the container that a client has attached to. Not persisted, because the attachment
+   * ends when the agent exits.
    */
   attendedId?: string;
-  /** True if the instance waits for other promises to free a lane or its slot. */
+  /**
+   * True if the instance waits for other promises: for a concurrency limit, or for an earlier replica of its
+   * slot to stop.
+   */
   isQueued: boolean;
   /**
-   * The only lane that the instance waits for. Undefined if it waits for something else, in which case every
-   * pass visits it.
+   * The class of operations whose concurrency limit is all that the instance waits for. Undefined if it waits
+   * for anything else, in which case it is reconciled after every input.
    */
   queuedFor: Lane | undefined;
-  /** The time at which a pass must visit the instance. */
+  /** The time at which the instance must be reconciled again. */
   wakeAt: Instant | undefined;
-  /** The time at which a start that is still in progress is reported. */
+  /** The time at which the `starting` phase is reported to the leader, if the start is still in progress. */
   startingReportAt: Instant | undefined;
-  /** A fingerprint of the latest report, used to detect changes. */
+  /** The serialized content of the latest status report, used to detect changes. */
   reported: string;
   /** The last entry that was compared with `reported` and had no changes. */
   reportedEntry: PromiseEntry | undefined;
   ackedSeq: number;
   resendAt: Instant | undefined;
   resendDelayMs: number;
-  /** The time at which a stopped promise leaves the table, acked or not. */
+  /**
+   * The time at which a stopped promise leaves the promise table, even if the leader has not acked its final
+   * status report.
+   */
   forgetAt: Instant | undefined;
 }
 
@@ -125,8 +131,8 @@ export function pinOf(instance: Instance, part: Part): Pin | undefined {
 }
 
 /**
- * Records the pinned image. Unless the terms contain the pin, it is persisted before the container is
- * created, because the next agent must know which image runs.
+ * Records the digest that the container's image tag resolved to. Unless the promise already specifies that
+ * digest, it is persisted before the container is created, so that a restarted agent knows which image runs.
  */
 export function setPin(instance: Instance, part: Part, pin: Pin): void {
   if (pinOf(instance, part)?.digest !== pin.digest) instance.isDirty = true;
@@ -134,8 +140,8 @@ export function setPin(instance: Instance, part: Part, pin: Pin): void {
 }
 
 /**
- * Records the image's health check. It is persisted before the container is created, so that the next agent
- * keeps probing.
+ * Records the image's health check. It is persisted before the container is created, so that a restarted
+ * agent keeps running it.
  */
 export function setImageProbe(instance: Instance, part: Part, probe: Probe | undefined): void {
   const { imageProbe: before, ...entry } = entryOf(instance, part);
@@ -151,7 +157,10 @@ export function setMessage(instance: Instance, message: string | undefined): voi
   instance.entry = message === undefined ? entry : { ...entry, message };
 }
 
-/** Replaces the problems that the program reports. An id that stays keeps its `sinceMs`. */
+/**
+ * Replaces the problems that the replica has reported about itself through the API. A problem with an
+ * unchanged ID keeps its `sinceMs`.
+ */
 export function setProblems(instance: Instance, { problems, ttlMs }: ProblemReport, wallMs: number): void {
   const { reported: before, ...entry } = instance.entry;
   const dated = problems.map((problem) => ({
@@ -164,8 +173,9 @@ export function setProblems(instance: Instance, { problems, ttlMs }: ProblemRepo
 }
 
 /**
- * Records the endpoint's addresses and the host ports that the node chose. An empty port list is omitted. The
- * known address families are kept, because they depend on the program and not on the endpoint.
+ * Records the network endpoint's addresses and the host ports that the node chose. An empty port list is
+ * omitted. The address families on which the replica listens are kept, because they depend on its processes
+ * and not on the endpoint.
  */
 export function setEndpoint(
   instance: Instance,
@@ -211,7 +221,7 @@ export function setExit(
   instance.entry = end.exitCode === undefined ? rest : { ...rest, exitCode: end.exitCode };
 }
 
-/** Returns true if the promise has no container, endpoint or step left on the node. */
+/** Returns true if the promise has no container, network endpoint or pending operation left on the node. */
 export function isGone(instance: Instance): boolean {
   return (
     instance.inFlight === undefined &&

@@ -10,11 +10,11 @@ import { isCompleted, setMessage, type Instance } from "./instance.ts";
 import type { SupervisorOptions } from "../options.ts";
 
 export interface Lease {
-  /** The expiry of the lease granted in this agent run. Undefined before the first grant. */
+  /** The expiry of the lease granted to this agent process. Undefined before the first grant. */
   readonly until: Instant | undefined;
   /**
-   * The time until which running containers may continue. It covers a lease that an earlier agent run may
-   * have been granted.
+   * The time until which running containers may continue. After an agent restart it starts at one full lease
+   * duration, because the previous agent process may have been granted a lease just before it exited.
    */
   readonly endsAt: Instant;
   readonly requestAt: Instant;
@@ -22,7 +22,10 @@ export interface Lease {
   readonly requestingSince: Instant | undefined;
 }
 
-/** Returns an instance's initial lease state in this agent run, before any request. */
+/**
+ * Returns the lease state of a newly admitted instance, or of one found after an agent restart, before any
+ * lease request.
+ */
 export function initialLease(now: Instant): Lease {
   return { until: undefined, endsAt: now + leaseMs, requestAt: now, requestingSince: undefined };
 }

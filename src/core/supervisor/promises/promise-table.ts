@@ -1,6 +1,6 @@
 /**
- * The promise table of one node. Handles admission, release and removal of promises, and tracks the cohort
- * that each one reports to.
+ * The promise table of one node: the replicas that the node has committed to run. Handles admission, release
+ * and removal of promises, and tracks the cohort to which each sends its status reports.
  */
 import { compareRanks } from "../../../model/cohort/charter.ts";
 import type { GroupId, PromiseId } from "../../../model/ids.ts";
@@ -80,17 +80,18 @@ export class PromiseTable {
   }
 
   /**
-   * Returns the lowest report sequence number for a new agent run: the Unix time in seconds, which grows
-   * faster than reports are sent. Otherwise a rolled-back disk would reuse numbers that the cohort has
-   * already seen, and its reports would be ignored.
+   * Returns the lowest sequence number for status reports after an agent restart: the Unix time in seconds,
+   * which grows faster than reports are sent. If the stored numbers were used alone, a node with a
+   * rolled-back disk would reuse numbers that the cohort has already seen, and its reports would be ignored.
    */
   #firstSeq(now: Instant): number {
     return Math.floor(this.wallMs(now) / 1_000);
   }
 
   /**
-   * Raises all report sequence numbers and resends the reports. Adds a minute, because the other machine's
-   * clock may be ahead.
+   * Raises the sequence numbers of all status reports and resends them, after a clone of this node has
+   * reported under the same identity. The numbers derive from the clock in seconds, so 60 is added in case
+   * the clone's clock is ahead.
    */
   renumberReports(now: Instant): void {
     for (const instance of this.#instances.values()) {
@@ -117,7 +118,8 @@ export class PromiseTable {
       }
       admitted.push(terms.id);
       if (known !== undefined) {
-        // Write the entry again, so that this response also follows a commit that contains the promise.
+        // This is a duplicate award. Write the entry again, so that this response too is sent only after the
+        // promise is on disk.
         known.isDirty = true;
         known.needsVisit = true;
         continue;
@@ -222,15 +224,16 @@ export class PromiseTable {
   }
 
   /**
-   * Transfers the promises of lineages that have yielded to this cohort. Raft terms are not compared, because
-   * they are unrelated across lineages.
+   * Transfers to this cohort the promises of lineages that were merged into it. Raft terms are not compared,
+   * because they are unrelated across lineages.
    */
   #takeOver(cohort: CohortRef, now: Instant): void {
     for (const group of cohort.groupsBefore ?? [])
       for (const instance of this.ofGroup(group)) {
         const { terms, cohort: known } = instance.entry;
         if (compareRanks(cohort, known) < 0) continue;
-        // A higher epoch in the promise table would reject this cohort's awards as stale.
+        // Lower the promise's epoch to the cohort's. With a higher one in the promise table, the node would
+        // reject this cohort's awards as stale.
         const epoch = Math.min(terms.epoch, cohort.epoch);
         updateEntry(instance, { cohort, terms: { ...terms, group: cohort.group, epoch } });
         instance.isDirty = true;
@@ -296,8 +299,8 @@ export class PromiseTable {
   }
 
   /**
-   * Replaces a stopped promise with a tombstone once its report is acked or has expired. Otherwise returns
-   * the time to check again.
+   * Replaces a stopped promise with a tombstone once the leader has acked its final status report, or after
+   * `forgetAfterMs`. Otherwise returns the time to check again.
    */
   forgetStopped(instance: Instance, effects: Effects, now: Instant): Instant | undefined {
     instance.forgetAt ??= now + this.#options.forgetAfterMs;
@@ -342,13 +345,19 @@ export class PromiseTable {
     return held;
   }
 
-  /** A live view that changes with the promise table. */
+  /**
+   * The IDs of all released promises that are still known. The set is a live view that changes with the
+   * promise table.
+   */
   get released(): ReadonlySet<PromiseId> {
     return this.#released;
   }
 }
 
-/** Returns true if `cohort` comes from a deposed leader, or if a later update has superseded it. */
+/**
+ * Returns true if `cohort` is older than `known`: it comes from an earlier Raft term, or from an earlier
+ * update.
+ */
 function isOutdated(cohort: CohortRef, known: CohortRef): boolean {
   return cohort.term < known.term || (cohort.asOf ?? Infinity) < (known.asOf ?? 0);
 }
@@ -383,8 +392,8 @@ function heldPromise({ terms, cohort, desired }: PromiseEntry): HeldPromise {
 }
 
 /**
- * Returns true if a known promise id arrives with different terms. A leader whose disk was rolled back reuses
- * ids.
+ * Returns true if a known promise ID arrives for a different replica or template. This happens when a leader
+ * whose disk was rolled back reuses IDs.
  */
 function isReusedId(known: PromiseTerms | undefined, { replica, templateHash }: PromiseTerms): boolean {
   return known !== undefined && (known.replica !== replica || known.templateHash !== templateHash);

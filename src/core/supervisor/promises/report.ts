@@ -1,4 +1,7 @@
-/** Status reports of a promise: their content, and when the replica's node sends them. */
+/**
+ * The status reports that a node sends to a deployment's leader about each replica: their content, and when
+ * they are sent.
+ */
 import type { Instant } from "../../machine.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import { absentSeq, type ContainerReport, type InstanceReport } from "../../../model/cohort/promise.ts";
@@ -81,8 +84,8 @@ function contentOf(entry: PromiseEntry): string {
 }
 
 /**
- * Returns the view of a promise. Between two runs, it shows the exited container, because that container has
- * the logs.
+ * Returns a read-only view of a promise. While a container is being restarted, the view has the exited
+ * container's ID, because that container has the logs.
  */
 export function viewOf(instance: Instance): PromiseEntryView {
   const { entry, parts } = instance;
@@ -154,7 +157,7 @@ export function updateReport(
   }
   const ready = !instance.isWithdrawn && isReady(instance.entry);
   if (ready !== instance.entry.ready) updateEntry(instance, { ready });
-  // Most passes change nothing. Entries are immutable, so an identity check is enough.
+  // Usually nothing has changed. Entries are immutable, so an identity check is enough.
   if (instance.entry === instance.reportedEntry) return;
   const content = contentOf(instance.entry);
   if (content === instance.reported) {

@@ -27,8 +27,9 @@ export interface Adoption {
 }
 
 /**
- * Rebuilds the instances. Running containers keep running (K6). The restart policy applies to containers that
- * have exited or are missing.
+ * Rebuilds the in-memory state of all promises. Running containers keep running (invariant K6 in
+ * docs/internals/protocols/supervisor.md). The restart policy applies to containers that have exited or are
+ * missing.
  */
 export function adoptAll(
   entries: readonly PromiseEntry[],
@@ -116,8 +117,8 @@ function isOf(instance: Instance, part: Part): (container: ObservedContainer) =>
 }
 
 /**
- * Adopts the containers of one part. Returns the ids to keep: the newest run and, if that is incomplete, the
- * exited run that it was going to replace.
+ * Adopts the runtime containers that exist for one container of the template. Returns the IDs to keep: the
+ * newest container and, if its creation is incomplete, the exited container that it was going to replace.
  */
 function adopt(
   instance: Instance,
@@ -161,7 +162,8 @@ function adoptBegun(instance: Instance, part: Part, container: ObservedContainer
     else resumeProbing(instance, part, now);
     return;
   }
-  // The exit of an older attempt has already been handled, and it may have run in an earlier network.
+  // The exit of an older attempt has already been handled. That attempt may have run before the replica's
+  // network was recreated, so it does not count as started.
   if (attempt < entry.attempt) part.hasStarted = false;
   else if (!entry.isDone) {
     containerEnded(instance, part, container, now);
@@ -172,7 +174,10 @@ function adoptBegun(instance: Instance, part: Part, container: ObservedContainer
   part.state = { kind: "ended", attempt, exitCode, ranMs: 0, isSettled: true, remains };
 }
 
-/** Handles a part without a container. It is started again, unless it has run and must run only once. */
+/**
+ * Handles a container of the template that does not exist in the runtime. If it had started, it is treated as
+ * exited with an unknown status, and the restart policy applies.
+ */
 function adoptMissing(instance: Instance, part: Part, now: Instant): void {
   const { attempt, isDone, startedAttempt } = entryOf(instance, part);
   if (instance.entry.desired === "released" || isDone || startedAttempt !== attempt) return;
@@ -181,8 +186,8 @@ function adoptMissing(instance: Instance, part: Part, now: Instant): void {
 }
 
 /**
- * Returns the listed containers that belong to no promise. `skips` selects the parts for which the list is
- * outdated.
+ * Returns the containers in the runtime's list that belong to no promise. Containers for which `skips`
+ * returns true are ignored, because they changed after the list was requested.
  */
 export function straysOf(
   instances: ReadonlyMap<PromiseId, Instance>,

@@ -1,4 +1,7 @@
-/** Decides the next step for each container of a promise, and for its network. */
+/**
+ * Decides the supervisor's next action ("move") for each container of a replica, and for its network. A
+ * "step" is one operation, such as pulling an image or starting a container.
+ */
 import type { Instant } from "../../machine.ts";
 import { entryOf, isCompleted, type Instance } from "../promises/instance.ts";
 import type { StepName } from "../protocol.ts";

@@ -23,14 +23,19 @@ import { enforceTimeLimit } from "../containers/time-limit.ts";
 
 export interface PassPorts {
   readonly table: PromiseTable;
-  /** Returns the next value of the counter of step starts and completions. */
+  /**
+   * Increments and returns the supervisor's step counter, which shows whether a container list is outdated.
+   */
   readonly nextSerial: () => number;
 }
 
 export class ReconcilePass {
   readonly #ports: PassPorts;
   readonly #options: SupervisorOptions;
-  /** The number of steps in flight in each lane. */
+  /**
+   * The number of operations ("steps") in flight in each class ("lane"). Each class has its own concurrency
+   * limit.
+   */
   readonly #lanes: Record<Lane, number> = { image: 0, start: 0, stop: 0, hook: 0 };
   /** The number of probes in flight, including probes of containers that are gone. */
   #probes = 0;
@@ -63,8 +68,8 @@ export class ReconcilePass {
   }
 
   /**
-   * Returns true if a queued instance may be able to proceed. Avoids visiting all instances on every input
-   * while they wait for the same full lane.
+   * Returns true if a queued instance may be able to proceed. This avoids reconciling every instance on every
+   * input while all wait for the same concurrency limit.
    */
   #canProceed({ isQueued, queuedFor }: Instance): boolean {
     if (!isQueued) return false;
@@ -143,7 +148,7 @@ export class ReconcilePass {
     }
   }
 
-  /** Executes a move. If `part` is undefined, the move applies to the network. */
+  /** Executes the next action for a container, or for the replica's network if `part` is undefined. */
   #executeMove(instance: Instance, part: Part | undefined, move: Move, effects: Effects): void {
     switch (move.kind) {
       case "rest":
@@ -186,7 +191,8 @@ export class ReconcilePass {
       ...(part === undefined ? {} : { container: runOf(instance, part) }),
       ...(inFlight.step === "create" && networkNamespace !== undefined ? { networkNamespace } : {}),
     };
-    // A clean entry is already on disk, or will be before this effect is executed.
+    // An entry without pending changes is already on disk, or will be before this effect is executed, so the
+    // effect need not wait for this write.
     if (instance.isDirty) effects.afterPersist(effect);
     else effects.beforePersist(effect);
   }
@@ -243,7 +249,10 @@ function runOf(instance: Instance, part: Part): ContainerRun {
   };
 }
 
-/** Marks an instance as waiting. If it waits for several different things, every pass visits it. */
+/**
+ * Marks an instance as waiting for `lane`, or for something else if `lane` is undefined. An instance that
+ * waits for several things is reconciled in every pass.
+ */
 function enqueue(instance: Instance, lane: Lane | undefined): void {
   instance.queuedFor = instance.isQueued && instance.queuedFor !== lane ? undefined : lane;
   instance.isQueued = true;

@@ -1,4 +1,7 @@
-/** State transitions of an instance when a step starts, succeeds or fails. */
+/**
+ * State transitions of a replica when a step starts, succeeds or fails. A step is one operation of the
+ * supervisor, such as pulling an image, creating the network or stopping a container.
+ */
 import { defined } from "../../../model/assert.ts";
 import type { Instant } from "../../machine.ts";
 import { containerEnded } from "../containers/exits.ts";
@@ -35,8 +38,8 @@ export function networkStepBegun(instance: Instance, inFlight: StepInFlight): vo
       attempt: part.isAttemptFresh ? attempt : attempt + 1,
     });
     part.isAttemptFresh = true;
-    // Persist this before the network exists, or the next agent would mistake the new network for the old
-    // one.
+    // Persist this before the network exists. Otherwise a restarted agent would take the new network for the
+    // old one, and skip the init containers.
     instance.isDirty = true;
   }
 }
@@ -128,8 +131,8 @@ export function partStepDone(
 }
 
 /**
- * Handles a removed container. A doubtful exit is certain after the removal, so the restart policy can be
- * applied.
+ * Handles a removed container. A container that might still have been running has now certainly exited, so
+ * the restart policy can be applied.
  */
 function removed(instance: Instance, part: Part): void {
   const { state } = part;
@@ -166,7 +169,10 @@ export function noteStart(instance: Instance, part: Part, attempt: number): void
   updateContainerEntry(instance, part, { startedAttempt: attempt, starts: starts + 1 });
 }
 
-/** Do not reword these or "cannot ...: ": agents of every release redact by this text (model/permissions/redaction.ts). */
+/**
+ * Do not reword these texts or the "cannot ...: " around them: agents of every release match them to hide the
+ * details from restricted users (model/permissions/redaction.ts).
+ */
 const stepDescriptions: Readonly<Record<StepName, string>> = {
   "ensure-image": "get the image",
   attach: "prepare the network",

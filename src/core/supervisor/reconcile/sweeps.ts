@@ -10,7 +10,7 @@ interface Sweep {
 
 const retryMinMs = 1_000;
 const retryMaxMs = 60_000;
-/** Maximum number of concurrent sweeps. */
+/** Maximum number of concurrent removals. */
 const inFlightMax = 4;
 
 /**
@@ -61,8 +61,8 @@ export class Sweeps {
   }
 
   /**
-   * Returns the time of the next sweep. Returns undefined if none is waiting, or if the concurrency limit is
-   * reached.
+   * Returns the time of the next removal. Returns undefined if none is waiting, or if the concurrency limit
+   * is reached.
    */
   deadline(): Instant | undefined {
     if (this.#capacity() === 0) return undefined;

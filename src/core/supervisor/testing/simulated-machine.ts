@@ -1,6 +1,6 @@
 /**
- * A simulated machine for the supervisor's tests. Its containers can exit at random, and its steps can be
- * slow, fail or falsely report success.
+ * A simulated machine for the supervisor's tests. Its containers can exit at random. The supervisor's
+ * operations ("steps"), such as starting a container, can be slow, fail or falsely report success.
  */
 import { assert, defined } from "../../../model/assert.ts";
 import type { Rng } from "../../rng.ts";
@@ -55,9 +55,12 @@ export class SimulatedMachine {
   faults: Faults = noFaults;
   /** Promises that the leader has released. */
   readonly released = new Set<string>();
-  /** Containers that a step of a dead agent started. */
+  /** Containers whose start completed after the agent that requested it had died. */
   readonly lateStarts = new Set<string>();
-  /** Half-created containers that a restarted agent has listed as the latest attempt of their part. */
+  /**
+   * Half-created containers that a restarted agent has listed as the latest attempt of their template
+   * container.
+   */
   readonly #listedHalfMade = new Set<string>();
   /** Ids of all containers that ever ran. */
   readonly #started = new Set<string>();
@@ -100,7 +103,8 @@ export class SimulatedMachine {
   /** Returns the containers that a restarted agent finds. */
   list(): readonly ObservedContainer[] {
     const all = [...this.containers.values()];
-    // Older attempts may be swept while a new container is being created, so only the newest one is tracked.
+    // The supervisor may remove older attempts in the background while it creates a new container, so only
+    // the newest is tracked.
     const isNewest = ({ labels }: ObservedContainer): boolean =>
       all.every(
         (other) =>

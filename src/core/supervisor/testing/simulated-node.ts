@@ -1,6 +1,7 @@
 /**
  * A simulated node around the supervisor. It has a slow disk, a leader that awards, releases and acks over a
- * lossy network, and an agent that can die between any two effects. It checks K1 to K9 while it runs.
+ * lossy network, and an agent that can die between any two effects. While it runs, it checks the invariants
+ * K1 to K9 of docs/internals/protocols/supervisor.md.
  */
 import { assert, defined } from "../../../model/assert.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
@@ -291,7 +292,10 @@ export class SimulatedNode {
     );
   }
 
-  /** K2: checks that a step starts only after its promise and its attempt number are durable. */
+  /**
+   * Checks that an operation starts only after its promise and its attempt number are durable (invariants K2
+   * and K5).
+   */
   #checkPersisted({ promise, container, step, terms }: StepEffect): void {
     const record = this.disk.get(promise);
     assert(record?.kind === "promise", `K2: ${step} for ${promise}, which is not persisted`);

@@ -1,4 +1,7 @@
-/** Promise terms for the supervisor's tests, with either one plain container or a random template. */
+/**
+ * Builds the terms of a promise (its IDs, replica number and template) for the supervisor's tests, with
+ * either one plain container or a given template.
+ */
 import type { Probe, ProbeAction } from "../../../model/container/probe.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate, RestartPolicy } from "../../../model/deployment/spec.ts";
