@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { isErrno } from "./files.ts";
 import { openLibc, SystemCallError } from "./libc.ts";
 
-/** linux/prctl.h, sys/wait.h */
+/** PR_SET_CHILD_SUBREAPER from linux/prctl.h, and WNOHANG from sys/wait.h. */
 const setChildSubreaper = 36;
 const noHang = 1;
 

@@ -13,11 +13,17 @@ export interface Inheritance {
 }
 
 const { SIGPIPE, SIGXFSZ, SIGCHLD } = constants.signals;
-/** Bun ignores these two at its start, so the caller's choice is unknown. */
+/**
+ * Bun always ignores these two signals at startup, so it is unknown whether the parent process ignored them
+ * too.
+ */
 const ignoredByBun = [SIGPIPE, SIGXFSZ];
-/** The posix_spawn of glibc would leave its two internal signals ignored, and sigaddset refuses them. */
+/**
+ * glibc's two internal signals. Its posix_spawn would leave them ignored in the child, so they are reset
+ * explicitly. sigaddset refuses them, so their bits are set directly.
+ */
 const libcSignals = [32, 33];
-/** signal.h, fcntl.h, spawn.h, sys/wait.h; the same in glibc and musl. */
+/** Constants from signal.h, fcntl.h, spawn.h and sys/wait.h. They are the same in glibc and musl. */
 const [defaultHandler, ignoreHandler] = [0, 1];
 const [setFdFlags, closeOnExec] = [2, 1];
 const [spawnSetDefaults, spawnSetMask] = [4, 8];
@@ -41,11 +47,14 @@ const openCalls = () =>
 let calls: ReturnType<typeof openCalls> | undefined;
 const libc = () => (calls ??= openCalls()).symbols;
 
-/** Call this before the process installs a signal handler or opens a file. */
+/**
+ * Returns the ignored signals and open file descriptors that this process inherited. Call it before the
+ * process installs a signal handler or opens a file.
+ */
 export function readInheritance(): Inheritance {
   const [, mask = "0"] = /^SigIgn:\s*(\w+)/m.exec(readFileSync("/proc/self/status", "latin1")) ?? [];
   const isIgnored = (signal: number) => ((BigInt(`0x${mask}`) >> BigInt(signal - 1)) & 1n) === 1n;
-  // A process that ignores SIGCHLD cannot read the exit codes of its children.
+  // Leave out SIGCHLD, because a process that ignores it cannot read the exit codes of its children.
   const ignored = Array.from({ length: 31 }, (_, index) => index + 1).filter(
     (signal) => isIgnored(signal) && ![...ignoredByBun, SIGCHLD].includes(signal),
   );
@@ -135,7 +144,8 @@ function spawn(command: readonly string[], env: readonly string[], fds: readonly
   // A newly initialised attribute has an empty signal mask, so the child starts with no signal blocked.
   libc().posix_spawnattr_setflags(attributes, spawnSetDefaults | spawnSetMask);
   libc().posix_spawn_file_actions_init(actions);
-  // No target is below its source, so the descending order overwrites no source.
+  // Descriptor 3 + index moves to the same or a higher number. Going in descending order therefore never
+  // overwrites a descriptor that is yet to be moved.
   for (const [index, fd] of [...fds.entries()].toReversed())
     libc().posix_spawn_file_actions_adddup2(actions, 3 + index, fd);
   const pid = new Int32Array(1);
@@ -145,7 +155,10 @@ function spawn(command: readonly string[], env: readonly string[], fds: readonly
   return { pid: pid[0] ?? 0, errno };
 }
 
-/** Returns a null-terminated array of C strings. The strings follow the pointers in the same buffer, and so live as long. */
+/**
+ * Returns a null-terminated array of C strings. The strings are stored after the pointers in the same buffer,
+ * so they stay allocated as long as the array does.
+ */
 function stringArray(texts: readonly string[]): Buffer {
   const strings = texts.map(cString);
   let offset = 8 * (strings.length + 1);
