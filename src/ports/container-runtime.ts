@@ -37,8 +37,9 @@ export type ContainerMount =
        */
       readonly subpath?: string;
       /**
-       * Defaults to `slave` if the source contains the runtime's own directory, whose mounts could otherwise
-       * not be removed, and to no propagation for any other source.
+       * The mount propagation. Defaults to `slave` if the source contains the runtime's own directory:
+       * private copies of the containers' mounts would otherwise prevent their removal. For any other source,
+       * the default is no propagation.
        */
       readonly propagation?: Propagation;
     }
@@ -48,8 +49,8 @@ export type ContainerMount =
  * The description of a container to create. Undefined fields take the template defaults, and a limit of 0
  * means unlimited. Without `pids`, the node's per-container process limit applies.
  *
- * Containers that share a sandbox or a network must have the same shared settings. If `names` is set, the
- * servers in `resolvers` are the upstream resolvers of `names.server`.
+ * Containers that share a sandbox or a network must have the same `SharedSettings`. If `names` is set, the
+ * container queries only `names.server`, which forwards to the servers in `resolvers`.
  */
 export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResources>, SharedSettings {
   /** Matches `[a-z0-9][a-z0-9.-]{0,126}`. Unique on the node, and never reused for another run. */
@@ -92,15 +93,16 @@ export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResour
   readonly mounts?: readonly ContainerMount[];
   /**
    * The image's `VOLUME` paths. Each exists and is writable, even with a read-only root. Their content
-   * carries over to the container that replaces this one, unless it has a user namespace. Paths covered by a
+   * carries over to the container that replaces this one, except with a user namespace. Paths covered by a
    * mount or provided by the system are skipped.
    */
   readonly imageVolumes?: readonly string[];
   /** The name or absolute path of an OCI runtime, such as `runc`. Defaults to the node's runtime. */
   readonly runtime?: string;
   /**
-   * The ID of an exited container that this one replaces. Its logs are prepended to this container's, within
-   * the log limits of both. It has been removed when `create` resolves, and stays unchanged until then.
+   * The ID of an exited container that this one replaces. The old container's logs are prepended to the new
+   * one's, within the log limits of both. `create` leaves the old container unchanged until the new one
+   * exists, and then removes it.
    */
   readonly replaces?: string;
   /**
@@ -119,9 +121,9 @@ export interface ContainerStatus {
   readonly id: string;
   readonly labels: Readonly<Record<string, string>>;
   /**
-   * `unknown` means that the exit status was lost because the monitor or the machine died, or that the
-   * container still runs without a monitor, so its output and exit cannot be observed. `remove` kills it in
-   * either case.
+   * `unknown` has two causes. Either the exit status was lost because the container's monitor process
+   * (conmon) or the machine died, or the container still runs without a monitor, so its output and exit
+   * cannot be observed. `remove` cleans up in either case.
    */
   readonly phase: "created" | "running" | "exited" | "unknown";
   /** The PID of the container's main process, while that process exists. */
@@ -250,7 +252,7 @@ export type RuntimeErrorInfo =
       readonly id: string;
       readonly path: string;
       readonly detail: string;
-      /** The commands that `detail` suggests, in structured form. */
+      /** The CLI commands that `detail` suggests to the user, in structured form. */
       readonly helps?: readonly Advice[];
     }
   | { readonly code: "unavailable"; readonly detail: string }

@@ -25,8 +25,8 @@ export interface EndpointSpec {
    */
   readonly owner: string;
   /**
-   * Another deployment in the same namespace, such as `shop/web`, whose network permissions this endpoint
-   * gets.
+   * Another deployment in the same namespace, such as `shop/web`. For network access rules, this endpoint
+   * counts as a replica of that deployment.
    */
   readonly countsAs?: string;
   /** The replica's derived IPv6 address. */
@@ -72,7 +72,7 @@ export interface Fabric {
   detach(id: string): Promise<void>;
   list(): Promise<readonly Endpoint[]>;
   /**
-   * Returns a user-facing description of the current user of a host port, or undefined if the port is free to
+   * Returns a user-facing description of whatever is using a host port, or undefined if the port is free to
    * publish. Ignores the processes of the endpoint `except`, which are recognised by cgroup names that begin
    * with its ID.
    */
@@ -84,8 +84,8 @@ export interface Fabric {
    */
   listeners(id: string): Promise<readonly Listener[]>;
   /**
-   * Returns the families for which the endpoint still has its address. Empty if the endpoint does not exist
-   * or its addresses are not visible.
+   * Returns the address families (IPv4, IPv6) in which the endpoint still has its assigned address. Empty if
+   * the endpoint does not exist or its addresses are not visible.
    */
   families(id: string): Promise<readonly AddressFamily[]>;
   close(): Promise<void>;

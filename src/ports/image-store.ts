@@ -6,7 +6,8 @@
  * `ensure` and `load` add an image. If the registry moves a tag to another image, the old image stays under
  * its digest until it is pruned. `remove` and `prune` delete images, except those that `protect` lists.
  *
- * `ownImage` is always available to `find`, `ensure` and `inspect`. It is never listed or removed.
+ * The built-in image that contains the Muster binary (`ownImage`) is always available to `find`, `ensure` and
+ * `inspect`. It is never listed or removed.
  */
 import type { Image, StoredImage, ImageDetails, PullProgress, PruneReport } from "../model/images/image.ts";
 import type { Pin } from "../model/images/pin.ts";
@@ -17,8 +18,8 @@ export interface ImageUse {
   readonly references: Iterable<string>;
   readonly digests: Iterable<string>;
   /**
-   * References to images that may be needed again. `prune` keeps them, but `remove` deletes them, and so does
-   * a full disk as a last resort.
+   * References to images that may be needed again, such as for a rollback. `prune` keeps them. `remove`
+   * deletes them, and so does the cleanup of a full disk as a last resort.
    */
   readonly kept?: Iterable<string>;
 }
@@ -64,8 +65,9 @@ export interface ImageStore {
    */
   protect(inUse: () => ImageUse): void;
   /**
-   * While `isSo` returns true, device nodes in newly unpacked layers become empty files, except for devices
-   * that any user may open.
+   * While the callback returns true, device nodes in newly unpacked layers are replaced with empty files,
+   * except for devices that any user may open. This keeps users without the operator role from reaching host
+   * devices through an image.
    */
   emptyDevicesWhile(isSo: () => boolean): void;
   /**

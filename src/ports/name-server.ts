@@ -2,8 +2,8 @@
  * The port for the DNS server that all of this node's replicas query.
  *
  * Each query carries the address of the replica that sent it. Queries for names outside the fleet are
- * forwarded to the host's resolvers. Queries that arrive while no agent is running are queued for the next
- * agent, for as long as the client waits.
+ * forwarded to the host's resolvers. Queries that arrive while the agent is restarting are queued until it is
+ * back, for as long as the client waits.
  */
 
 export interface NameQuestion {
@@ -23,6 +23,6 @@ export type NameReply =
 export interface NameServer {
   /** Starts serving queries. `reply` must never reject. */
   start(reply: (question: NameQuestion) => Promise<NameReply>): Promise<void>;
-  /** Stops serving. Later queries are left for the next agent. */
+  /** Stops serving. Later queries are queued until the agent starts again. */
   close(): Promise<void>;
 }

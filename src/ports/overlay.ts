@@ -2,12 +2,13 @@
  * The port for the overlay network between nodes. It determines which remote replicas this node can reach,
  * and at which addresses.
  *
- * The interface is declarative: the adapter applies the desired state, and repairs it if another program
+ * The interface is declarative: the adapter applies the desired state, and repairs it if other software
  * changes the kernel's configuration. Each call replaces the previous value for the same object, and resolves
  * once new connections use it.
  *
- * The configuration survives an agent restart in the kernel, not in the adapter. A restarted agent must
- * declare everything again. Until it calls `settled`, nothing from the previous agent run is removed.
+ * The kernel keeps the configuration across an agent restart, but the adapter remembers nothing. A restarted
+ * agent must therefore declare everything again. No earlier configuration is removed until it calls
+ * `settled`.
  */
 import type { Advice } from "../model/problems/advice.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../model/ids.ts";
@@ -45,11 +46,14 @@ export interface OverlayPeer {
 /** The blocks of other nodes that need special routing. */
 export interface OtherBlocks {
   /**
-   * The blocks of absent members. Connections to them are refused. An address outside all members' blocks is
-   * external, and is routed out.
+   * The blocks of fleet members that are not current peers. Connections to them are refused, whereas an
+   * address outside all members' blocks is external and is routed out of the fleet.
    */
   readonly absent: readonly string[];
-  /** The blocks that overlap a host network. The host itself keeps reaching that network. */
+  /**
+   * The blocks that overlap one of the host's own networks. Traffic from the host itself still goes to that
+   * network.
+   */
   readonly overlapping: readonly string[];
 }
 
@@ -82,8 +86,8 @@ export interface OverlayService {
    */
   readonly prefersOwn?: true;
   /**
-   * The clients that may connect in addition to the deployment's namespace or, if it is private, its own
-   * replicas.
+   * The additional clients that may connect. Without them, only the deployment's namespace may connect or,
+   * for a private deployment, only its own replicas.
    */
   readonly allow?: readonly Caller[];
   /**
@@ -157,8 +161,8 @@ export interface PacketStep {
   /** A user-facing description of the finding. */
   readonly detail: string;
   /**
-   * A suggested fix if the step fails. For a `tunnel` step whose packets arrive, the fix to show if the
-   * replies are lost.
+   * A suggested fix if the step fails. A `tunnel` step that passes may have one too: it is shown if the
+   * packets arrive here but the sender gets no replies.
    */
   readonly advice?: string;
   /** The commands that `advice` suggests, in structured form. */
@@ -187,7 +191,10 @@ export type PacketTraceRequest =
       readonly to: PacketTarget;
       readonly service?: { readonly ipv4: string; readonly ipv6: string };
     }
-  /** Listens for packets from another node, which is getting no replies and resends during the check. */
+  /**
+   * Listens for packets from another node that gets no replies through the tunnel. That node keeps sending
+   * during the check.
+   */
   | { readonly part: "tunnel"; readonly from: NodeId }
   | { readonly part: "arriving"; readonly to: Endpoint; readonly port?: PacketPort }
   /** End to end, with an ICMP echo request, or with a connection if a TCP port is given. */
@@ -201,7 +208,7 @@ export type PacketTraceRequest =
 export interface Overlay {
   /**
    * Joins the overlay. Until then, replicas can reach only replicas on this node. Call it again with a new
-   * block after losing a block conflict.
+   * block if another node has claimed the same block and keeps it.
    */
   join(place: OverlayPlace): Promise<void>;
   /** Sets the complete list of peers. Nodes that are not in the list are disconnected. */
@@ -225,7 +232,10 @@ export interface Overlay {
    * Established connections are not affected. If called before `join`, it takes effect on joining.
    */
   setPrivateDeployments(deployments: readonly DeploymentName[]): Promise<void>;
-  /** Signals that this agent run has declared the complete desired state, so leftovers may be removed. */
+  /**
+   * Signals that the agent has declared the complete desired state since it started, so configuration left
+   * from before may be removed.
+   */
   settled(): Promise<void>;
   /**
    * Removes all overlay configuration from the host, including that of earlier agent runs. Called when the

@@ -1,17 +1,18 @@
 /**
- * The port for a node's durable storage: tables of small records, and one append-only log per Raft group.
+ * The port for a node's local database: tables of small records, and one append-only log per Raft group.
  *
- * An adapter's `open` opens the store in a directory. The agent reads it once at startup, and the node's
+ * An adapter's `open` opens the database in a directory. The agent reads it once at startup, and the node's
  * driver writes to it until it is closed. Only one process can have it open.
  *
  * Guarantees:
  * - A `commit` is atomic, and resolves only once its writes would survive a power loss.
  * - Commits take effect in call order.
- * - An adapter may merge pending commits (group commit), which is why all groups on a node share one store.
+ * - An adapter may merge pending commits into one disk sync (group commit). To benefit from this, all Raft
+ *   groups on a node share one database.
  * - Reads see only durable data, never a pending commit.
  *
- * Methods reject with StoreError: `locked` (from `open`), `full` (nothing was written, and the store remains
- * usable), `corrupt`, `closed` or `failed`.
+ * Methods reject with StoreError: `locked` (from `open`), `full` (nothing was written, and the database
+ * remains usable), `corrupt`, `closed` or `failed`.
  */
 import type { GroupId } from "../model/ids.ts";
 
@@ -20,7 +21,7 @@ export type StoreTable =
   | "node"
   /** The promise table, by promise ID. */
   | "promises"
-  /** The encrypted crash output of runs that failed on this node. */
+  /** The last output lines of containers that failed on this node, encrypted. */
   | "last-words"
   /**
    * Saved job output, by promise and container: the metadata, and the encrypted lines under the same keys.
@@ -34,7 +35,10 @@ export type StoreTable =
   | "directory"
   /** The last known members, by node ID, used to rejoin the fleet after a restart. */
   | "members"
-  /** Unreadable records from other tables, by `table/key`, kept for a release that can read them. */
+  /**
+   * Quarantined records from other tables, by `table/key`. This release cannot decode them, and they are kept
+   * for a release that can.
+   */
   | "set-aside"
   /** The Raft hard state of each group, by group ID. */
   | "hard-states"
@@ -77,8 +81,8 @@ export interface Store {
   /** Returns the group's log in index order. Empty if the group has no log. */
   readLog(group: GroupId): Promise<readonly { readonly index: number; readonly value: Uint8Array }[]>;
   /**
-   * Returns false if the disk has little more free space than the store's own reserve. Callers must then
-   * start no new work.
+   * Returns false if the disk has little free space beyond what is reserved for this database. Callers must
+   * then start no new work.
    */
   hasFreeSpace(): boolean;
   close(): Promise<void>;
@@ -87,7 +91,7 @@ export interface Store {
 export type StoreErrorInfo =
   | { readonly code: "full"; readonly path: string }
   | { readonly code: "corrupt"; readonly path: string; readonly detail: string }
-  /** The store is already open, in this process or in another. */
+  /** The database is already open, in this process or in another. */
   | {
       readonly code: "locked";
       readonly path: string;

@@ -2,10 +2,11 @@
  * The port for live migration of volumes. It copies a volume to another node while containers still write to
  * it, and then switches over.
  *
- * The source's `send` and the target's `receive` get the two ends of one stream. Each pass updates the
- * target's copy, in a directory that no container mounts. The last pass makes the copy complete (`isWhole`):
- * synced, verified and durably marked. To commit, the target calls `takeIntoUse` and the source calls
- * `setAside`. To abort, the target calls `drop`, which leaves everything unchanged.
+ * The source's `send` and the target's `receive` get the two ends of one stream. The copy is made in passes,
+ * like repeated runs of rsync, into a directory that no container mounts. The last pass makes the copy
+ * complete (`isWhole`): it is synced, verified and recorded as complete on disk. To commit, the target calls
+ * `takeIntoUse` and the source calls `setAside`. To abort, the target calls `drop`, and the source's volume
+ * stays as it was.
  *
  * A transfer cannot be resumed: after any failure, the next `send` starts from scratch. All steps from
  * `takeIntoUse` on are durable when they resolve, and can be repeated after a power loss at any point.
@@ -42,8 +43,8 @@ export interface PassCounts {
 export interface VolumeSender {
   /**
    * Runs one copy pass, and resolves once the target has everything that the volume held when the pass began.
-   * Passes must not overlap or follow a rejection. Nothing may write to the volume during the last pass,
-   * which resolves when the copy is complete.
+   * Do not start a pass while another is running, or after one has failed. Nothing may write to the volume
+   * during the last pass, which resolves when the copy is complete.
    */
   pass(options: { readonly isLast: boolean }): Promise<PassCounts>;
   /** Bytes sent by all passes so far, including the running one. */
@@ -58,11 +59,11 @@ export interface IncomingCopy extends MovingVolume {
 
 export interface OldCopy extends MovingVolume {
   /**
-   * The name of the node that the volume moved to. Absent if an incoming volume with the same name replaced
-   * it.
+   * The name of the node that the volume moved to. Absent if the volume was instead replaced by an incoming
+   * volume with the same name.
    */
   readonly movedTo?: string;
-  /** The time at which it was set aside, in milliseconds since the Unix epoch. */
+  /** The time at which the volume became an old copy, in milliseconds since the Unix epoch. */
   readonly atMs: number;
 }
 
@@ -87,16 +88,16 @@ export interface VolumeCopier {
 
   /**
    * Installs the move's incoming copies as this node's volumes. Does nothing if there are none. If any copy
-   * is incomplete, rejects and installs none. An existing volume with the same name is set aside. `users` are
-   * recorded as users of a deployment's volumes.
+   * is incomplete, rejects and installs none. An existing volume with the same name is kept as an old copy
+   * (see `setAside`). For a deployment's own volumes, `users` are recorded as the replicas that use them.
    */
   takeIntoUse(move: string, users: readonly VolumeUser[], atMs: number): Promise<void>;
   /** Aborts and removes the move's incoming copies, complete or not. */
   drop(move: string): Promise<void>;
 
   /**
-   * Removes a volume from the store and keeps its data as an old copy. Takes effect once per move. No
-   * container may be using the volume.
+   * Removes a volume from the VolumeStore and keeps its data on disk as an "old copy", which no container
+   * mounts. Takes effect once per move. No container may be using the volume.
    */
   setAside(old: OldCopy): Promise<void>;
   oldCopies(): Promise<readonly OldCopy[]>;

@@ -28,11 +28,12 @@ export interface VolumeUser {
 }
 
 /**
- * Records when a replica's latest promise first used its volumes. Reuse after a crash or power loss does not
- * update the time, because that does not make the data newer than what another node has written since.
+ * The time at which a replica's latest promise first used its volumes on this node. It shows which of two
+ * nodes has the newer data. A restart of the same promise after a crash or power loss does not update the
+ * time, because another node may have written newer data in the meantime.
  */
 export interface VolumeUse {
-  /** Undefined if the volumes were created by a release that did not record their users. */
+  /** Undefined if the volumes were created by a release that did not record which replica used them. */
   readonly replica?: number;
   /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly atMs: number;
