@@ -8,7 +8,10 @@ export const namespaceEntrySchema = v.object({
   reopenings: countSchema,
 });
 
-/** A node's list of the fleet's namespaces, as it is sent and stored. The pair is the legacy form of an entry, which 0.2.0 may still write. */
+/**
+ * A node's list of the fleet's namespaces, as it is sent and stored. An entry is an object or, in the legacy
+ * form that release 0.2.0 may still write, a tuple of name and version.
+ */
 export const knownNamespacesSchema = v.pipe(
   v.array(v.union([namespaceEntrySchema, v.tuple([nameSchema, countSchema])])),
   v.maxLength(10_000),
@@ -17,8 +20,9 @@ export const knownNamespacesSchema = v.pipe(
 export type KnownNamespaces = v.InferOutput<typeof knownNamespacesSchema>;
 
 /**
- * Returns the RPC that synchronizes a record held by all nodes. The receiver merges the entries, and responds
- * with its own unless their hash then equals `hash`.
+ * Returns the RPC that synchronizes a directory record of which every node has a copy. The receiver merges
+ * the sent entries into its own. If the result's hash differs from the sender's `hash`, the receiver responds
+ * with its entries.
  */
 export function copyMethodOf<Entry>(kind: string, entries: v.GenericSchema<unknown, readonly Entry[]>) {
   return {

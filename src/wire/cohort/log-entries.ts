@@ -44,7 +44,7 @@ const promiseIdsSchema = v.array(promiseIdSchema);
 const slotsSchema = v.array(countSchema);
 
 const stamp = { atMs: millisSchema, actor: v.union([idSchema, v.literal("user")]), proposal: countSchema };
-/** The caller's name. Long enough for a user or a deployment. */
+/** The name of the user or deployment that made a request. */
 export const bySchema = v.exactOptional(v.pipe(v.string(), v.minLength(1), v.maxLength(256)));
 const request = {
   ...stamp,
@@ -114,7 +114,7 @@ const resumeChange = { kind: v.literal("resume"), ...confinement };
 const beginRunChange = { kind: v.literal("begin-run"), ...confinement };
 const endRunChange = { kind: v.literal("end-run"), ...confinement, run: v.exactOptional(countSchema) };
 const deleteChange = { kind: v.literal("delete"), ...confinement };
-/** Replicas that run on one node. */
+/** A node's running replicas of one deployment, each with its latest status report. */
 export const heldSchema = v.array(
   v.object({ replica: countSchema, templateHash: hashSchema, report: reportSchema }),
 );
@@ -321,7 +321,7 @@ const rolloutSchema = v.object({
   ),
 });
 
-/** The replicated state inside a snapshot. */
+/** A cohort's replicated state, as stored in a Raft snapshot. */
 export const cohortStateSchema = v.object({
   format: v.literal(1),
   group: groupIdSchema,

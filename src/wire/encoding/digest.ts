@@ -27,8 +27,8 @@ export function volumeIdOf(volume: SharedVolume): DeploymentId {
 
 /**
  * Returns the SHA-256 of a replica template's canonical JSON as 64 hex digits, so field order does not
- * matter. Copies of configs are excluded, so that a manifest has the same hash as the template deployed from
- * it.
+ * matter. The embedded config contents (`configs`) are excluded, so that a manifest has the same hash as the
+ * template deployed from it.
  */
 export function templateHashOf(template: object): string {
   return sha256Hex(canonicalJson({ ...template, configs: undefined }));
@@ -53,16 +53,17 @@ export function canonicalJson(value: unknown): string {
 }
 
 /**
- * Returns the number that identifies a connection's source namespace between nodes. It ranges from 1 to
- * 65535, because packets have 16 bits for it. Two namespaces with the same number could reach each other, so
- * a fleet does not allow that.
+ * Returns the number that identifies a connection's source namespace in packets between nodes. It ranges from
+ * 1 to 65535, because packets have 16 bits for it. Two namespaces with the same number could reach each
+ * other, so a fleet refuses a new namespace whose number is taken.
  */
 export function namespaceNumberOf(namespace: string): number {
   return (Number.parseInt(namespaceKeyOf(namespace).slice(0, 8), 16) % 65_535) + 1;
 }
 
 /**
- * Returns the directory key of a namespace's index. The empty name gives the key of the list of namespaces.
+ * Returns the key of the directory record that lists a namespace's contents. For the empty name, returns the
+ * key of the record that lists all namespaces.
  */
 export function namespaceKeyOf(namespace: string): string {
   return sha256Hex(`namespace\0${namespace}`).slice(0, idHexDigits);

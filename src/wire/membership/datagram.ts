@@ -1,6 +1,6 @@
 /**
- * Encoding of membership datagrams. In an idle fleet nearly all are pings or their replies without
- * piggybacked updates, and they are most of an idle node's work. Those use a short fixed layout:
+ * Encoding of membership datagrams. In an idle fleet, nearly all datagrams are pings or their replies without
+ * piggybacked updates, and handling them is most of a node's work. These use a short fixed layout:
  *
  * `0xc1 · kind u8 · sequence u32 · sender 16 · target 16 (ping only) · sender address in ASCII`
  *
@@ -32,12 +32,12 @@ const sequenceMax = 0xffff_ffff;
 /** Printable ASCII only, so that an address decodes exactly as it was encoded. */
 const addressPattern = /^[\x21-\x7e]+$/;
 
-/** Throws WireError as `encode` does. */
+/** Encodes a datagram, in the short layout if possible. Throws WireError as `encode` does. */
 export function encodeMembership(message: MembershipDatagram): Uint8Array {
   return shortForm(message) ?? encode(message);
 }
 
-/** Throws WireError as `decodeAs` does. */
+/** Decodes and validates a datagram in either layout. Throws WireError as `decodeAs` does. */
 export function decodeMembership(bytes: Uint8Array): Message {
   return bytes[0] === shortMark ? readShort(bytes) : decodeAs(membershipMessageSchema, bytes);
 }

@@ -1,4 +1,7 @@
-/** Schema of the fleet's key chain, as members exchange and store it. */
+/**
+ * Schema of the fleet's key chain, as members exchange and store it. The chain has the fleet's original keys,
+ * and the new keys of each rotation.
+ */
 import * as v from "valibot";
 import type { KeyChain } from "../../model/fleet/key-chain.ts";
 import { idSchema, millisSchema } from "../schemas/scalars.ts";
@@ -34,7 +37,7 @@ export function markOf(chain: KeyChain): string | undefined {
   return length === 0 ? undefined : `${length}.${sha256Hex(textOf(chain)).slice(0, 8)}`;
 }
 
-/** Returns the number of key rotations in the chain that `mark` identifies. */
+/** Returns the number of key rotations in a chain, given its identifier from `markOf`. */
 export function changesIn(mark: string | undefined): number {
   return mark === undefined ? 0 : Number.parseInt(mark, 10);
 }

@@ -14,8 +14,8 @@ const statusSchema = v.picklist(memberStatuses);
 export const blockSchema = v.pipe(countSchema, v.maxValue(2 ** 23 - 1));
 
 /**
- * Checked only loosely here. The code that encrypts with the value validates it, and ignores an unknown
- * format.
+ * A node's WireGuard public key. It is checked only loosely here: the overlay network validates it before
+ * use, and ignores an unknown format.
  */
 export const wireguardSchema = v.pipe(v.string(), v.maxLength(64));
 

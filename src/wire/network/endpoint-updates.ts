@@ -1,4 +1,7 @@
-/** Schemas of the endpoint updates between deployment leaders and subscribed nodes. */
+/**
+ * Schemas of endpoint updates, by which a deployment's leader sends the addresses of its ready replicas to
+ * the nodes that subscribe to them.
+ */
 import { programsSchema } from "../schemas/programs.ts";
 import * as v from "valibot";
 import { progresses } from "../../model/deployment/start-order.ts";

@@ -23,7 +23,7 @@ export const storedCrashOutputSchema = v.object({
 });
 export type StoredCrashOutput = v.InferOutput<typeof storedCrashOutputSchema>;
 
-/** An absent field matches any value. */
+/** A query for stored crash output. An absent field matches any value. */
 export const crashOutputRequestSchema = v.object({
   deployment: idSchema,
   epoch: countSchema,

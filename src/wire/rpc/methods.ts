@@ -56,8 +56,8 @@ const callRequestSchema = placementRequestSchema;
 const callResponseSchema = offerResponseSchema;
 
 /**
- * Asks a node to prepare for a replica before the award. The resources of the promise that it replaces count
- * as free.
+ * Asks a node to pull the images and check its capacity for a replacement replica, before the old replica is
+ * stopped. The resources of the promise that it replaces count as free.
  */
 const prepareRequestSchema = v.object({
   deployment: idSchema,
@@ -99,9 +99,9 @@ const releaseResponseSchema = v.object({
 /** A new leader asks a node to report all its promises for the cohort. */
 const inquireRequestSchema = v.object({
   cohort: cohortRefSchema,
-  /** Report everything again, with higher sequence numbers. */
+  /** Asks the node to send all status reports again, with higher sequence numbers. */
   isAnew: v.exactOptional(v.literal(true)),
-  /** The current copies of configs that are reloaded in place. */
+  /** The current contents of the configs that running containers reload without a restart. */
   copies: v.exactOptional(copiesSchema),
 });
 const inquireResponseSchema = v.object({
@@ -142,8 +142,8 @@ const cohortOfResponseSchema = v.object({
 });
 
 /**
- * The leader tells a replica's node which reports are in the log, and which promises do not belong to the
- * cohort.
+ * The leader tells a replica's node which of its status reports are in the Raft log, and which of its
+ * promises do not belong to the cohort.
  */
 const acknowledgeRequestSchema = v.object({
   cohort: cohortRefSchema,
@@ -167,7 +167,10 @@ const changeResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("unknown-group") }),
 ]);
 
-/** A bootstrap node creates a cohort. The voter makes the bootstrap snapshot durable before it responds. */
+/**
+ * Asks a voter to join a new cohort. It is sent by the node that received the create request. The voter makes
+ * the initial snapshot durable before it responds.
+ */
 const foundRequestSchema = v.object({
   charter: charterSchema,
   snapshot: snapshotSchema,
@@ -175,10 +178,16 @@ const foundRequestSchema = v.object({
   lead: idSchema,
 });
 
-/** Asks which state a node still has of a deployment that has lost quorum. */
+/**
+ * Asks a node for whatever state it still has of a deployment that has lost quorum, so that the deployment
+ * can be recovered.
+ */
 const remainsRequestSchema = v.object({ deployment: idSchema });
 const remainsResponseSchema = v.object({
-  /** If the node is a member, its state with all its log entries applied. */
+  /**
+   * If the node is a member of the cohort: the cohort's state after applying the node's whole log, including
+   * uncommitted entries.
+   */
   newest: v.exactOptional(
     v.object({
       group: groupIdSchema,
@@ -216,7 +225,7 @@ const runsResponseSchema = v.variant("kind", [
 
 /** Asks whether the receiver's list of namespaces differs from the sender's. */
 const namespacesRequestSchema = v.object({ digest: v.pipe(v.string(), v.maxLength(64)) });
-/** Empty if the lists are equal. */
+/** `versions` is the receiver's list of namespaces. It is absent if the two lists are equal. */
 const namespacesResponseSchema = v.object({ versions: v.exactOptional(knownNamespacesSchema) });
 
 /** Asks whether a node has a shared volume, or is assigned to have it. */
@@ -248,7 +257,10 @@ const labelsAndTaintsResponseSchema = v.variant("ok", [
   v.object({ ok: v.literal(false), error: problemSchema }),
 ]);
 
-/** Asks for consent to rotate the keys identified by `mark`. With `isOver`, withdraws that request. */
+/**
+ * Asks a node to consent to a rotation of the fleet's keys. `mark` identifies the current key chain. With
+ * `isOver`, withdraws that request.
+ */
 const agreeOnKeysRequestSchema = v.object({
   mark: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
   isOver: v.exactOptional(v.boolean()),

@@ -1,10 +1,13 @@
-/** Schemas for the output of a job's tries: the stored records, and the RPC that lists them. */
+/**
+ * Schemas for the saved output of each attempt ("try") of a job run: the stored records, and the RPC that
+ * lists them.
+ */
 import * as v from "valibot";
 import { countSchema, idSchema, millisSchema, promiseIdSchema } from "../schemas/scalars.ts";
 
 /**
- * Identifies a run. The number alone is ambiguous, because both sides of a network partition assign numbers,
- * and so does a later job of the same name.
+ * Identifies a job run. The run number alone is ambiguous: both sides of a network partition can assign the
+ * same number, and so can a later job with the same name.
  */
 export const runKeySchema = v.object({ deployment: idSchema, number: countSchema, dueMs: millisSchema });
 export type RunKey = v.InferOutput<typeof runKeySchema>;

@@ -55,7 +55,7 @@ export const execInputSchema = v.variant("kind", [
   v.object({ kind: v.literal("end") }),
   v.object({ kind: v.literal("resize"), columns: countSchema, rows: countSchema }),
   v.object({ kind: v.literal("kill") }),
-  // Sent to one-offs.
+  // Sent only to the container of a one-off run.
   v.object({ kind: v.literal("signal"), signal: countSchema }),
 ]);
 export const execOutputSchema = v.variant("kind", [
@@ -85,7 +85,10 @@ export const copyHeaderSchema = v.object({
   path: v.pipe(v.string(), v.minLength(1), v.maxLength(4_096)),
 });
 
-/** Frames of an archive copy. The side that has the complete archive sends `done`. */
+/**
+ * Frames of a stream that copies a tar archive into or out of a container. `done` is sent by the side that
+ * has the complete archive.
+ */
 export const copyFrameSchema = v.variant("kind", [
   v.object({ kind: v.literal("started") }),
   v.object({ kind: v.literal("data"), data: bytesSchema }),

@@ -1,4 +1,7 @@
-/** The stream that carries the copy passes of one volume. The volume copier defines its content. */
+/**
+ * The name of the stream over which one volume is copied to another node. The `VolumeCopier` adapter defines
+ * its content.
+ */
 import * as v from "valibot";
 import { idSchema, nameSchema } from "../schemas/scalars.ts";
 

@@ -82,7 +82,7 @@ const beginSchema = v.object({
   by: bySchema,
   isConfined: optional(v.literal(true)),
 });
-/** Without `refusal` the target agrees. */
+/** The target node's response to a step of a volume move. Without `refusal`, it agrees. */
 const consentSchema = v.object({ refusal: optional(textSchema) });
 
 /** The first four RPCs go to the source node. The source sends the others to the target. */

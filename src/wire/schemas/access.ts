@@ -9,7 +9,7 @@ export const accountSchema = v.pipe(
   v.check((name) => accountNameError(name) === undefined, "expected the name of an account"),
 );
 
-/** A grant without its name. */
+/** The fields of an access grant, without the name of the account that it is for. */
 export const grantFieldsSchema = v.object({
   role: v.picklist(roles),
   namespaces: v.exactOptional(v.pipe(v.array(nameSchema), v.minLength(1))),

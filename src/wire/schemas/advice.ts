@@ -1,6 +1,6 @@
 /**
- * Schema of suggested commands, for peer messages and stored records. With a strict object constructor, it
- * also describes API responses.
+ * Schema of the CLI commands that an error or status suggests to the user (`Advice`), for peer messages and
+ * stored records. With a strict object constructor, it also describes API responses.
  */
 import * as v from "valibot";
 import {
@@ -54,7 +54,10 @@ export function adviceOf(object: TemplateRules["object"]): Checked<Advice> {
 
 const adviceSchema = adviceOf(peerRules.object);
 
-/** Drops the kinds that only a newer release knows. The accompanying text still has the information. */
+/**
+ * A list of suggested commands. Kinds that only a newer release knows are dropped, because the text of the
+ * error or status has the same information.
+ */
 export const helpsSchema: Checked<readonly Advice[]> = v.pipe(
   v.array(v.unknown()),
   v.transform((all) =>

@@ -211,7 +211,9 @@ export const offerResponseSchema = v.variant("kind", [
 ]);
 
 const ancestorSchema = v.object({ group: groupIdSchema, specVersion: countSchema });
-/** A list of lineages, such as a cohort's ancestors. */
+/**
+ * A list of lineages, such as a cohort's ancestors, each with the latest spec version that is known of it.
+ */
 export const lineSchema = v.pipe(v.array(ancestorSchema), v.maxLength(64));
 
 export const charterSchema = v.object({

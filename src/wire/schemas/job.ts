@@ -101,7 +101,10 @@ export function runsViewOf(is: RunRules): Checked<RunsView> {
   } satisfies FieldsOf<RunsView>);
 }
 
-/** The encrypted tail of a run's output. The limit leaves a generous margin. */
+/**
+ * The last lines of a job run's output, encrypted. The limit is four times the plain size, which leaves room
+ * for the encoding.
+ */
 export const sealedOutputSchema = v.pipe(text, v.maxLength(4 * outputBytesKept));
 const storedRules: RunRules = { object: v.object, word: openEnumSchema, count: countSchema };
 export const runFields = runFieldsOf(storedRules);

@@ -1,4 +1,4 @@
-/** Schemas of the `programs` field, from which routes are derived. */
+/** Schemas of a deployment's `programs` field, which holds JSON settings for programs such as the ingress. */
 import * as v from "valibot";
 import type { Json, Programs } from "../../model/deployment/programs.ts";
 import { deploymentNameSchema } from "./scalars.ts";
@@ -12,7 +12,7 @@ export function isJson(value: unknown, depthMax: number): value is Json {
   return Object.values(value).every((member) => isJson(member, depthMax - 1));
 }
 
-/** More permissive than the schema for API requests. */
+/** Any JSON value, from a peer or from disk. It may be nested more deeply than an API request allows. */
 export const jsonSchema = v.pipe(
   v.unknown(),
   v.check((value) => isJson(value, 48), "expected JSON"),

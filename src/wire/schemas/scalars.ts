@@ -24,9 +24,12 @@ export const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 /** Wall-clock readings may be fractional or skewed; they only have to be finite. */
 export const millisSchema = v.pipe(v.number(), v.finite());
 export const textSchema = v.pipe(v.string(), v.maxLength(4_096));
-/** A DNS label, with room for the prefix that the name of a store's cohort has. */
+/** A namespace or deployment name: a DNS label, plus room for the prefix that marks a store's cohort. */
 export const nameSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(63 + storePrefix.length));
-/** `NAMESPACE/NAME` or `NAMESPACE/*`. Checked loosely, because a newer release may allow other forms. */
+/**
+ * The `allow` list, with entries of the form `NAMESPACE/NAME` or `NAMESPACE/*`. Checked loosely, because a
+ * newer release may allow other forms.
+ */
 const callersSchema = v.pipe(v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(256))), v.maxLength(256));
 export const reachEntries = {
   allow: v.exactOptional(callersSchema),
@@ -49,7 +52,7 @@ export const placeSchema = v.object({
 });
 /** `NAMESPACE/NAME`. */
 export const deploymentNameSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(127 + storePrefix.length));
-/** Keyed by `NAMESPACE/NAME`. */
+/** The state that each dependency in `after` must reach, keyed by `NAMESPACE/NAME`. */
 export const prerequisitesSchema = v.pipe(
   v.record(deploymentNameSchema, v.picklist(milestones)),
   v.check((after) => Object.keys(after).length <= prerequisitesMax),

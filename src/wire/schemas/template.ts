@@ -1,7 +1,7 @@
 /**
- * The single definition of a resolved replica template: its fields and the kind of each value. Validation
- * depends on the source, so there are two rule sets. This file has the rules for peers and disk, and the API
- * server has those for requests.
+ * The single definition of a replica template's fields and the kind of each value. The validation of each
+ * kind depends on where the template comes from, so the definition takes a set of rules. This file has the
+ * rules for data from peers and disk, and the API server has stricter ones for requests.
  */
 import * as v from "valibot";
 import type { Probe, Probes } from "../../model/container/probe.ts";

@@ -1,4 +1,7 @@
-/** Schemas of the versions that a deployment waits for, in requests, log entries and listings. */
+/**
+ * Schemas for ordering updates across deployments: the versions of its `after` dependencies that a deployment
+ * waits for, and the version status that each deployment publishes.
+ */
 import * as v from "valibot";
 import { prerequisitesMax } from "../../model/deployment/start-order.ts";
 import { listedCauseMax, versionStandings } from "../../model/deployment/update-order.ts";

@@ -29,8 +29,8 @@ export const lockMethods = {
   claimLock: {
     name: "lock.claim",
     /**
-     * With `isWaiting`, this is a long poll: the response may take one heartbeat interval, unless the claim
-     * gets the lock earlier.
+     * With `isWaiting`, this is a long poll: the leader responds when the caller gets the lock, or else after
+     * one lock heartbeat interval.
      */
     request: v.object({ group: groupIdSchema, claim: v.object(claim), isWaiting: v.boolean() }),
     response: v.variant("kind", [
@@ -42,7 +42,8 @@ export const lockMethods = {
     ]),
   },
   /**
-   * Sent to the node that serves a holder's stream. Only a node that supports this call issues holder IDs.
+   * Asks the node through which a client holds a lock whether it still knows the client's holder ID. Only
+   * nodes that support this call issue holder IDs.
    */
   confirmLock: {
     name: "lock.confirm",

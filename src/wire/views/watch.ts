@@ -1,4 +1,7 @@
-/** The messages that nodes send to a node that serves a watch. */
+/**
+ * Schemas of the messages that feed the watch API. The node that serves a watch client receives deployment
+ * status updates and excerpts of event histories from other nodes.
+ */
 import { programsSchema } from "../schemas/programs.ts";
 import * as v from "valibot";
 import type { StatusUpdate, Excerpt, LineId } from "../../model/watch/status-update.ts";
@@ -44,7 +47,7 @@ const statusUpdateSchema: Checked<StatusUpdate> = v.object({
 export const statusUpdatesFrameSchema = v.object({
   bulletins: v.array(statusUpdateSchema),
   withdrawn: v.array(groupIdSchema),
-  /** True once the initial status of every cohort has been sent. */
+  /** True once the sender has sent the initial status of all its cohorts. */
   isWhole: v.boolean(),
 });
 
