@@ -3,10 +3,8 @@
  * simulated fleet.
  *
  *   bun sim/main.ts --seeds 100 [--from 1]          many seeds; prints a line for each that fails
- *   bun sim/main.ts --seeds 100 --from 3 --step 7 every seventh seed from 3: only fleets with high-latency
- *   links
- *   bun sim/main.ts --seeds 40 --regressions also the regression seeds, and the determinism and coverage
- *   checks
+ *   bun sim/main.ts --seeds 100 --from 3 --step 7   every seventh seed from 3: only high-latency fleets
+ *   bun sim/main.ts --seeds 40 --regressions        adds regression seeds, determinism and coverage checks
  *   bun sim/main.ts --seed 7 [--trace]              one seed, twice; both runs must be the same
  */
 import { parseArgs } from "node:util";

@@ -225,14 +225,15 @@ export class TarReader {
     const linkPath = recordString(records, "linkpath") ?? this.#longLink ?? fieldString(header, 157, 100);
     const kind = kinds.get(type);
     if (kind === undefined)
-      throw new ArchiveError(path, `entries of type "${displayName(type)}" are not supported`);
+      throw new ArchiveError(path, `tar entries of type "${displayName(type)}" are not supported`);
     for (const key of records.keys())
       if (key.startsWith("GNU.sparse.")) throw new ArchiveError(path, "sparse files are not supported");
     // Archives older than ustar mark a directory by its name only.
     const isDirectory = kind === "directory" || (kind === "file" && path.endsWith("/"));
     // Only regular files carry data, whatever the size field says (as in Go's archive/tar).
     const size = kind === "file" && !isDirectory ? recordNumber(records, "size", path, headerSize) : 0;
-    if (!Number.isSafeInteger(size) || size < 0) throw new ArchiveError(path, `invalid size: ${size}`);
+    if (!Number.isSafeInteger(size) || size < 0)
+      throw new ArchiveError(path, `invalid file size in the tar header: ${size}`);
     const isLink = kind === "hard-link" || kind === "symlink";
     return {
       kind: isDirectory ? "directory" : kind,
@@ -280,7 +281,11 @@ function fieldNumber(block: Buffer, at: number, length: number, entry: string): 
     .replace(/[\0 ]+/g, " ")
     .trim();
   if (text === "") return 0;
-  if (!/^[0-7]+$/.test(text)) throw new ArchiveError(entry, `not an octal number: ${displayName(text)}`);
+  if (!/^[0-7]+$/.test(text))
+    throw new ArchiveError(
+      entry,
+      `invalid tar header: expected an octal number, found "${displayName(text)}"`,
+    );
   return Number.parseInt(text, 8);
 }
 
@@ -331,7 +336,11 @@ function recordString(records: Records, key: string): string | undefined {
 function recordNumber(records: Records, key: string, entry: string, fallback: number): number {
   const text = recordString(records, key);
   if (text === undefined) return fallback;
-  if (!/^[0-9]{1,16}$/.test(text)) throw new ArchiveError(entry, `not a number: ${key}=${displayName(text)}`);
+  if (!/^[0-9]{1,16}$/.test(text))
+    throw new ArchiveError(
+      entry,
+      `invalid pax header: ${key} must be a number, found "${displayName(text)}"`,
+    );
   return Number(text);
 }
 
@@ -339,7 +348,11 @@ function recordTime(records: Records, entry: string, fallbackSeconds: number): b
   const text = recordString(records, "mtime");
   if (text === undefined) return BigInt(fallbackSeconds) * 1_000_000_000n;
   const match = /^(-?)([0-9]{1,12})(?:\.([0-9]*))?$/.exec(text);
-  if (match === null) throw new ArchiveError(entry, `not a timestamp: ${displayName(text)}`);
+  if (match === null)
+    throw new ArchiveError(
+      entry,
+      `invalid pax header: mtime must be a timestamp, found "${displayName(text)}"`,
+    );
   const fraction = (match[3] ?? "").slice(0, 9).padEnd(9, "0");
   const magnitude = BigInt(match[2] ?? 0) * 1_000_000_000n + BigInt(fraction);
   return match[1] === "-" ? -magnitude : magnitude;

@@ -32,10 +32,13 @@ export function encode(value: unknown): Uint8Array {
   try {
     packed = packr.pack(value);
   } catch (cause) {
-    throw new WireError("unencodable", "the value cannot be encoded", { cause });
+    throw new WireError("unencodable", "the value cannot be encoded as MessagePack", { cause });
   }
   if (packed.byteLength > messageBytesMax)
-    throw new WireError("too-large", `a message of ${packed.byteLength} bytes exceeds ${messageBytesMax}`);
+    throw new WireError(
+      "too-large",
+      `a message of ${packed.byteLength} bytes exceeds the limit of ${messageBytesMax} bytes`,
+    );
   const fault = findStructureError(packed);
   if (fault !== undefined) throw new WireError("unencodable", `the value is not plain data: ${fault}`);
   return new Uint8Array(packed.buffer, packed.byteOffset, packed.byteLength);
@@ -46,14 +49,17 @@ export function encode(value: unknown): Uint8Array {
  */
 export function decode(bytes: Uint8Array): unknown {
   if (bytes.byteLength > messageBytesMax)
-    throw new WireError("too-large", `a message of ${bytes.byteLength} bytes exceeds ${messageBytesMax}`);
+    throw new WireError(
+      "too-large",
+      `a message of ${bytes.byteLength} bytes exceeds the limit of ${messageBytesMax} bytes`,
+    );
   const fault = findStructureError(bytes);
   if (fault !== undefined) throw new WireError("malformed", `malformed message: ${fault}`);
   try {
     // Pass a plain Uint8Array, because with a Buffer the binary fields would be decoded as Buffers.
     return packr.unpack(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
   } catch (cause) {
-    throw new WireError("malformed", "malformed message", { cause });
+    throw new WireError("malformed", "malformed message: invalid MessagePack", { cause });
   }
 }
 
@@ -73,7 +79,10 @@ export function checkedAs<const Schema extends v.GenericSchema>(
   const result = v.safeParse(schema, value, { abortEarly: true });
   if (result.success) return result.output;
   const issue = result.issues[0];
-  throw new WireError("mismatch", `unexpected message: ${v.getDotPath(issue) ?? "value"}: ${issue.message}`);
+  throw new WireError(
+    "mismatch",
+    `message does not match its schema: ${v.getDotPath(issue) ?? "value"}: ${issue.message}`,
+  );
 }
 
 /** Parses JSON text embedded in a message, and validates it like `decodeAs`. */

@@ -26,31 +26,32 @@ export function findStructureError(bytes: Uint8Array): string | undefined {
       keyed.pop();
       continue;
     }
-    if (at >= size) return `ends early at byte ${at}`;
+    if (at >= size) return `the data is truncated at byte ${at}`;
     const expectsKey = keyed[level] === true && remaining % 2 === 0;
     left[level] = remaining - 1;
     const tag = bytes[at] ?? 0;
-    if (expectsKey && !isTextTag(tag)) return `a key that is not text at byte ${at}`;
+    if (expectsKey && !isTextTag(tag)) return `the map key at byte ${at} is not a string`;
     const layout = layoutOf(tag);
-    if (layout === undefined) return `a forbidden type at byte ${at}`;
+    if (layout === undefined) return `the MessagePack type at byte ${at} is not allowed`;
     const header = 1 + layout.lengthBytes;
-    if (at + header > size) return `ends early at byte ${at}`;
+    if (at + header > size) return `the data is truncated at byte ${at}`;
     const count = layout.count ?? readLength(view, at + 1, layout.lengthBytes);
-    if (layout.kind === "undefined" && bytes[at + 1] !== 0) return `a forbidden type at byte ${at}`;
+    if (layout.kind === "undefined" && bytes[at + 1] !== 0)
+      return `the MessagePack type at byte ${at} is not allowed`;
     at += header;
     if (layout.kind === "array" || layout.kind === "map") {
       const values = layout.kind === "map" ? count * 2 : count;
       // Each value takes at least one byte, so a larger count is invalid and would only waste memory.
-      if (values > size - at) return `a length beyond the end at byte ${at}`;
-      if (left.length > depthMax) return `nested deeper than ${depthMax} at byte ${at}`;
+      if (values > size - at) return `the length before byte ${at} exceeds the remaining data`;
+      if (left.length > depthMax) return `the data is nested more than ${depthMax} levels deep at byte ${at}`;
       left.push(values);
       keyed.push(layout.kind === "map");
     } else {
-      if (count > size - at) return `a length beyond the end at byte ${at}`;
+      if (count > size - at) return `the length before byte ${at} exceeds the remaining data`;
       at += count;
     }
   }
-  return at === size ? undefined : `${size - at} bytes after the end`;
+  return at === size ? undefined : `${size - at} unexpected bytes follow the end of the value`;
 }
 
 interface Layout {

@@ -49,5 +49,7 @@ test("arbitrary bytes after the short marker either round-trip or are rejected",
       }
     }),
   );
-  expect(() => decodeMembership(Uint8Array.of(0xc1, 3, ...new Uint8Array(60).fill(0x41)))).toThrow("short");
+  expect(() => decodeMembership(Uint8Array.of(0xc1, 3, ...new Uint8Array(60).fill(0x41)))).toThrow(
+    "unknown kind",
+  );
 });

@@ -63,10 +63,16 @@ function readShort(bytes: Uint8Array): Message {
   const addressAt = headerBytes + (kind === "ping" ? 2 : 1) * idBytes;
   const chars = buffer.length - addressAt;
   if (kind === undefined || chars < addressCharsMin || chars > addressCharsMax)
-    throw new WireError("malformed", "malformed message: not a short datagram of a known kind");
+    throw new WireError(
+      "malformed",
+      "malformed message: the membership datagram has an unknown kind or an invalid length",
+    );
   const address = buffer.toString("latin1", addressAt);
   if (!addressPattern.test(address))
-    throw new WireError("malformed", "malformed message: an address that is not printable");
+    throw new WireError(
+      "malformed",
+      "malformed message: the sender address in the membership datagram is not printable ASCII",
+    );
   const sequence = buffer.readUInt32BE(2);
   const from = { id: buffer.toString("hex", headerBytes, headerBytes + idBytes), address };
   if (kind !== "ping") return { kind, sequence, from, updates: [] };

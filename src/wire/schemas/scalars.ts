@@ -14,7 +14,7 @@ import { storePrefix } from "../../model/storage/store.ts";
 export const idSchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected 32 hex digits"));
 export const groupIdSchema = v.pipe(
   v.string(),
-  v.regex(/^[0-9a-f]{32}\.\d{1,10}\.[0-9a-f]{8}$/, "expected a group id"),
+  v.regex(/^[0-9a-f]{32}\.\d{1,10}\.[0-9a-f]{8}$/, "expected a Raft group id"),
 );
 export const promiseIdSchema = v.pipe(
   v.string(),
@@ -59,7 +59,10 @@ export const prerequisitesSchema = v.pipe(
 );
 export const bytesSchema = v.instance(Uint8Array);
 
-const enumValueSchema = v.pipe(v.string(), v.regex(/^[a-z][a-z-]{0,31}$/, "expected a word"));
+const enumValueSchema = v.pipe(
+  v.string(),
+  v.regex(/^[a-z][a-z-]{0,31}$/, "expected an enum value of up to 32 lower-case letters and hyphens"),
+);
 
 /**
  * Returns an open enum schema, which accepts the listed values and keeps unknown ones from newer releases.

@@ -78,5 +78,5 @@ test.each([
   ["a port that is none", singleContainer({ image: "a", ports: [{ container: 0, protocol: "tcp" }] })],
   ["a relative path", singleContainer({ image: "a", workingDirectory: "srv" })],
 ])("%s is refused", (_what, value) => {
-  expect(() => read(value)).toThrow("unexpected message");
+  expect(() => read(value)).toThrow("message does not match its schema");
 });

@@ -247,7 +247,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
   return is.object({
     labels: is.labels,
     initContainers: containers,
-    containers: v.pipe(containers, v.minLength(1, "expected a container")),
+    containers: v.pipe(containers, v.minLength(1, "expected at least one container")),
     restart: is.choice(restartPolicies),
     restartLimit: optional(is.threshold),
     stopTimeoutMs: is.stopTimeout,

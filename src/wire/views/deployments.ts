@@ -76,7 +76,7 @@ function pinOf(is: ViewRules): Checked<Pin> {
     ),
     origin: described(
       v.picklist(pinOrigins),
-      "`node`: other machines may have another image under that name.",
+      "Where the image came from. `registry`: every node can pull it by digest. `node`: it did not come from a registry, so other nodes may have a different image under that name.",
     ),
   } satisfies FieldsOf<Pin>);
 }
@@ -126,12 +126,14 @@ function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
         "Why the replica's node no longer meets its placement constraints, such as `without disk=ssd`.",
       ),
     ),
-    wantedOn: optional(described(text, "With `misfit`, the machine that the deployment requests by name.")),
+    wantedOn: optional(
+      described(text, "With `misfit`: the node that the placement constraints require by name."),
+    ),
     chosenPorts: optional(v.array(is.port)),
     problems: optional(
       described(
         v.array(is.object({ id: text, message: text, next: optional(text), sinceMs: is.count })),
-        "The problems that its program reports.",
+        "The problems that the replica reports about itself through the API.",
       ),
     ),
     containers: v.array(containerViewOf(is)),
@@ -147,7 +149,7 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
     ...version,
     status: described(
       is.word(rolloutStatuses),
-      "`done` means that the version has run in all replicas for a while.",
+      "The status of the rollout. `done` means that all replicas have run this version for the monitoring period.",
     ),
     failure: optional(
       described(
@@ -156,10 +158,10 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
           templateHash: text,
           cause: text,
           wasHeld: optional(
-            described(v.literal(true), "The update never started, because a prerequisite failed."),
+            described(v.literal(true), "The update never started, because a dependency in `after` failed."),
           ),
         }),
-        "The failure that paused this version, or the failure of the version that was rolled back to this one.",
+        "The failure that paused this version's rollout, or that caused a rollback to this version.",
       ),
     ),
     former: v.array(
@@ -178,8 +180,8 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
             "The resources that one replica reserves.",
           ),
         ),
-        configNames: optional(described(texts, "The configs and secrets that it uses.")),
-        ports: optional(described(v.array(is.port), "Its published ports.")),
+        configNames: optional(described(texts, "The configs and secrets that this version uses.")),
+        ports: optional(described(v.array(is.port), "The ports that this version publishes.")),
         pins: optional(v.array(pinOf(is))),
         outcome: described(
           is.word(versionOutcomes),
@@ -200,7 +202,12 @@ function commonRefusalFields(is: ViewRules) {
         "The amount that one replica needs: thousandths of a core for `cpu`, bytes for `memory`.",
       ),
     ),
-    most: optional(described(is.count, "The most that any of these nodes had free.")),
+    most: optional(
+      described(
+        is.count,
+        "The largest amount that any of these nodes had free, in the same unit as `needs`.",
+      ),
+    ),
     detail: text,
   };
 }
@@ -271,7 +278,7 @@ export function deploymentFieldsOf(is: ViewRules) {
     awaits: optional(
       described(
         is.prerequisites,
-        "The prerequisites in `after` that are not met yet; absent once the deployment has started.",
+        "The dependencies in `after` that are not met yet; absent once the deployment has started.",
       ),
     ),
     job: optional(jobViewOf(is)),
@@ -292,7 +299,7 @@ export function deploymentFieldsOf(is: ViewRules) {
     awaitsInVain: optional(
       described(
         v.literal(true),
-        "A prerequisite has ended in another state, and will not reach its milestone without intervention.",
+        "A dependency in `after` has exited or failed permanently, and will not reach the awaited state without intervention.",
       ),
     ),
     heldUpdate: optional(
@@ -303,17 +310,20 @@ export function deploymentFieldsOf(is: ViewRules) {
           images: text,
           desired: is.count,
           peak: optional(
-            described(is.count, "With scale or job, the maximum number of simultaneous replicas."),
+            described(
+              is.count,
+              "For an autoscaled deployment or a job, the maximum number of simultaneous replicas.",
+            ),
           ),
           limits: is.object(limitFieldsOf(is.count)),
           machineAccess: optional(
             described(v.array(is.word(machineAccesses)), "The kinds of host access that the update has."),
           ),
-          configNames: optional(described(texts, "The configs and secrets that it uses.")),
+          configNames: optional(described(texts, "The configs and secrets that the update uses.")),
           awaits: is.prerequisites,
           reasons: texts,
         }),
-        "An update that is waiting for versions of other deployments. All other fields describe the version before it.",
+        "An update that is waiting for new versions of the deployments in `after`. The deployment's other fields describe the version that is still running.",
       ),
     ),
     freshness: freshnessOf(is),

@@ -37,7 +37,10 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
         "Peers whose traffic is not encrypted, and why. An entry without a peer applies to all peers.",
       ),
     ),
-    mtuBytes: described(is.count, "Largest packet that a replica sends to one on another machine."),
+    mtuBytes: described(
+      is.count,
+      "The largest packet that a replica can send to a replica on another machine.",
+    ),
     roundTripMs: v.exactOptional(
       described(v.number(), "Round-trip time through the tunnel, measured from the responding node."),
     ),
@@ -51,7 +54,7 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
             port: described(is.count, "The UDP port on that machine to which packets are sent."),
             isHeard: described(
               v.boolean(),
-              "Packets from that machine arrive, so only the path to it is blocked.",
+              "Packets from that machine arrive here, so only the outbound direction is blocked.",
             ),
           }),
         ),
@@ -65,7 +68,7 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
     helps: v.exactOptional(is.helps),
     repairs: described(
       v.array(is.object({ atMs: is.count, what: text })),
-      "Network settings that something else had removed or changed, and that Muster restored.",
+      "Network settings that other software had removed or changed, and that Muster restored.",
     ),
     heldPorts: described(
       v.array(
@@ -78,13 +81,13 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
           holder: text,
         }),
       ),
-      "Published ports that something else holds on this node.",
+      "Published ports that are already in use by something else on this node.",
     ),
     firewall: v.exactOptional(
       described(
         v.array(
           is.object({
-            chain: described(text, "Family, table and chain."),
+            chain: described(text, "The nftables family, table and chain."),
             stopsIn: described(v.boolean(), "The chain blocks inbound traffic to published ports."),
             stopsOut: described(
               v.boolean(),

@@ -42,7 +42,7 @@ export const nodePastUsageSchema: Checked<OwnPast> = v.object({
 export function pastUsageOf(is: ViewRules): Checked<PastUsageView> {
   const untilMs = v.pipe(
     v.number(),
-    v.description("The end of the last step, by the responding node's clock."),
+    v.description("The end of the last sampling interval, by the responding node's clock."),
   );
   return is.object({
     nodes: v.array(is.object({ node: text, nodeName: text, untilMs, stepMs: is.count, ...pastFieldsOf(is) })),
