@@ -12,7 +12,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime, ContainerUsage } from "../../ports/container-runtime.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { jsonAs } from "../../wire/encoding/codec.ts";
-import { nodeUsageViewSchema } from "../../wire/views/deployments.ts";
+import { nodeUsageViewSchema } from "../../wire/views/usage.ts";
 import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 

@@ -40,10 +40,10 @@ import type { Checked } from "../../wire/schemas/template.ts";
 import {
   cohortViewOf,
   deploymentFieldsOf,
-  nodeUsageViewOf,
   promiseViewOf,
   type ViewRules,
 } from "../../wire/views/deployments.ts";
+import { nodeUsageViewOf } from "../../wire/views/usage.ts";
 import { watchedDeploymentOf } from "../../wire/views/watch.ts";
 import { prerequisitesSchema, specSchema } from "../requests/request-schemas.ts";
 import { accessResponses } from "./access.ts";

@@ -5,12 +5,8 @@ import type { CohortView, DeploymentView } from "../../model/views.ts";
 import { checkedAs, jsonAs } from "../encoding/codec.ts";
 import { historyEventSchema } from "../cohort/log-entries.ts";
 import { problemSchema, refusalSchema } from "../schemas/domain.ts";
-import {
-  cohortViewSchema,
-  deploymentViewSchema,
-  nodeUsageViewSchema,
-  promiseViewsSchema,
-} from "./deployments.ts";
+import { cohortViewSchema, deploymentViewSchema, promiseViewsSchema } from "./deployments.ts";
+import { nodeUsageViewSchema } from "./usage.ts";
 
 const id = "0".repeat(32);
 const freshness = { source: "steward", node: id, index: 7 } as const;

@@ -1,5 +1,5 @@
 /**
- * The single definition of the deployment, promise and usage views that nodes exchange. Each definition takes
+ * The single definition of the deployment, cohort, promise and volume views that nodes exchange. Each definition takes
  * one of two sets of rules. The tolerant rules in this file parse data from peers, and the API's strict rules
  * document exactly what this release sends.
  */
@@ -14,7 +14,6 @@ import { refusalReasons } from "../../model/scheduling/offers.ts";
 import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import type { DeploymentSpec, PortSpec } from "../../model/deployment/spec.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
-import type { NodeUsageView } from "../../model/usage/usage.ts";
 import {
   rolloutStatuses,
   versionOutcomes,
@@ -373,37 +372,6 @@ export function promiseViewOf(is: ViewRules): Checked<PromiseView> {
   } satisfies FieldsOf<PromiseView>);
 }
 
-export function nodeUsageViewOf(is: ViewRules): Checked<NodeUsageView> {
-  return is.object({
-    node: text,
-    nodeName: text,
-    atMs: number,
-    machine: is.object({
-      cpuMicros: number,
-      cpuCount: is.count,
-      memoryBytes: is.count,
-      memoryTotalBytes: is.count,
-    }),
-    containers: v.array(
-      is.object({
-        namespace: text,
-        name: text,
-        replica: is.count,
-        container: text,
-        id: text,
-        cpuMicros: number,
-        memoryBytes: is.count,
-        memoryLimitBytes: is.count,
-        pids: is.count,
-        readBytes: is.count,
-        writtenBytes: is.count,
-        receivedBytes: is.count,
-        sentBytes: is.count,
-      }),
-    ),
-  } satisfies FieldsOf<NodeUsageView>);
-}
-
 export function volumeViewOf(is: ViewRules): Checked<VolumeView> {
   return is.object({
     namespace: text,
@@ -430,5 +398,4 @@ export const deploymentViewSchema: Checked<DeploymentView> = peerViewRules.objec
 );
 export const cohortViewSchema = cohortViewOf(peerViewRules);
 export const promiseViewsSchema = v.array(promiseViewOf(peerViewRules));
-export const nodeUsageViewSchema = nodeUsageViewOf(peerViewRules);
 export const volumeViewsSchema = v.array(volumeViewOf(peerViewRules));

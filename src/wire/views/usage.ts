@@ -1,0 +1,41 @@
+/** Schema of the current resource usage of a node and its containers, for peer messages and the API. */
+import * as v from "valibot";
+import type { NodeUsageView } from "../../model/usage/usage.ts";
+import type { Checked, FieldsOf } from "../schemas/template.ts";
+import { peerViewRules, type ViewRules } from "./deployments.ts";
+
+const text = v.string();
+const number = v.number();
+
+export function nodeUsageViewOf(is: ViewRules): Checked<NodeUsageView> {
+  return is.object({
+    node: text,
+    nodeName: text,
+    atMs: number,
+    machine: is.object({
+      cpuMicros: number,
+      cpuCount: is.count,
+      memoryBytes: is.count,
+      memoryTotalBytes: is.count,
+    }),
+    containers: v.array(
+      is.object({
+        namespace: text,
+        name: text,
+        replica: is.count,
+        container: text,
+        id: text,
+        cpuMicros: number,
+        memoryBytes: is.count,
+        memoryLimitBytes: is.count,
+        pids: is.count,
+        readBytes: is.count,
+        writtenBytes: is.count,
+        receivedBytes: is.count,
+        sentBytes: is.count,
+      }),
+    ),
+  } satisfies FieldsOf<NodeUsageView>);
+}
+
+export const nodeUsageViewSchema = nodeUsageViewOf(peerViewRules);
