@@ -1,7 +1,7 @@
 /**
- * The single definition of the deployment, cohort, promise and volume views that nodes exchange. Each definition takes
- * one of two sets of rules. The tolerant rules in this file parse data from peers, and the API's strict rules
- * document exactly what this release sends.
+ * The single definition of the deployment, cohort, promise and volume views that nodes exchange. Each
+ * definition takes one of two sets of rules. The tolerant rules in this file parse data from peers, and the
+ * API's strict rules document exactly what this release sends.
  */
 import * as v from "valibot";
 import type { Advice } from "../../model/problems/advice.ts";
