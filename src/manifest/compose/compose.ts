@@ -1,6 +1,6 @@
 /**
- * Converts Compose files to deployments. The project becomes a namespace, in which services find each other
- * by name.
+ * Converts Compose files to deployment specs. The Compose project becomes a namespace, in which services find
+ * each other by name.
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { setPrograms } from "./services/programs.ts";
@@ -39,9 +39,12 @@ export interface ComposeOptions extends ProjectOptions {
 export interface Composed {
   /** The specs, with dependencies first. */
   readonly specs: readonly DeploymentSpec[];
-  /** The services that are jobs, in the non-job form that 0.1.0 created for them. */
+  /**
+   * Specs of the services that are jobs because another service waits for their completion, in their plain
+   * form without `job`. Muster 0.1.0 deployed these services in that form.
+   */
   readonly beforeJobs: readonly DeploymentSpec[];
-  /** The services whose hosts, if any, come from labels for Traefik. */
+  /** The services without `x-hosts`. Any host names that they have come from Traefik labels. */
   readonly routed: readonly DeploymentName[];
   /** Warnings, with their positions. */
   readonly notes: readonly Fault[];
@@ -49,7 +52,7 @@ export interface Composed {
   readonly missing: readonly MissingPath[];
   /** Services that are in the files but not enabled by any profile. */
   readonly off: readonly DeploymentKey[];
-  /** The application that these specs fully define, as `NAMESPACE/APPLICATION`. */
+  /** The project as `NAMESPACE/APPLICATION`. `specs` holds all of its enabled services. */
   readonly project: string;
 }
 
@@ -120,7 +123,7 @@ function deploymentsOf(context: ServiceContext, namespace: string): readonly Dep
     draft.setList("allow", allow);
     if (apart !== undefined) draft.set("private", "true", apart);
     const spec = specOf(draft.document(), namespace);
-    // Record the application, because several projects may share a namespace through `-n`.
+    // Store the project's name in the spec, because several projects may share a namespace through `-n`.
     if (spec.ok)
       specs.set(service, {
         ...withStartFirst(spec.value, value, report),
@@ -133,7 +136,7 @@ function deploymentsOf(context: ServiceContext, namespace: string): readonly Dep
   return inOrder(needs).flatMap((service) => specs.get(service) ?? []);
 }
 
-/** Reports dependency errors. A cycle is reported at its first service. */
+/** Reports errors in `depends_on`, such as cycles. A cycle is reported at its first service. */
 function checkOrder(
   specs: ReadonlyMap<string, DeploymentSpec>,
   needs: ReadonlyMap<string, readonly Need[]>,

@@ -9,8 +9,8 @@ export interface ComposeHost {
   /** The machine's CPU architecture in OCI notation, such as `amd64` or `arm64`. */
   readonly architecture: string;
   /**
-   * True for a remote client: the services cannot use local directories, and the nodes' directories cannot be
-   * inspected.
+   * True if the CLI is connected to a remote fleet. Services then cannot use the client's directories, and
+   * the client cannot inspect the nodes' directories.
    */
   readonly isOutside?: boolean;
   /** Reads a file. All methods take absolute paths. */
@@ -18,8 +18,8 @@ export interface ComposeHost {
   /** Returns the file's type and mode, or undefined if it does not exist. */
   stat(path: string): FileStat | undefined;
   /**
-   * Lists a directory's files recursively, as relative paths. Returns undefined if there are too many, or if
-   * one is not a regular file.
+   * Lists a directory's files recursively, as relative paths. Returns undefined if there are too many files,
+   * or if an entry is neither a directory nor a regular file.
    */
   filesBelow(path: string): readonly string[] | undefined;
 }
@@ -32,6 +32,6 @@ export interface FileStat {
 
 export interface Unread {
   readonly isMissing: boolean;
-  /** A phrase without a subject, such as `does not exist`. */
+  /** The reason, worded to follow the file's name, such as `does not exist`. */
   readonly message: string;
 }

@@ -6,17 +6,21 @@ import { parseDocuments } from "../../yaml/documents.ts";
 /** Top-level keys of Muster and Kubernetes manifests, which a Compose file never has. */
 const foreignKeys = ["image", "containers", "apiVersion", "kind"];
 const ownKeys = ["services", "include"];
-/** An override file may have no services. */
+/** Top-level keys that identify an override file, which may have no `services`. */
 const partKeys = [...ownKeys, "networks", "volumes", "configs", "secrets"];
 
-/** Returns whether the text is a Compose file. Set `isPart` if it accompanies another Compose file. */
+/**
+ * Returns whether the text is a Compose file. Set `isPart` if it is applied together with another Compose
+ * file, and so may be an override file.
+ */
 export function isComposeText(text: string | Uint8Array, isPart = false): boolean {
   const keys = isPart ? partKeys : ownKeys;
   const { text: content } = readText(text);
   // Most files can be ruled out without parsing.
   if (!keys.some((key) => content.includes(key))) return false;
   const { parsed } = parseDocuments(text, undefined);
-  // On syntax errors, guess from the raw text. The matching reader reports the errors later.
+  // If the YAML has syntax errors, find the top-level keys in the raw text. The Compose or manifest reader
+  // reports the errors later.
   if (parsed.length === 0 || parsed.some(({ errors }) => errors.length > 0)) {
     const top = new Set([...content.matchAll(/^([\w-]+)[^\S\n]*:/gm)].map(([, key = ""]) => key));
     return hasKeys(top, keys);

@@ -4,9 +4,9 @@ import { dirname, join, relative, resolve } from "node:path";
 import { ok, refused } from "../../../model/outcome.ts";
 import type { ComposeHost } from "./compose-host.ts";
 
-/** Far above the size of any valid file. */
+/** Maximum size of a file to read, far above that of any valid file. */
 const fileBytesMax = 8 * 1024 * 1024;
-/** More files than a configuration directory plausibly has. */
+/** Maximum number of files that `filesBelow` lists, more than a configuration directory plausibly has. */
 const filesMax = 64;
 
 /**
@@ -23,7 +23,10 @@ export function isBelow(path: string, folder: string): boolean {
 
 export const outsideMessage = "is outside the directory that is being applied";
 
-/** Returns the file system view. With `within`, everything outside that directory is hidden. */
+/**
+ * Returns a `ComposeHost` for the real file system. If `within` is set, paths outside that directory cannot
+ * be read.
+ */
 export function surroundingsOf(env: ComposeHost["env"], folder = ".", within?: string): ComposeHost {
   const isHidden = (path: string): boolean => within !== undefined && !isBelow(path, within);
   return {

@@ -13,7 +13,9 @@ export interface EnvFile {
   readonly isRequired: boolean;
   /** Treats quotes and dollar signs literally. */
   readonly isRaw?: boolean;
-  /** The position that refers to the file. Undefined if it was given on the command line. */
+  /**
+   * The position in a Compose file that names this env file. Undefined if it was given on the command line.
+   */
   readonly at?: Origin;
 }
 

@@ -57,7 +57,7 @@ export function parseRawLines(text: string, lookup: Lookup): EnvValues {
 }
 
 type Statement =
-  /** An undefined value sets nothing. */
+  /** A parsed line. If `value` is undefined, the line sets no variable. */
   | { readonly name: string; readonly value: string | undefined; readonly end: number }
   | {
       readonly name: string;
@@ -111,7 +111,7 @@ function filled(name: string, value: string, end: number, lookup: Lookup): State
 
 const escapes: Readonly<Record<string, string>> = {
   ...{ a: "\x07", b: "\b", f: "\f", n: "\n", r: "\r", t: "\t", v: "\v" },
-  // Interpolation turns `$$` back into a literal dollar sign.
+  // `\$` becomes `$$`, which the later interpolation turns into a literal dollar sign.
   $: "$$",
   '"': '"',
   "\\": "\\",

@@ -64,7 +64,7 @@ export function expectMap(
 export function withKnownKeys(map: MapTree, known: readonly string[], report: Report): MapTree {
   for (const [name, { key }] of map.entries) {
     if (known.includes(name) || isExtension(name)) continue;
-    // Only services can have Muster's extension keys.
+    // Suggest one of Muster's `x-` keys only inside a service, the only map whose known keys include `x-api`.
     const own = known.includes("x-api") ? extensionMeantBy(name) : undefined;
     const meant = meantBy(name, known) ?? own ?? nearest(name, known);
     const next = meant === undefined ? "custom keys must begin with x-" : `did you mean ${meant}?`;

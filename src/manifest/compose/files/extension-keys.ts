@@ -1,4 +1,7 @@
-/** Muster's own keys in a Compose file. Docker ignores every key that begins with `x-`, so a misspelt one gets a note here. */
+/**
+ * Muster's extension keys (`x-muster-*`) in a Compose file. Docker ignores every key that begins with `x-`,
+ * so this module warns about misspelled ones.
+ */
 import { describe } from "../../validation/check.ts";
 import { nearest } from "../../validation/nearest.ts";
 import { writtenOf } from "../services/programs.ts";
@@ -6,14 +9,17 @@ import type { Report } from "./report.ts";
 import { isExtension, memberOf, withMember, type MapTree, type Tree } from "./tree.ts";
 
 const prefix = "x-muster-";
-/** These also work as `x-NAME`. A new key has the long prefix only. */
+/** Names that work both as `x-muster-NAME` and as `x-NAME`. New keys get only the long form. */
 const shortNames = ["api", "hosts", "programs"];
 const names = [...shortNames, "job", "scale", "schedule"];
 const shortKeys = shortNames.map((name) => `x-${name}`);
 const longKeys = names.map((name) => `${prefix}${name}`);
 const ownKeys = [...shortKeys, ...longKeys];
 
-/** Returns the service with `x-muster-hosts` and the like under their short keys, which the readers look for. */
+/**
+ * Returns the service with long keys renamed to short ones (`x-muster-hosts` to `x-hosts`), so that later
+ * code looks for one spelling only.
+ */
 export function withShortKeys(service: Tree, report: Report): Tree {
   if (service.kind !== "map") return service;
   let result = service;
@@ -27,20 +33,23 @@ export function withShortKeys(service: Tree, report: Report): Tree {
   return result;
 }
 
-/** Returns the key of Muster that `key` resembles: `x-host`, `x-Hosts`, `x_hosts`, `x-schedule` or `x-mutser-job`. */
+/**
+ * Returns the Muster extension key that `key` is probably a misspelling of. Examples of such misspellings are
+ * `x-host`, `x-Hosts`, `x_hosts`, `x-schedule` and `x-mutser-job`.
+ */
 export function extensionMeantBy(key: string): string | undefined {
   const [, first = "", rest] = /^(?:x[-_.])?([^-_.]+)(?:[-_.](.+))?$/.exec(key.toLowerCase()) ?? [];
   const isPrefixed = rest !== undefined && nearest(first, ["muster"]) !== undefined;
   if (rest !== undefined && !isPrefixed) return undefined;
-  // Without the prefix, the key may belong to another tool, such as `x-app`, so match only the singular and
-  // plural spellings.
+  // A key without `muster` in it may belong to another tool: `x-app` is no typo of `x-api`. Such a key
+  // matches only the exact name, in singular or plural.
   const name = isPrefixed
     ? nearest(rest, names)
     : names.find((one) => one.replace(/s$/, "") === first.replace(/s$/, ""));
   return name === undefined ? undefined : `${prefix}${name}`;
 }
 
-/** Adds a note for each `x-` key that looks like Muster's and has no effect. */
+/** Warns about each `x-` key that looks like one of Muster's but has no effect. */
 export function noteIgnoredExtensions(file: MapTree, report: Report): void {
   const services = memberOf(file, "services");
   for (const [key, { key: at, value }] of file.entries)
@@ -68,7 +77,10 @@ function misplaced(key: string): string {
   return `${describe(key)} is ignored here: Muster reads its x- keys only directly below a service`;
 }
 
-/** Returns whether a service uses a text of `anchored` through a YAML alias. */
+/**
+ * Returns whether the top-level value `anchored` may be a YAML anchor that services use: it is a string, or
+ * one of its values appears in a service.
+ */
 function isMergedInto(services: Tree | undefined, anchored: Tree): boolean {
   const used = new Set(leavesOf(services));
   return anchored.kind === "text" || leavesOf(anchored).some((leaf) => used.has(leaf));

@@ -10,7 +10,8 @@ import { interpolate } from "./variables.ts";
 const grownLengthMax = 4 * 1024 * 1024;
 
 /**
- * Returns true for the inline `content` of a volume. Coolify writes it verbatim, so it is not interpolated.
+ * Returns whether the path points at the inline `content` of a volume. This field is an extension by Coolify,
+ * which does not interpolate it, so Muster does not either.
  */
 function isInlineContent([top, , list, , key]: Origin["path"]): boolean {
   return top === "services" && list === "volumes" && key === "content";

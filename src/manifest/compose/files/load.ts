@@ -70,7 +70,10 @@ export class Loader {
     return merged;
   }
 
-  /** Reads a referenced file. `home` gives its base directory and its variables. */
+  /**
+   * Reads a file that `include` or `extends` refers to. `home` has the base directory and the variables to
+   * use for that file.
+   */
   documentsOf(path: string, home: Pick<SourceFile, "folder" | "lookup">, at: Origin): readonly Tree[] {
     this.#files += 1;
     if (this.#files === filesMax)
@@ -163,7 +166,10 @@ class Bases {
     this.#report = report;
   }
 
-  /** Returns the service with `extends` resolved. `chainSoFar` is the chain so far, used to detect cycles. */
+  /**
+   * Returns the service with `extends` resolved. `chainSoFar` lists the services that are being resolved, to
+   * detect cycles.
+   */
   extended(name: string, service: Tree, services: MapTree, chainSoFar: readonly string[]): Tree {
     const done = this.#merged.get(services) ?? new Map<string, Tree>();
     this.#merged.set(services, done);

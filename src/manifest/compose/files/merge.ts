@@ -15,15 +15,17 @@ type Rule =
   | "replace"
   /** Merged by name. Written as a map or as a list of `NAME=value`. */
   | "named"
-  /** Merged by name. A list is treated as a map with empty values. */
+  /** Merged by name. A list of names is treated as a map with empty values. */
   | "keys"
-  /** Merged by name. List items get the default condition. */
+  /** Merged by name, for `depends_on`. A list item gets the default condition, `service_started`. */
   | "conditions"
   /** Concatenated. A string is treated as a list of one, and a map as a list of `NAME=value`. */
   | "append"
   /** A string is treated as a map with `context`. */
   | "build"
-  /** Merged only if the drivers are the same. */
+  /**
+   * Merged if both files name the same logging driver. Otherwise the later value replaces the earlier one.
+   */
   | "logging";
 
 /**
@@ -58,8 +60,8 @@ const serviceRules: Readonly<Record<string, Rule>> = {
 
 function ruleOf([top, , ...rest]: readonly string[]): Rule | undefined {
   if (top === "services") {
-    // An entry without a value also overrides, because it means that the value is passed through from the
-    // environment.
+    // In a map such as `environment`, a later entry always replaces the earlier one, even if it has no value.
+    // `NAME:` without a value means that the value comes from the shell.
     const isOneOfNamed = serviceRules[rest.slice(0, -1).join(".")] === "named";
     return isOneOfNamed || (rest[0] === "ulimits" && rest.length === 2)
       ? "replace"

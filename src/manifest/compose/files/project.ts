@@ -34,7 +34,10 @@ export interface Project {
   readonly known: ReadonlySet<string>;
 }
 
-/** The limit exists because some checks compare all pairs of services. */
+/**
+ * Maximum number of services in a project. The limit exists because some checks compare all pairs of
+ * services.
+ */
 const servicesMax = 1_000;
 
 /** Reads the project. Later files override earlier ones. Returns undefined if nothing could be read. */
@@ -51,7 +54,8 @@ export function readProject(
   const lookup = variablesOf(folder, options, surroundings, report);
   const budget = budgetOfProject();
   let name = "";
-  // The project name is defined in the files, which can also refer to it as a variable.
+  // The files may use `${COMPOSE_PROJECT_NAME}`, but the name is known only after they are parsed. This
+  // lookup therefore reads `name` at the time of interpolation.
   const withName: Lookup = (variable) => (variable === "COMPOSE_PROJECT_NAME" ? name : lookup(variable));
   const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup: withName }, budget, report));
   name = projectName(documents, folder, lookup, report);
@@ -139,7 +143,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
   return name === "" ? "project" : name;
 }
 
-/** Returns whether the service is enabled. A service without profiles always is. */
+/** Returns whether one of the service's profiles is active. A service without profiles is always enabled. */
 function isOn(service: Tree, on: ReadonlySet<string>, report: Report): boolean {
   const profiles = expectTexts(memberOf(service, "profiles"), "profiles", report);
   return profiles.length === 0 || on.has("*") || profiles.some(({ value }) => on.has(value));

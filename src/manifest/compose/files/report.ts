@@ -10,9 +10,11 @@ const faultsMax = 1_000;
 export class Report {
   readonly #faults = new Map<string, Fault>();
   readonly #notes = new Map<string, Fault>();
-  /** Notes before redaction. Checking for a duplicate here is cheaper than redacting it first. */
+  /**
+   * The warning texts seen so far, before redaction. Finding a duplicate here saves the cost of redacting it.
+   */
   readonly #noted = new Set<string>();
-  /** The strings in which variables were interpolated. */
+  /** The strings in which variables were interpolated, whose values must be redacted from messages. */
   readonly #filled: TextTree[] = [];
   readonly #unfilled = new Set<string>();
   readonly #refusesUnset: boolean;
@@ -51,8 +53,8 @@ export class Report {
   }
 
   /**
-   * Reports a variable without a value or a default. If unset variables are allowed, adds a note only when
-   * `effect` is given.
+   * Reports a variable that has neither a value nor a default. With `refusesUnset` this is an error.
+   * Otherwise it is a warning, and only if `effect` says what happens instead.
    */
   unset(at: Origin | FilePlace, variable: string, effect?: string): void {
     const advice = `set it in a committed .env, write \${${variable}:-} if it may be empty, or use a secret`;
@@ -61,7 +63,8 @@ export class Report {
   }
 
   /**
-   * Notes a missing optional env file if unset variables are errors, because it was probably never committed.
+   * Warns about a missing optional env file, but only with `refusesUnset`, which GitOps sets. There the file
+   * was probably never committed.
    */
   missingEnvFile(at: Origin, name: string): void {
     if (this.#refusesUnset)
@@ -69,8 +72,8 @@ export class Report {
   }
 
   /**
-   * Registers a string for redaction. Messages about it or its parents show variable names instead of values,
-   * which may be passwords.
+   * Registers an interpolated string for redaction. Messages about the string, or about a map or list that
+   * contains it, show `${NAME}` in place of the variable's value, which may be a password.
    */
   hideValues(text: TextTree): void {
     this.#filled.push(text);
@@ -88,7 +91,8 @@ export class Report {
 }
 
 /**
- * Minimum length of a value to redact in a message about a parent. Shorter values would match unrelated text.
+ * Minimum length of a value to redact in a message about an enclosing map or list. Shorter values would match
+ * unrelated text.
  */
 const partLengthMin = 4;
 

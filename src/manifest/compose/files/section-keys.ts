@@ -20,7 +20,10 @@ export const sectionKeys = {
 
 const topKeys = ["version", "name", "include", "models", ...Object.keys(sectionKeys)];
 
-/** Checks the keys of all entries, including unused ones and disabled services. */
+/**
+ * Reports unknown keys at the top level and in every section's entries, including unused entries and disabled
+ * services.
+ */
 export function checkKeys(tree: MapTree, report: Report): void {
   withKnownKeys(tree, topKeys, report);
   for (const [section, keys] of Object.entries(sectionKeys)) {

@@ -51,7 +51,7 @@ export interface Filled {
 
 export interface Variable {
   readonly name: string;
-  /** Must never appear in a message. */
+  /** The value may be a secret, so it must never appear in a message. */
   readonly value: string;
 }
 

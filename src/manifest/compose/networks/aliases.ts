@@ -8,12 +8,14 @@ import { memberOf, textOf, type TextTree, type Tree } from "../files/tree.ts";
 
 interface OtherName {
   readonly service: string;
-  /** In lower case. */
+  /** The DNS name, in lower case. */
   readonly name: string;
   readonly from: TextTree;
   /**
-   * The origin of the name. `link`: a link alias, which Docker shows to one service only. `aside`: the
-   * service name, container name or host name, which Docker also resolves.
+   * Where the name comes from:
+   * - `alias`: the `aliases` of a network.
+   * - `link`: an alias in `links`, which Docker resolves only for the linking service.
+   * - `aside`: the service name, `container_name` or `hostname`, which Docker also resolves.
    */
   readonly kind: "alias" | "link" | "aside";
 }
@@ -49,8 +51,8 @@ export function aliasesOf(
 }
 
 /**
- * Returns another service that has the link's alias. That is a conflict, because aliases are visible to all
- * services.
+ * For an alias from `links`, returns another service that has the same alias. Docker allows that, but in
+ * Muster it is a conflict, because all services see every alias.
  */
 function otherMeaning({ service, name, kind }: OtherName, others: readonly OtherName[]): string | undefined {
   if (kind !== "link") return undefined;

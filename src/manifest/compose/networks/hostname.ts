@@ -9,15 +9,18 @@ import type { Report } from "../files/report.ts";
 import { memberOf, textOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 
 /**
- * In Docker a service can resolve its own name from the start, and programs use it to bind and for health
- * checks. In Muster that name resolves only to ready replicas, but the container's host name always resolves
- * to itself, so it defaults to the service name.
+ * Sets the host name, which defaults to the service name for a service with one replica.
+ *
+ * In Docker a service can resolve its own name as soon as it starts, and applications use that name to bind
+ * and for health checks. In Muster a service name resolves only to ready replicas. A container's host name
+ * always resolves to the container itself, so the default keeps those applications working.
  */
 export function setHostname(name: string, service: MapTree, draft: Draft, report: Report): void {
   const replicas =
     textOf(memberOf(memberOf(service, "deploy"), "replicas")) ?? textOf(memberOf(service, "scale"));
   const hostname = withDomain(name, service, report);
-  // On the host network, the container keeps the host's name.
+  // The default applies only to a single replica, and not on the host network, where the container has the
+  // host's name.
   const isAlone = replicas === undefined || replicas === "1";
   if (hostname === undefined && isAlone && !isInMachineNetwork(service)) {
     draft.set("hostname", name, service);
@@ -52,8 +55,9 @@ function plainName(hostname: TextTree, report: Report): string {
 }
 
 /**
- * Rejects a health check that connects to the service's own name. Matches only `host:port`, URLs and paths
- * such as `/dev/tcp/web/80`, because a directory may have the same name.
+ * Rejects a health check that connects to the service's own name, because the name resolves only after the
+ * check has passed. A directory may have the same name, so only `host:port`, URLs and paths such as
+ * `/dev/tcp/web/80` match.
  */
 function refuseSelfCheck(name: string, test: Tree | undefined, report: Report): void {
   const texts = test?.kind === "list" ? test.items : [test];

@@ -38,8 +38,8 @@ export function setNetwork(service: MapTree, project: Project, draft: Draft, rep
 }
 
 /**
- * Returns the `internal` flag if all of the service's networks are internal. One other network is enough for
- * outbound access.
+ * If all of the service's networks are `internal`, returns that flag of the first one, as the position for
+ * messages. Otherwise returns undefined, because one other network gives outbound access.
  */
 function enclosingNetwork(networks: Tree | undefined, declared: Tree | undefined, report: Report) {
   const named = [...expectKeys(networks, "networks", report).keys()];
