@@ -20,7 +20,7 @@ export interface Difference {
 interface FieldText {
   readonly text: string;
   readonly isPrivate: boolean;
-  /** Set if the diff may show only that the value changed. */
+  /** Set if the diff must not show the value, only that it changed. */
   readonly isSecret?: true;
 }
 
@@ -39,7 +39,8 @@ export function differences(before: DeploymentSpec, after: DeploymentSpec): read
     const from = old.get(path);
     const to = recent.get(path);
     if (from?.text === to?.text) return [];
-    // Hide both sides: a file that has just become secret probably still has the same content.
+    // Hide the old and the new value if either is secret. A file that has just become secret probably still
+    // has the same content.
     const isSecret = from?.isSecret === true || to?.isSecret === true;
     return [
       {
@@ -62,7 +63,8 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
   const fields = new Map<string, FieldText>();
   const { initContainers: _inits, containers: _containers, hosts, ...replica } = writtenSpec(spec);
   if (hosts !== undefined && isList(hosts)) addHosts(fields, hosts);
-  // Add an explicit entry, because a job with only default values has no fields.
+  // Add an entry for `job` itself. A job with only default values has no fields, and would otherwise not
+  // appear in the diff.
   add(
     fields,
     ["job"],
@@ -72,7 +74,7 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
   add(fields, [], { ...replica, replicas: `${spec.replicas}` });
   for (const list of ["initContainers", "containers"] as const) {
     const containers = spec.template[list];
-    // The order matters, because containers start in it.
+    // List the containers' names as one value, so that a change of their start order appears in the diff.
     if (containers.length > 1) add(fields, [list], containers.map(({ name }) => name).join(", "));
     for (const container of containers)
       addContainer(fields, isShort ? [] : [list, container.name], container);
@@ -110,7 +112,7 @@ function addContainer(
         isPrivate: true,
         ...(secret === true ? { isSecret: secret } : {}),
       });
-    // For a secret file, `binary` is derived from the content.
+    // Omit `binary` for a secret file, because it is derived from the secret content.
     if (secret !== true) add(fields, [...path, "files", file.path, "binary"], file.binary && "true");
     add(fields, [...path, "files", file.path, "secret"], secret === true ? "true" : undefined);
     add(fields, [...path, "files", file.path, "mode"], writtenMode(file.mode));
@@ -131,7 +133,8 @@ function formatMount(mount: Mount): string {
 }
 
 /**
- * Flattens a value into `fields`. A list is compared as one value, because it is either ordered or sorted.
+ * Flattens a value into `fields`, keyed by path. A list counts as one value: its order is either significant
+ * or already canonical.
  */
 function add(
   fields: Map<string, FieldText>,

@@ -1,5 +1,6 @@
 /**
- * Paths of values in a document. Kept in a separate file so that importing it does not load the YAML parser.
+ * Paths of values in a YAML document. This is a separate file so that importing it does not load the YAML
+ * parser.
  */
 export type PathKey = string | number;
 

@@ -15,7 +15,10 @@ import { yamlText } from "./yaml/writer.ts";
 
 export type Fields = { readonly [key: string]: Written | undefined };
 
-/** Returns the fields in reference order. `parseManifests` returns the same spec for them. */
+/**
+ * Returns the manifest's fields in the order of the reference page. Parsing them with `parseManifests` gives
+ * the same spec again.
+ */
 export function shortManifest(spec: DeploymentSpec): Fields {
   const long = withoutAbsent(withShortMounts(writtenSpec(spec), spec));
   const short = withoutDefaults(long, "", defaultsOf(minimalManifests));
@@ -69,7 +72,10 @@ const full = {
   files: [{ path: "/b", content: "a" }],
 };
 
-/** Minimal manifests used to discover the defaults, with and without each map that has optional fields. */
+/**
+ * Minimal manifests whose parsed form reveals the default values. Together they cover each map with optional
+ * fields, both present and absent.
+ */
 const minimalManifests: readonly Fields[] = [
   { name: "a", containers: [bare] },
   { name: "a", containers: [bare], initContainers: [{ ...bare, name: "b" }] },
@@ -132,7 +138,9 @@ function withoutDefaults(fields: Fields, around: string, defaults: Defaults): Fi
   );
 }
 
-/** Fields that other tools expect to be numbers or booleans. */
+/**
+ * Fields whose values are written without quotes, because other YAML tools expect numbers or booleans there.
+ */
 const unquotedFields: ReadonlySet<string> = new Set(
   everyField(manualOfSpec())
     .filter(({ type }) => /^(whole number|true or false|port|amount of)/i.test(type))
@@ -170,7 +178,9 @@ function unnamed({ name: _name, ...container }: Fields): Fields {
   return container;
 }
 
-/** Removes undefined members, which a consumer would report as unknown keys. */
+/**
+ * Removes members whose value is undefined, because the manifest schema would report them as unknown keys.
+ */
 function withoutAbsent(fields: Fields): Fields {
   const present = (value: Written): Written => {
     if (isList(value)) return value.map(present);

@@ -1,4 +1,7 @@
-/** Converts a manifest document to a deployment spec, and combines validation errors into one problem. */
+/**
+ * Converts a manifest document to a deployment spec, and combines validation errors into one API error (a
+ * `Problem`).
+ */
 import { refused, type Outcome } from "../model/outcome.ts";
 import type { FilePlace, Problem } from "../model/problems/problem.ts";
 import type { DeploymentSpec } from "../model/deployment/spec.ts";
@@ -8,7 +11,7 @@ import { withoutInvalidFields } from "./validation/without-invalid-fields.ts";
 import { specBytesMax } from "./values/fields.ts";
 import type { Fault, SourceDocument } from "./yaml/source.ts";
 
-/** Maximum number of errors that a problem lists. Further errors are only counted. */
+/** Maximum number of validation errors that a `Problem` lists. Further errors are only counted. */
 const faultsShownMax = 50;
 
 /** Parses a document into a spec. `namespace` is the default if the document does not set one. */

@@ -1,4 +1,7 @@
-/** Extracts the field documentation from the manifest schema. */
+/**
+ * Extracts the documentation of each field from the manifest schema, for `muster explain` and the reference
+ * page.
+ */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
@@ -79,7 +82,8 @@ function unknownPath(
   const here = parent === undefined ? [...names, ...shortFormNames] : names;
   const beside = ourNameOf(key, here) ?? nearest(key, here);
   const alike = everyField(root).filter(({ name }) => name.toLowerCase() === key.toLowerCase());
-  // Most users who type `cpu` mean the container's, not `scale.cpu`.
+  // If several fields have this name, prefer one outside `scale`: a user who types `cpu` usually means the
+  // container's CPU limit.
   const elsewhere = alike.find(({ path }) => !path.startsWith("scale.")) ?? alike[0];
   const meant = beside === undefined ? elsewhere?.path : pathIn(parent, beside);
   return {
@@ -127,7 +131,7 @@ function manualsOf(entries: object, parent: string): readonly FieldManual[] {
   });
 }
 
-/** Returns the steps of a pipe, or the schema itself. */
+/** Returns the steps of a valibot pipe, or the schema itself if it is not a pipe. */
 function stepsOf(schema: unknown): readonly unknown[] {
   if (typeof schema !== "object" || schema === null) return [];
   return "pipe" in schema && Array.isArray(schema.pipe) ? schema.pipe : [schema];
@@ -162,7 +166,10 @@ interface Inside {
   readonly entries?: object;
 }
 
-/** Returns the nested fields of a map, of a list's items, or of a long form. */
+/**
+ * Returns the nested fields of a schema. These are the fields of a map, of a list's items, or of the map form
+ * of a field that also accepts a short string.
+ */
 function insideOf(schema: unknown): Inside {
   for (const step of stepsOf(schema)) {
     if (typeof step !== "object" || step === null) continue;

@@ -1,6 +1,6 @@
 /**
- * Generates the tables of the reference page from the schema. `bun scripts/spec-page.ts` writes them, and a
- * test fails when they are stale.
+ * Generates the field tables of the manifest reference page from the schema. `bun scripts/spec-page.ts`
+ * writes them, and a test fails when they are stale.
  */
 import { manualOfSpec, type FieldManual } from "./manual.ts";
 

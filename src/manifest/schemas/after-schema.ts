@@ -1,4 +1,7 @@
-/** Parses and validates `after`, and detects dependencies that can never be satisfied. */
+/**
+ * Parses and validates the manifest field `after`, which lists a deployment's startup dependencies. Also
+ * detects dependencies that can never be satisfied.
+ */
 import type { DeploymentName } from "../../model/ids.ts";
 import {
   cycleThrough,
@@ -121,8 +124,8 @@ export function orderFaults(
 }
 
 /**
- * Returns the deployments that do not depend on a cycle. One topological pass avoids a separate cycle search
- * for each.
+ * Returns the deployments that neither are in a cycle nor depend on one. One topological sort finds them,
+ * which spares a cycle search for each.
  */
 function acyclicNames(
   names: readonly DeploymentName[],

@@ -1,6 +1,6 @@
 /**
- * The schema of a Muster manifest, built from the rows in tables/. Scalars arrive as strings (see source.ts),
- * so each field parses its own.
+ * The valibot schema of a Muster manifest, built from the field tables in ../tables. Every YAML scalar
+ * arrives as a string (see source.ts), and each field's schema parses that string.
  */
 import * as v from "valibot";
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/deployment/spec.ts";
@@ -175,7 +175,10 @@ function scaleCheck(written: unknown) {
   });
 }
 
-/** Checks job conflicts. Needs the raw manifest to tell an explicit restart policy from the default. */
+/**
+ * Checks for fields that a job cannot have. `written` is the manifest before defaults are applied, which
+ * shows whether the user set a restart policy.
+ */
 function jobCheck(written: unknown) {
   return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
     if (!dataset.typed) return;

@@ -11,7 +11,7 @@ const portKeys = ["name", "mode", "host_ip", "target", "published", "protocol", 
 
 interface PortParts {
   readonly host: string;
-  /** Empty means any free port. */
+  /** The published port or range. Empty means any free port. */
   readonly published: string;
   readonly target: string;
   readonly protocol: string;
@@ -20,7 +20,7 @@ interface PortParts {
 }
 
 export function portsOf(tree: Tree | undefined, report: Report): readonly DraftValue[] {
-  // Deduplicates entries with the same address, ports and protocol.
+  // Keyed by the entry's JSON, so that entries with the same address, ports and protocol are listed once.
   const ports = new Map<string, DraftValue>();
   for (const item of expectList(tree, "ports", report)) {
     const parts = item.kind === "map" ? longPort(item, report) : shortPort(item, report);
@@ -74,7 +74,8 @@ function writtenPorts(
 ): readonly { readonly [key: string]: Written }[] {
   const targets = rangeOf(parts.target);
   const range = /^0*$/.test(parts.published) ? undefined : rangeOf(parts.published);
-  // Docker would pick the first free port of the range.
+  // For a single container port and a range of published ports, Docker picks the first free one. Muster needs
+  // the same port on every node, so it uses the first of the range.
   const [first = ""] = range ?? [];
   const published = targets.length === 1 && range !== undefined ? [first] : range;
   if (published !== undefined && published.length !== range?.length)
@@ -93,7 +94,8 @@ function writtenPorts(
     container,
     published: published?.[index] ?? "auto",
     ...placeOfHost(parts.host.replace(/^\[(.*)\]$/, "$1")),
-    // An `auto` port is always direct.
+    // `direct` publishes the port only on the replica's own node. An `auto` port always behaves that way, so
+    // it needs no flag.
     ...(parts.isDirect === true && published !== undefined ? { direct: "true" } : {}),
     protocol: parts.protocol.toLowerCase(),
   }));

@@ -1,6 +1,6 @@
 /**
- * Translates Compose networks into `allow` and `private`: services can reach each other only if they share a
- * network.
+ * Translates Compose networks into the manifest fields `allow` and `private`, so that services can reach each
+ * other only if they share a network.
  */
 import type { DraftValue } from "../services/draft.ts";
 import { expectFlag, expectKeys } from "../files/expect.ts";
@@ -12,7 +12,8 @@ import { memberOf, textOf, type Tree } from "../files/tree.ts";
 export interface ServiceReach {
   readonly allow: readonly DraftValue[];
   /**
-   * The setting that isolates the service from others in the project. Undefined if all of them can reach it.
+   * The source position of the `networks` setting that isolates the service from others in the project.
+   * Undefined if all of them can reach it.
    */
   readonly apart: Tree | undefined;
 }
@@ -62,8 +63,8 @@ function membersOf(project: Project, report: Report): readonly Member[] {
 }
 
 /**
- * Returns the name that Docker gives the network, which is the same across projects. `external` is the
- * setting that marks it as external.
+ * Returns the name under which Docker knows the network on the host, and by which other projects can join it.
+ * `external` is the YAML value that marks the network as external, if any.
  */
 function networkOf(
   key: string,
@@ -81,8 +82,8 @@ function networkOf(
 }
 
 /**
- * Maps each external network to the namespace that it represents. Docker names a project's unnamed network
- * `PROJECT_default`.
+ * Maps each external network to the Muster namespace that stands in for it. Docker names a project's default
+ * network `PROJECT_default`, so that name maps to the namespace `PROJECT`.
  */
 function outsidersOf(
   project: Project,
@@ -111,7 +112,8 @@ function outsidersOf(
         `the external network ${name} maps to the namespace ${outside}: projects applied with -n ${outside} reach these services as SERVICE.${namespace}; their services are SERVICE.${outside}, and are reachable once they allow ${namespace}/*, or if both are applied with the same -n`,
       );
     } else if (apart.length > 0)
-      // Without isolated services, one shared namespace behaves like Docker's network.
+      // The other projects share this namespace. They can reach its services as in Docker, except the
+      // isolated ones, so only those need a warning.
       report.note(
         external.at,
         `other projects on the network ${name} cannot reach ${apart.map(({ service }) => service).join(", ")}: a service that is isolated from part of its namespace accepts only services from this file`,

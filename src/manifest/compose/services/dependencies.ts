@@ -1,4 +1,4 @@
-/** Translates `depends_on` and `links` into startup dependencies. */
+/** Translates `depends_on` and `links` into startup dependencies, for the manifest field `after`. */
 import type { Milestone } from "../../../model/deployment/start-order.ts";
 import { expectFlag, expectKeys, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import { readinessOf } from "./health.ts";
@@ -54,8 +54,8 @@ function conditionsOf(tree: Tree | undefined, project: Project, report: Report):
 }
 
 /**
- * Checks that a `service_healthy` dependency has a health check. Errors in the check itself are reported for
- * its own service.
+ * Checks that a `service_healthy` dependency has a health check. Errors in the health check itself are
+ * discarded here, because they are reported when that service is translated.
  */
 function checkHealth(name: string, service: MapTree, condition: Tree, report: Report): void {
   const unheard = new Report();

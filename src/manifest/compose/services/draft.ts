@@ -1,4 +1,7 @@
-/** A manifest under construction that records the Compose source of each field. */
+/**
+ * Builds a manifest from a Compose service, and remembers where each field came from, so that validation
+ * errors can point into the Compose file.
+ */
 import type { PathKey } from "../../field-path.ts";
 import type { Fault, SourceDocument } from "../../yaml/source.ts";
 import type { Written } from "../../schemas/text-schemas.ts";

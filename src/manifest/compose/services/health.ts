@@ -1,6 +1,6 @@
 /**
- * Translates `healthcheck` into a readiness probe. An unhealthy container gets no connections but is not
- * restarted, as in Docker.
+ * Translates `healthcheck` into a readiness probe, not a liveness probe: Docker does not restart an unhealthy
+ * container, so Muster only stops sending it connections.
  */
 import { probeOf } from "../../../model/container/health-check.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -35,7 +35,7 @@ export function readinessOf(service: MapTree, report: Report): DraftValue | unde
   const intervalMs = durationOf(map, "interval", report);
   const timeoutMs = durationOf(map, "timeout", report);
   const retries = retriesOf(map, report);
-  // These values are validated but not used.
+  // Muster does not use these two values, but still reports invalid ones.
   durationOf(map, "start_period", report);
   durationOf(map, "start_interval", report);
   const probe = probeOf({
@@ -61,7 +61,7 @@ function commandOf(test: Tree, report: Report): readonly string[] | undefined {
   return undefined;
 }
 
-/** Returns `retries`, or "0" for the default. */
+/** Returns the value of `retries`, or "0" if it is absent or invalid, which selects the default. */
 function retriesOf(map: MapTree, report: Report): string {
   const text = expectText(memberOf(map, "retries"), "a whole number", report);
   if (text === undefined || /^\d+$/.test(text.value)) return text?.value ?? "0";
@@ -69,7 +69,10 @@ function retriesOf(map: MapTree, report: Report): string {
   return "0";
 }
 
-/** Returns a duration in milliseconds, or undefined for the default if it is 0 or absent. */
+/**
+ * Returns a duration in milliseconds. Returns undefined, which selects the default, if the duration is 0,
+ * absent or invalid.
+ */
 function durationOf(map: MapTree, key: string, report: Report): number | undefined {
   const text = expectText(memberOf(map, key), "a duration such as 30s", report);
   if (text === undefined) return undefined;

@@ -47,7 +47,10 @@ export function declaresHosts(service: MapTree): boolean {
   return service.entries.has("x-hosts") || names.map(programName).includes(ingressProgram);
 }
 
-/** Returns the TCP ports in `ports` and `expose`. Their errors are reported when the service is read. */
+/**
+ * Returns the TCP ports in `ports` and `expose`. Errors are discarded here, because they are reported when
+ * the service is translated.
+ */
 function tcpPortsOf(service: MapTree): readonly string[] {
   const tcpOf = (tree: Tree | undefined): readonly string[] =>
     portsOf(tree, new Report()).flatMap(({ value }) =>
@@ -62,7 +65,10 @@ function hasTarget(item: Tree): boolean {
   return memberOf(item, "port") !== undefined || memberOf(item, "redirectTo") !== undefined;
 }
 
-/** Adds the port to a host item, because `expose` is not kept in the spec. */
+/**
+ * Adds the service's only port to an `x-hosts` item that names none. The port cannot be inferred later,
+ * because the spec does not keep `expose`.
+ */
 function withPort(item: Tree, [port]: readonly string[]): DraftValue["value"] {
   const text = textOf(item);
   if (port === undefined || hasTarget(item) || (text === undefined && item.kind !== "map"))

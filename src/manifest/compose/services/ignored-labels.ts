@@ -2,7 +2,7 @@
 import type { Report } from "../files/report.ts";
 import { memberOf, type Tree } from "../files/tree.ts";
 
-/** Notes that the labels of a volume, network, config or secret are ignored. */
+/** Warns that the labels of a volume, network, config or secret are ignored. */
 export function noteIgnoredLabels(part: Tree | undefined, report: Report): void {
   const labels = memberOf(part, "labels");
   if (labels !== undefined && labels.kind !== "nothing")

@@ -1,6 +1,6 @@
 /**
- * Returns a service's image. Muster does not build images, so a service with only `build` gets an error with
- * the commands to run.
+ * Returns a service's image. Muster does not build images, so a service that has `build` and no `image` gets
+ * an error with the Docker commands that build and push it.
  */
 import { describe } from "../../validation/check.ts";
 import { expectText } from "../files/expect.ts";

@@ -10,7 +10,7 @@ import { memberOf, textOf, type MapTree, type Tree } from "../files/tree.ts";
 export function setKernel(service: MapTree, draft: Draft, report: Report): void {
   const memory = expectText(memberOf(service, "shm_size"), "a size", report);
   const size = memory === undefined ? undefined : writtenSize(memory.value);
-  // 0 stands for the default.
+  // A size of 0 selects the default.
   if (memory !== undefined && size?.ok === true && size.value !== "0")
     draft.set("sharedMemory", size.value, memory);
   else if (memory !== undefined && size?.ok === false)

@@ -1,6 +1,6 @@
 /**
- * Translates `logging`. The `json-file` and `local` drivers keep log files as Muster does; other drivers send
- * logs elsewhere.
+ * Translates `logging`. The `json-file` and `local` drivers write local log files as Muster does, so they are
+ * supported. Drivers that send logs elsewhere are rejected.
  */
 import { describe } from "../../validation/check.ts";
 import { writtenSize } from "../amounts.ts";
@@ -11,7 +11,7 @@ import { memberOf, writtenText, type Tree } from "../files/tree.ts";
 
 const keptHere: ReadonlySet<string> = new Set(["json-file", "local"]);
 
-/** Drivers that also keep logs on the node, and are accepted with a note. */
+/** Drivers that are accepted with a warning, because they send no logs off the node either. */
 const keptElsewhere: Readonly<Record<string, string>> = {
   journald: "logs are kept by Muster, not in the journal: read them with muster logs",
   none: "recent logs are kept anyway: read them with muster logs",

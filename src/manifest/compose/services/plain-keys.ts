@@ -1,4 +1,7 @@
-/** Copies the service keys that map directly to a row of the field tables. */
+/**
+ * Copies the service keys that need no translation. The rows in ../../tables name such a key in their
+ * `compose` entry.
+ */
 import { allRows } from "../../tables/spec-fields.ts";
 import { expectFlag, expectNamed, expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";

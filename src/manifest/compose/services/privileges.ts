@@ -29,8 +29,9 @@ function capabilitiesOf(service: MapTree, report: Report): ReadonlyMap<string, D
 }
 
 /**
- * Options that change nothing: SELinux does not confine containers here, and AppArmor forbids nothing that
- * other settings allow.
+ * Security options that are accepted and ignored. Muster does not confine containers with SELinux, its
+ * AppArmor profile blocks nothing that the container's other settings allow, and `no-new-privileges:false` is
+ * the default.
  */
 const noOpOption = /^(?:apparmor[:=]unconfined|label[:=]disable|no-new-privileges[:=]false)$/;
 

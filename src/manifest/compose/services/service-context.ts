@@ -1,4 +1,4 @@
-/** The context for translating a service. */
+/** The inputs and collectors that all the functions that translate a Compose service share. */
 import type { MissingPath } from "../volumes/inline-files.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";

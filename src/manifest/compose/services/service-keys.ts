@@ -1,15 +1,18 @@
 /** The supported keys of a Compose service. Unsupported keys are in not-supported.ts. */
 import { allRows } from "../../tables/spec-fields.ts";
 
-/** Keys that can safely be ignored without a note. */
+/** Keys that can safely be ignored without a warning. */
 export const ignoredKeys: ReadonlySet<string> = new Set([
   // These control how `docker compose up` shows output, watches sources and selects services.
   ...["attach", "develop", "profiles"],
-  // All ports are open within a namespace.
+  // `expose` is unnecessary, because services in a namespace can reach all of each other's ports.
   "expose",
 ]);
 
-/** Keys that need translation. Each is handled by the module for its subject. */
+/**
+ * Keys that need translation, each by the module for its subject. The other supported keys are copied by
+ * plain-keys.ts.
+ */
 const translatedKeys = [
   ...["build", "cap_add", "cap_drop", "command", "configs", "container_name"],
   ...["cpus", "depends_on", "deploy", "devices", "dns", "dns_opt"],

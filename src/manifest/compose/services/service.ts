@@ -57,7 +57,8 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   setNetwork(service, project, draft, report);
   setSharing(service, draft, report);
   const { mounts, files } = mountsOf(service, context);
-  // A job uses a database's image for its client. A volume would tie the job to one machine.
+  // A job gets no implicit data volume. A job that uses a database image typically runs only its client, and
+  // a volume would tie the job to one machine.
   draft.setList("mounts", [...mounts, ...(isJob(service) ? [] : anonymousVolumes(image, mounts))]);
   draft.setList("files", [...storedFilesOf(service, context), ...files]);
   const readiness = readinessOf(service, report);
@@ -94,7 +95,8 @@ function setStopTimeout(service: MapTree, draft: Draft, report: Report): void {
 function setPull(service: MapTree, draft: Draft, report: Report): void {
   const pull = expectText(memberOf(service, "pull_policy"), "a policy", report);
   if (pull === undefined || pull.value === "") return;
-  // The `build` key has its own message about images not being built.
+  // `pull_policy: build` needs no warning here, because `imageOf` already reports that Muster does not build
+  // images.
   if (/^(missing|if_not_present|build)$/.test(pull.value)) draft.set("pull", "missing", pull);
   else if (/^(always|never)$/.test(pull.value)) draft.set("pull", pull.value, pull);
   else if (/^(daily|weekly|every_.+)$/.test(pull.value)) {

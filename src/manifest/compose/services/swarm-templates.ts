@@ -5,7 +5,10 @@
 import type { Report } from "../files/report.ts";
 import type { Origin } from "../files/tree.ts";
 
-/** Matches only Swarm's placeholders, because applications may have their own templates in variables. */
+/**
+ * Matches only Swarm's own placeholders, because an environment variable may hold a template that is meant
+ * for the application.
+ */
 const template =
   /\{\{[^{}]*?(\.(?:Node\.(?:ID|Hostname|Platform)|Service\.(?:ID|Name|Labels)|Task\.(?:ID|Name|Slot)))\b/;
 
@@ -16,8 +19,8 @@ const instead: Readonly<Record<string, string>> = {
 };
 
 /**
- * Returns a message if the text has a Swarm template. The message omits the rest of the text, which may be a
- * password.
+ * Returns a message if the text has a Swarm template. The message quotes only the placeholder, because the
+ * rest of the text may be a password.
  */
 export function templateMessage(text: string): string | undefined {
   const [, field] = template.exec(text) ?? [];
@@ -25,7 +28,9 @@ export function templateMessage(text: string): string | undefined {
   return `the Swarm template {{${field}}} is not expanded: ${instead[field.split(".")[1] ?? ""] ?? ""}`;
 }
 
-/** Adds a note for a template in a value that is still usable literally, as it is with `docker compose`. */
+/**
+ * Warns about a Swarm template in a value that can also be used unexpanded, as `docker compose` would use it.
+ */
 export function noteTemplate(text: string, at: Origin, report: Report): void {
   const message = templateMessage(text);
   if (message !== undefined) report.note(at, message);

@@ -1,6 +1,6 @@
 /**
- * Determines how each Traefik entrypoint is exposed, from the project's Traefik service or else from
- * conventional names.
+ * Determines the public port of each Traefik entrypoint. The source is the project's Traefik service if it
+ * has one, and otherwise conventional names such as `web` and `websecure`.
  */
 import { expectNamed } from "../files/expect.ts";
 import { Report } from "../files/report.ts";
@@ -20,7 +20,10 @@ export interface EntryPoint {
 export interface Traefik {
   /** Resolves entrypoints by name. An empty list gives the default entrypoints. */
   entryPoints(names: readonly string[]): readonly EntryPoint[];
-  /** True for `exposedByDefault=false`. */
+  /**
+   * True if Traefik runs with `exposedByDefault=false`, so that a service needs the label
+   * `traefik.enable=true`.
+   */
   readonly needsEnabling: boolean;
 }
 
@@ -46,7 +49,7 @@ export function traefikOf(services: readonly MapTree[]): Traefik {
       if (address === undefined) return usual !== undefined && outside.has(usual) ? usual : undefined;
       return outside.of(Number(/^(?:0\.0\.0\.0|\[::\])?:(\d+)(?:\/tcp)?$/.exec(address)?.[1]));
     });
-    // With two Traefik services, the port is known only if they agree.
+    // If the project has several Traefik services, the port is known only if they all agree.
     const port = all.length === 0 ? usual : new Set(ports).size === 1 ? ports[0] : undefined;
     return {
       name,
@@ -72,8 +75,8 @@ export function traefikOf(services: readonly MapTree[]): Traefik {
 }
 
 /**
- * Returns Traefik's settings from its flags and variables, with lower-case keys. Errors are reported when the
- * service is read.
+ * Returns Traefik's settings from its flags and environment variables, with lower-case keys. Errors are
+ * discarded here, because they are reported when the service is translated.
  */
 function settingsOf(service: MapTree): ReadonlyMap<string, string> {
   const command = memberOf(service, "command");

@@ -39,7 +39,8 @@ export function headersOf(middlewares: readonly Part[]): {
     lines.flatMap(([header, value]): readonly Line[] => {
       const checked = siteValues.headers({ [header]: value });
       if (checked.ok) return [[header, value]];
-      // The service may trust a request header, so the client's own value must not pass in its place.
+      // The application may trust this request header. If the configured value is invalid, remove the header,
+      // so that a value sent by the client cannot take its place.
       const isRemoved = isRequest && siteValues.headers({ [header]: "" }).ok;
       const message = `a header of the middleware ${name} is ${isRemoved ? "removed" : "not set"}: ${checked.error}`;
       differences.push({ from, message });

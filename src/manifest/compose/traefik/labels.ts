@@ -5,7 +5,10 @@ import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
 import type { Options } from "./options.ts";
 
 export interface Label {
-  /** The key after the part's name, in its original case: `headers.customResponseHeaders.X-Robots-Tag`. */
+  /**
+   * The rest of the label's key after the name of the router, service or middleware, in its original case:
+   * `headers.customResponseHeaders.X-Robots-Tag`.
+   */
   readonly key: string;
   readonly value: string;
   readonly from: Tree;
@@ -26,7 +29,10 @@ export interface TraefikLabels {
   readonly routers: readonly Part[];
   readonly services: readonly Part[];
   readonly middlewares: readonly Part[];
-  /** Labels that belong to no part. One of them may be a misspelled access restriction. */
+  /**
+   * Labels that belong to no router, service or middleware, and conflicting duplicates. They matter because
+   * one may be a misspelled access restriction.
+   */
   readonly strays: readonly Label[];
 }
 
@@ -36,7 +42,7 @@ export interface SkipReason {
   readonly why: string;
 }
 
-/** A difference in behavior between a converted router and Traefik. It is reported as a note. */
+/** A way in which a converted router behaves differently than in Traefik. It is reported as a warning. */
 export interface Difference {
   readonly from: Tree;
   readonly message: string;
@@ -86,7 +92,8 @@ export function traefikLabelsOf(service: MapTree, report: Report): TraefikLabels
           labels: new Map<string, Label>(),
           from,
         };
-        // For conflicting duplicates, Traefik's choice depends on how it is run.
+        // The same label appears twice with different values. Traefik's choice would depend on how it is run,
+        // so treat the label as unknown.
         if ((part.labels.get(key.toLowerCase())?.value ?? value) !== value)
           strays.push({ key: label, value, from });
         parts.set(id, part).get(id)?.labels.set(key.toLowerCase(), { key, value, from });
@@ -105,8 +112,9 @@ export function traefikLabelsOf(service: MapTree, report: Report): TraefikLabels
 const lineOf = ({ key, value }: Label): string => `${key}=${value}`.toLowerCase();
 
 /**
- * Returns an error for the first label that `options` do not cover, or that matches `vital` and uses an unset
- * variable. For example, an empty middleware list would remove all protection.
+ * Returns a reason to skip the router if a label is not covered by `options`, or if a label matches `vital`
+ * and uses an unset variable. An unset variable is dangerous there: an empty middleware list, for example,
+ * would remove all protection.
  */
 export function unknownIn({ labels }: Part, options: Options, vital?: RegExp): SkipReason | undefined {
   for (const label of labels.values()) {
@@ -126,7 +134,10 @@ export function unknownIn({ labels }: Part, options: Options, vital?: RegExp): S
   return undefined;
 }
 
-/** Returns one difference for each consequence of the part's ignored options. */
+/**
+ * Returns warnings about the ignored options of a service or middleware. Options with the same consequence
+ * share one warning.
+ */
 export function differencesIn(
   { labels, name }: Part,
   { converted, ignored = [] }: Options,

@@ -1,4 +1,4 @@
-/** Converts Traefik middlewares to host fields. options.ts lists the supported options. */
+/** Converts Traefik middlewares to fields of a `hosts` item. options.ts lists the supported options. */
 import { siteValues } from "../../../model/ingress/site-values.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
@@ -12,7 +12,7 @@ import type { Match } from "./rule.ts";
 
 export type Fields = { readonly [field: string]: Written | undefined };
 
-/** Fields of a host, and how the host then differs from Traefik's router. */
+/** The fields of a `hosts` item, and the ways in which it behaves differently from the Traefik router. */
 export interface Conversion {
   readonly fields: Fields;
   readonly differences: readonly Difference[];
@@ -42,8 +42,8 @@ export function isGuard(middleware: Part): boolean {
 }
 
 /**
- * Returns the middlewares that `label` names, with chains expanded. `defined` looks up a name in all
- * services, because Traefik shares middlewares.
+ * Returns the middlewares that `label` names, with chains expanded. `defined` looks up a name in the labels
+ * of all services, because in Traefik one service can use another's middlewares.
  */
 export function middlewaresOf(
   label: Label | undefined,
@@ -109,7 +109,7 @@ export function convertMiddlewares(
   return ok({ fields: { ...all, headers: unlessEmpty(headers.response), requestHeaders }, differences });
 }
 
-/** `remark` and the error are phrases that follow the middleware's name. */
+/** The result for one middleware. `remark` and the error are worded to follow "the middleware NAME". */
 type Converted = Outcome<{ readonly fields?: Fields; readonly remark?: string }, string>;
 
 function convertOne(middleware: Part, { host = "", prefix }: Match): Converted {
@@ -164,7 +164,10 @@ function ignoredRewrite(middleware: Part, consequence: string): Converted {
     : ok({ remark: `is ignored: the requests that it matches ${consequence}` });
 }
 
-/** The service trusts the header `userField`, so a client must never be able to set it. */
+/**
+ * Converts `basicauth`. The application trusts the header `userField` to hold the user's name, so the ingress
+ * always sets or removes it, and a client cannot forge it.
+ */
 function passwordsOf(
   users: readonly string[],
   userField: string | undefined,
@@ -181,8 +184,8 @@ function passwordsOf(
 }
 
 /**
- * Converts a rate limit. The ingress counts requests per window, so the window is made long enough for a
- * burst.
+ * Converts `ratelimit`. Traefik allows bursts, while the ingress only counts requests per time window. The
+ * window is therefore lengthened until its limit is at least `burst`.
  */
 function rateOf(average: number, burst: number, period: string): Converted {
   if (average === 0) return ok({});

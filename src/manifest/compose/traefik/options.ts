@@ -20,7 +20,7 @@ const allowList = (kind: string): Options => ({
 
 /**
  * The options of each middleware type. `addprefix`, `replacepath`, `digestauth`, `forwardauth` and `plugin`
- * are absent on purpose, because each restricts what a client can reach.
+ * are absent on purpose: they may restrict what a client can reach, so their routers must be skipped.
  */
 export const middlewareOptions: ReadonlyMap<string, Options> = new Map<string, Options>([
   ["basicauth", { converted: /^basicauth\.(?:users|realm|removeheader|headerfield)=/ }],

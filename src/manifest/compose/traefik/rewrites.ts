@@ -1,15 +1,18 @@
-/** The middlewares `redirectregex` and `replacepathregex`. The ingress has no regular expressions, so most of them cannot be converted. */
+/**
+ * Converts Traefik's `redirectregex` and `replacepathregex` middlewares where possible. The ingress has no
+ * regular expressions, so only simple redirects can be converted.
+ */
 
 /**
- * Matches a scheme, a host and one group for the rest. For such a pattern, two sample URLs determine the
- * whole redirect.
+ * Matches a Traefik regex that consists of a scheme, a host and one capturing group for the rest of the URL.
+ * Trying such a regex on two sample URLs shows what it does to every URL.
  */
 const simpleRegex =
   /^\^?(?:https?\??|\((?:\?:)?https?\??\)):\\?\/\\?\/(?:[\w.-]|\\[.-]|\((?:\?:)?www\\?\.\)\??){0,253}(?:\\?\/)?\(\.[*+]\)\$?$/;
 
 /**
- * Returns the target if all URLs of `host` go to the same path elsewhere, and `{}` if the redirect leaves the host alone.
- * Returns undefined for any other redirect.
+ * Returns `redirectTo` if the middleware redirects every URL of `host` to the same path under another base
+ * URL. Returns `{}` if it does not redirect this host, and undefined for any other redirect.
  */
 export function redirectOf(
   host: string,
@@ -33,13 +36,15 @@ export function redirectOf(
 }
 
 /**
- * Returns whether a rewrite may hide a path, as one from `/admin.*` to `/` does. It hides none if it concerns only the root or
- * `/.well-known`, appends a slash, or carries the end of the path over to its target.
+ * Returns whether a rewrite may serve to block a path, as one from `/admin.*` to `/` does. A rewrite blocks
+ * nothing if it matches only the root or `/.well-known`, only appends a slash, or copies the rest of the path
+ * into its target.
  */
 export function mayHidePath(regex: string, replacement: string): boolean {
   const plain = regex.replaceAll(/\\([/.-])/g, "$1").replaceAll("[^/]", "_");
   const path = plain.replace(/^.*?:\/\/[^/]*/, "").replace(/^\^/, "");
-  // Like `addprefix`, this confines all requests to a part of the service.
+  // A rewrite such as `/(.*)` to `/app/$1` restricts all requests to a part of the service, as `addprefix`
+  // does.
   if (/^\/?\(\/?\.[*+]\)/.test(path) && replacement.startsWith("/")) return true;
   const isRoot = /^(?:\/\??)?\)?\$$/.test(path) && !/\.[*+]\)?\$$/.test(plain);
   const [, segment] = /(\/[\w.-]+)(?:\/\?)?\$$/.exec(path) ?? [];

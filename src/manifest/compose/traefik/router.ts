@@ -25,7 +25,10 @@ export interface Router {
   /** True if the router serves only plain HTTP. */
   readonly isPlainOnly: boolean;
   readonly hasTls: boolean;
-  /** One item per match. An item without `port` and `redirectTo` gets its port from the image. */
+  /**
+   * The `hosts` items, one per match, or the reason why the router is skipped. An item with neither `port`
+   * nor `redirectTo` gets its port from the image.
+   */
   readonly items: Outcome<readonly Fields[], SkipReason>;
   readonly differences: readonly Difference[];
 }
@@ -45,7 +48,10 @@ const routerOptions: Readonly<Record<"http" | "tcp", Options>> = {
   http: { converted: new RegExp(`^(?:${ofAll})`) },
   tcp: { converted: new RegExp(`^(?:${ofAll}|tls\\.passthrough=)`) },
 };
-/** An unset variable in one of these options may have removed an access restriction. */
+/**
+ * Options that control access. An unset variable in one of them may have removed a restriction, so the router
+ * is skipped.
+ */
 const vitalOptions = /^(?:rule|entrypoints|middlewares|service|priority|tls\.options|tls\.passthrough)=/;
 /** Traefik 1 labels that do not restrict access. Migrated files often still have them. */
 const harmlessStray =
@@ -105,7 +111,8 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
     );
   const plain = entries.filter(({ port, redirects }) => port === 80 && !redirects);
   if (isPlainOnly && (sendsOn || plain.length === 0)) return undefined;
-  // A router without `tls` and without entrypoints receives only plain HTTP.
+  // This router also only redirects to HTTPS: without `tls` and without entrypoints, it receives only plain
+  // HTTP.
   if (layer === "http" && sendsOn && !hasTls && named.length === 0) return undefined;
 
   const rule = readRule(text, layer);
@@ -161,7 +168,10 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
   return { ...base, matches: rule.matches, isGuarded, isPlainOnly, hasTls, items: items(), differences };
 }
 
-/** Converts a path prefix. Traefik's prefixes ignore segment boundaries: `/admin` matches `/admin.php`. */
+/**
+ * Converts a Traefik path prefix to a `path`. Traefik ignores segment boundaries (`/admin` matches
+ * `/admin.php`), so a prefix without a final slash gets a `*`.
+ */
 function pathOf({ prefix }: Match): string | undefined {
   if (prefix === "/") return undefined;
   return prefix.endsWith("/") ? prefix.slice(0, -1) : `${prefix}*`;
@@ -197,7 +207,7 @@ function targetOf(
   const unknown = service && unknownIn(service, options, /^loadbalancer\.server\./);
   if (unknown !== undefined) return refused(unknown);
   const value = (key: string): string | undefined => service?.labels.get(`loadbalancer.${key}`)?.value;
-  // Traefik also uses the lowest port.
+  // Without `server.port`, use the lowest port, as Traefik does.
   const port = value("server.port") ?? ports.toSorted((a, b) => Number(a) - Number(b))[0];
   const differences = service === undefined ? [] : [...differencesIn(service, options)];
   if (value("server.port") === undefined && ports.length > 1)

@@ -1,7 +1,9 @@
 /**
- * Converts all Traefik routers of a project. The ingress prefers the longest path while Traefik prefers the
- * highest priority, and a skipped router's requests fall through to a broader one. Either could bypass
- * authentication, so the routers involved are skipped too.
+ * Converts all Traefik routers of a project to `hosts` items.
+ *
+ * The conversion could bypass authentication in two ways. First, the ingress picks the longest matching path,
+ * while Traefik picks the router with the highest priority. Second, the requests of a skipped router fall
+ * through to a broader router. Routers that would expose protected requests in either way are skipped too.
  */
 import { somePort, formatSiteError, readSites, sitesMax } from "../../../model/ingress/site.ts";
 import { refused } from "../../../model/outcome.ts";
@@ -32,8 +34,8 @@ export interface LabelledService {
 const routersMax = 2 * sitesMax;
 
 /**
- * Returns the hosts of each service. Problems are notes, never errors, because labels are free text and the
- * file is valid without an ingress.
+ * Returns the `hosts` items of each service. Problems are warnings, never errors, because labels are free
+ * text and the file is valid without an ingress.
  */
 export function hostsOfLabels(
   services: ReadonlyMap<string, LabelledService>,
@@ -71,7 +73,8 @@ export function hostsOfLabels(
     const items = joined(own);
     const json = JSON.stringify(items.map(({ value }) => value));
     const [fault] = readSites(JSON.parse(json), somePort).faults;
-    // Leave 64 bytes for the program's name.
+    // The hosts are stored in the spec's `programs` field, whose size is limited. Leave 64 bytes for the key,
+    // which is the ingress's name.
     const why =
       json.length > programsBytesMax - 64
         ? "its hosts are too large together"
@@ -82,7 +85,10 @@ export function hostsOfLabels(
   return hosts;
 }
 
-/** Returns a function that finds the routers whose hosts may overlap with those of a router, in their order. */
+/**
+ * Returns a function that lists, in their original order, the routers whose hosts may overlap with those of a
+ * given router.
+ */
 function rivalIndex(all: readonly Router[]): (router: Router) => readonly Router[] {
   const isWide = ({ matches }: Router): boolean => matches.some(({ host }) => host?.startsWith("*") ?? true);
   const places = new Map(all.map((router, index) => [router, index]));
@@ -121,7 +127,10 @@ function meet(a: Router, b: Router, how: (ofA: Match, ofB: Match) => boolean): b
   );
 }
 
-/** Returns an item's identity, ignoring `redirect`, so that an HTTP and an HTTPS router form one site. */
+/**
+ * Returns a key that identifies a `hosts` item. The key ignores `redirect`, so that an HTTP router and an
+ * HTTPS router with the same settings merge into one item.
+ */
 function keyOf({ redirect: _redirect, ...item }: Fields): string {
   return JSON.stringify(item);
 }
@@ -156,8 +165,8 @@ function rivalReason(router: Router, all: readonly Router[]): string | undefined
 }
 
 /**
- * Returns whether `router` wins over `other` when both claim a host and path with different settings. An
- * HTTPS router wins.
+ * Returns whether `router` is kept when it and `other` claim the same host and path with different settings.
+ * An HTTPS router wins over an HTTP-only one. Otherwise neither wins if one of them restricts access.
  */
 function prevails(router: Router, other: Router): boolean {
   if (router.isPlainOnly !== other.isPlainOnly) return other.isPlainOnly;
@@ -168,7 +177,8 @@ function prevails(router: Router, other: Router): boolean {
 }
 
 /**
- * Repeatedly skips routers that would serve the requests of a skipped, protected router of the same service.
+ * Skips each router that would receive the requests of a skipped router with access restrictions, within one
+ * service. Repeats until nothing changes, because a newly skipped router may have restrictions too.
  */
 function withoutExposing(routers: readonly Router[]): readonly Router[] {
   const closed = routers.filter(({ items, isGuarded }) => !items.ok && isGuarded);

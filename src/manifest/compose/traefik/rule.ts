@@ -10,9 +10,11 @@ export interface Match {
 }
 
 export interface Rule {
-  /** If `unknown` is set, this is a superset of the real matches. */
+  /**
+   * The hosts and paths that the rule matches. If `unknown` is set, this is a superset of the real matches.
+   */
   readonly matches: readonly Match[];
-  /** Describes the first part of the rule that a host entry cannot express. */
+  /** The first part of the rule that a `hosts` item cannot express, worded for a message. */
   readonly unknown?: string;
 }
 

@@ -1,15 +1,17 @@
 /**
- * Adds a volume for well-known database images that have none. Docker would keep their data in an anonymous
- * volume across updates and restarts. The image's VOLUME list is not available when a Compose file is read,
- * so only the databases commonly run this way are covered. For any other image, VOLUME data is lost with the
- * replica.
+ * Adds a data volume to a well-known database image if the service mounts none.
+ *
+ * Docker would keep the data in an anonymous volume across updates and restarts, because the image declares a
+ * VOLUME. Muster reads a Compose file without access to the image, so it knows only the databases listed
+ * here. For any other image, the data in a VOLUME is lost when the replica is replaced.
  */
 import type { DraftValue } from "../services/draft.ts";
 import { ownVolume } from "./mount-lists.ts";
 import type { TextTree } from "../files/tree.ts";
 
 /**
- * The data directory of each database in all of its releases, keyed by the last segment of the image name.
+ * For each database, a directory that contains the data in every version of its image. The key is the last
+ * segment of the image name.
  */
 const databases: ReadonlyMap<string, string> = new Map([
   ["mariadb", "/var/lib/mysql"],
@@ -18,7 +20,10 @@ const databases: ReadonlyMap<string, string> = new Map([
   ["postgres", "/var/lib/postgresql"],
 ]);
 
-/** Returns the volume to add, or none if a mount is at, above or below the data directory. */
+/**
+ * Returns the volume to add. Returns an empty list if a mount already covers the data directory or lies
+ * inside it.
+ */
 export function anonymousVolumes(
   image: TextTree | undefined,
   mounts: readonly DraftValue[],

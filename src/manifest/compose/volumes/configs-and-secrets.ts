@@ -1,5 +1,6 @@
 /**
- * Translates the `configs` and `secrets` of a Compose service into files whose content is never displayed.
+ * Translates the `configs` and `secrets` of a Compose service into the manifest's `files`. The files are
+ * marked as secret, so Muster never displays their content.
  */
 import { resolve } from "node:path";
 import { contentOfBytes } from "../../../model/container/file-content.ts";
@@ -55,8 +56,8 @@ function fileOf(
 }
 
 /**
- * Returns the file mode. In YAML a number without a leading zero is decimal, so generators write 0644 as 420,
- * but a user who writes 420 means octal.
+ * Returns the file mode, which is always read as octal. Warns if it is ambiguous: YAML reads a number without
+ * a leading zero as decimal, so a generated file may have 420 for 0644.
  */
 function modeOf(file: MapTree | undefined, { report }: ServiceContext): string {
   const mode = expectText(memberOf(file, "mode"), "a string", report);
@@ -73,8 +74,8 @@ function modeOf(file: MapTree | undefined, { report }: ServiceContext): string {
 }
 
 /**
- * Returns the source of the file's content. An `external` entry refers to a config or secret in the
- * namespace, by its `name` or else its key.
+ * Returns the file's content, or for an `external` entry the name of a Muster config or secret in the
+ * namespace. That name is the entry's `name` field, or else its key.
  */
 function originOf(
   declared: Tree,

@@ -1,4 +1,7 @@
-/** Inline files for bind mounts, as used by Coolify templates. They are created if they do not exist. */
+/**
+ * Reads the inline `content` of a bind mount, an extension that Coolify's templates use. The file is created
+ * on the host if it does not exist.
+ */
 import { ok } from "../../../model/outcome.ts";
 import { describe } from "../../validation/check.ts";
 import { parseMode } from "../../values/container.ts";

@@ -30,7 +30,10 @@ const mountKeys = [
   ...inlineKeys,
 ];
 
-/** The part of the host's /sys that a container's own /sys lacks, apart from the network. */
+/**
+ * The only part of the host's /sys that is mounted when a service asks for all of it. The container's own
+ * /sys has the rest, except the host's network devices.
+ */
 const controlGroups = "/sys/fs/cgroup";
 
 interface MountParts {
@@ -41,7 +44,7 @@ interface MountParts {
   readonly size?: string;
   /** For a volume, the subdirectory or file to mount. */
   readonly subpath?: string | undefined;
-  /** The propagation mode in manifest notation. Undefined for Docker's default. */
+  /** The mount propagation mode in manifest notation. Undefined for Docker's default, `rprivate`. */
   readonly propagation?: string | undefined;
   /** For a bind mount, true if a missing source must not be created. */
   readonly mustExist?: boolean;
@@ -79,11 +82,12 @@ export function mountsOf(
       carried += bytesOf(text);
       const own = posix.resolve("/", text.path);
       isFile ||= own === place;
-      // Skip a directory's files that another mount covers.
+      // Skip a file of an embedded directory if another mount has the same target.
       if (own === place || !all.has(own)) files.push({ value: text, from });
     }
     if (isFile) continue;
-    // An embedded directory gets a tmpfs, so that it hides the image's content as a bind mount would.
+    // The files of an embedded directory are placed on a tmpfs, which hides the image's files in that
+    // directory as a bind mount would.
     const value =
       texts === undefined ? writtenMount(parts, from, context) : { target: parts.target, tmpfs: "0" };
     const own = value !== undefined && "perReplica" in value ? String(value["volume"]) : "";
@@ -100,7 +104,10 @@ export function mountsOf(
   return { mounts, files };
 }
 
-/** Returns the files to embed, or undefined if the source must be bind-mounted. */
+/**
+ * Returns the files to embed in the spec, or undefined if the source must be mounted instead. Only read-only
+ * bind mounts with a relative path are embedded.
+ */
 function textsOf(
   { type, source, target, isReadOnly, brought }: MountParts,
   from: Tree,
@@ -133,8 +140,8 @@ function shortMount(item: Tree, report: Report): MountParts | undefined {
     );
     return undefined;
   }
-  // Most known options are Docker-specific and ignored: SELinux labels, Docker Desktop caching and copying
-  // from the image.
+  // Most known options are accepted and ignored, because they control SELinux labels, Docker Desktop's
+  // caching or copying from the image.
   const unknown = options.split(",").find((option) => !knownOptions.test(option));
   if (unknown !== undefined)
     report.note(text.at, `the unknown volume option ${describe(unknown)} is ignored; use ro for read-only`);
@@ -268,8 +275,8 @@ function writtenMount(
   }
   // Pass `propagation` through, so that the manifest schema rejects it for a volume.
   const passed = propagation === undefined ? {} : { propagation };
-  // The volume is shared even if only one service mounts it, because a later version of the file may add
-  // others.
+  // Mark the volume as shared between deployments even if only one service mounts it, because a later version
+  // of the file may mount it in others.
   return { target, volume: volumeNameOf(source), ...part, shared: "true", readOnly, ...passed };
 }
 
@@ -305,7 +312,8 @@ function boundPath(
         `${describe(source)} does not exist and will be created as a directory; create it first if it should be a file`,
       );
   }
-  // System paths exist on every node, so only project and home paths get a note.
+  // Warn only about paths in the project or the home directory. Other nodes probably lack those, while system
+  // paths exist on every node.
   if (isRelative(source) || source.startsWith("~")) {
     const canTravel =
       isRelative(source) && embeddedFiles({ source: path, target: "/" }, embeddedBytesMax, surroundings);
@@ -341,7 +349,10 @@ function checkFromOutside(
     );
 }
 
-/** Allows the Docker socket if it exists, so that tools that manage Docker's containers keep working. */
+/**
+ * Allows a mount of the Docker socket if the socket exists, so that tools that manage Docker's own containers
+ * keep working.
+ */
 function checkSocket(isThere: boolean, from: Tree, report: Report): void {
   if (isThere) report.note(from.at, "the Docker socket shows only Docker's containers, not Muster's");
   else
@@ -365,7 +376,10 @@ function absolutePath(source: string, from: Tree, { env }: ComposeHost): string 
   return posix.resolve(from.at.source.folder, source.replace(/^~(?=\/|$)/, env["HOME"] ?? "/root"));
 }
 
-/** Converts a Compose volume name to a valid manifest name. Users see it only in `muster volume`. */
+/**
+ * Converts a Compose volume name to a valid Muster volume name. The result is visible only in the output of
+ * `muster volume`.
+ */
 export function volumeNameOf(name: string): string {
   return name
     .toLowerCase()

@@ -37,8 +37,9 @@ export function checkVolumes(project: Project, namespace: string, report: Report
 }
 
 /**
- * Warns about `name`. Docker identifies a volume by `name` across the host, but Muster uses its key, and
- * existing projects have their data under that key.
+ * Warns that a volume's `name` field is ignored. Docker uses that field as the volume's name across the host.
+ * Muster uses the key under `volumes:`, and cannot switch, because deployed projects store their data under
+ * that key.
  */
 function noteIgnoredNames(
   used: readonly string[],
@@ -68,8 +69,9 @@ function noteIgnoredNames(
 const candidatesMax = 50;
 
 /**
- * Handles a volume missing from the top-level `volumes`. App store templates omit it, so it is accepted,
- * unless it looks like a typo that would start with no data.
+ * Handles a volume that is missing from the top-level `volumes`. Such a volume is accepted, because Compose
+ * files from self-hosting catalogs often omit the declaration. A name that resembles an unused declared
+ * volume is refused, because that typo would mount an empty volume.
  */
 function checkUndeclared(volume: string, unused: readonly string[], from: Tree, report: Report): void {
   const shown = describe(volume);

@@ -1,9 +1,12 @@
-/** A service that another one waits for with `service_completed_successfully` is a job. */
+/** Turns a service into a job if another service waits for it with `service_completed_successfully`. */
 import { jobDefaults, parallelMax, restartOfJob, triesMax } from "../../../../model/jobs/job.ts";
 import { deploymentName, type DeploymentSpec } from "../../../../model/deployment/spec.ts";
 import { jobConflicts } from "../../../schemas/job-schema.ts";
 
-/** Returns undefined if `spec` is a job already, if no service waits for its end, or if it has a setting that a job cannot have. */
+/**
+ * Returns the spec as a job. Returns undefined if `spec` is already a job, if no service waits for its
+ * completion, or if it has a setting that jobs cannot have.
+ */
 export function awaitedJobOf(
   spec: DeploymentSpec,
   all: readonly DeploymentSpec[],

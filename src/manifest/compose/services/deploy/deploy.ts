@@ -15,10 +15,13 @@ const deployKeys = [
   ...["restart_policy", "rollback_config", "update_config"],
 ];
 
-/** The kernel's maximum number of processes. */
+/** The kernel's maximum number of processes, which stands for "no limit". */
 const pidsUnlimited = "4194304";
 export const pidsLimitNote = `without pids_limit a container is limited to ${pidsDefault} processes and threads, unlike in Docker: set pids_limit: -1 for no limit`;
-/** In Docker a limit reserves nothing, and limits may add up to more than the machine has. */
+/**
+ * The reservation for a service that sets only a limit. In Docker a limit reserves nothing, so limits may add
+ * up to more than the machine has.
+ */
 const reservesNothing = "0";
 
 export function setDeploy(service: MapTree, draft: Draft, report: Report): void {
@@ -54,8 +57,8 @@ function setReplicas(service: MapTree, deploy: MapTree | undefined, draft: Draft
 }
 
 /**
- * Reads autoscaling from `x-muster-scale`. Compose's own `scale` is a plain number, and Docker ignores `x-`
- * keys.
+ * Reads the autoscaling settings from `x-muster-scale`. They need an extension key, because Compose's own
+ * `scale` accepts only a number.
  */
 function setScale(service: MapTree, draft: Draft, report: Report): void {
   const keys = ["min", "max", "cpu"];
@@ -82,9 +85,10 @@ export function setRestart({ policy, from, limit }: Restart, draft: Draft): void
 }
 
 /**
- * Returns the service's restart policy. Docker defaults to `no`, but Muster defaults to `on-failure`: the
- * service then restarts on another node if its node is lost, and still does not run again after a successful
- * exit.
+ * Returns the service's restart policy.
+ *
+ * Docker's default is `no`. Muster's default is `on-failure`, so that the service restarts on another node if
+ * its node is lost. As in Docker, it does not run again after a successful exit.
  */
 export function restartOf(service: MapTree, report: Report): Restart {
   const policy = expectMap(
@@ -183,7 +187,10 @@ function noteNoSwap(service: MapTree, memory: TextTree | undefined, report: Repo
     );
 }
 
-/** Warns if `nproc` exceeds the default pids limit, which Docker does not have. */
+/**
+ * Warns if the `nproc` ulimit exceeds Muster's default limit on processes, which would then apply first.
+ * Docker has no such default.
+ */
 function notePidsLimit(nproc: Tree | undefined, report: Report): void {
   const most = Number(textOf(memberOf(nproc, "hard") ?? nproc));
   if (nproc !== undefined && (most < 0 || most > pidsDefault)) report.note(nproc.at, pidsLimitNote);

@@ -1,4 +1,7 @@
-/** `x-muster-job` is the field `job` of a manifest, and `x-muster-schedule` is short for its `schedule`. */
+/**
+ * Translates `x-muster-job`, which holds the manifest field `job`, and `x-muster-schedule`, which is short
+ * for `job.schedule`.
+ */
 import { triesMax } from "../../../../model/jobs/job.ts";
 import { expectText } from "../../files/expect.ts";
 import type { Report } from "../../files/report.ts";
@@ -11,7 +14,10 @@ export function isJob(service: MapTree): boolean {
   return service.entries.has("x-muster-job") || service.entries.has("x-muster-schedule");
 }
 
-/** The service's restart policy gives the number of tries, unless the job has its own. */
+/**
+ * Sets the `job` field. Unless `x-muster-job` sets `tries`, the service's restart policy determines the
+ * number of attempts.
+ */
 export function setJob(service: MapTree, restart: Restart, draft: Draft, report: Report): void {
   const job = memberOf(service, "x-muster-job");
   if (job?.kind === "text" || job?.kind === "list")
@@ -31,7 +37,7 @@ export function setJob(service: MapTree, restart: Restart, draft: Draft, report:
     fields.set(name, { value: writtenOf(value), from: value });
   const short = service.entries.get("x-muster-schedule");
   if (short !== undefined) {
-    // An empty schedule must not create a job that runs immediately.
+    // Reject an empty schedule, because a job without a schedule would run immediately.
     if (short.value.kind === "nothing") report.refuse(short.key, 'expected a schedule such as "30 2 * * *"');
     if (fields.has("schedule"))
       report.refuse(short.key, "x-muster-job has a schedule too: remove one of the two");

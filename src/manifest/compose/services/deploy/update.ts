@@ -26,7 +26,8 @@ export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Rep
       value: parallelism.value === "0" ? `${replicasMax}` : parallelism.value,
       from: parallelism,
     });
-  // Both `delay` and `monitor` map to `watch`, so the longer one is used.
+  // Swarm's `delay` and `monitor` both map to `update.watch`, the time for which new replicas are monitored.
+  // The longer one is used.
   const spans = [
     durationOf(expectText(memberOf(config, "delay"), "a duration", report), report),
     durationOf(expectText(memberOf(config, "monitor"), "a duration", report), report),
@@ -72,11 +73,10 @@ function setFailureAction(action: TextTree | undefined, made: Map<string, DraftV
 }
 
 /**
- * Applies `order: start-first` if the service requests it and it is safe. Otherwise adds a note with the
- * reason.
+ * Applies `order: start-first` if the service requests it and it is safe. Otherwise warns, with the reason.
  *
- * `docker compose` ignores the order, so files often set it for all services. That must not cause two
- * instances of a database to run on the same data.
+ * `docker compose` ignores the order, so files often set it for all services, including databases. Two
+ * instances of a database must never run on the same data.
  */
 export function withStartFirst(spec: DeploymentSpec, service: MapTree, report: Report): DeploymentSpec {
   const order = memberOf(memberOf(memberOf(service, "deploy"), "update_config"), "order");
