@@ -1,6 +1,7 @@
 /**
- * Schema of `hosts`, which is shorthand for `programs.entrance` and never appears in a spec. The ingress's
- * own parser validates the items.
+ * Schema of the manifest field `hosts`, the host names that the ingress routes to a deployment. A spec stores
+ * the value under `programs.entrance` (`entrance` is the ingress's name). The ingress's own parser validates
+ * the items.
  */
 import * as v from "valibot";
 import { isList, isMap, itemOfText, parseHost } from "../../model/ingress/site-values.ts";
@@ -154,7 +155,7 @@ export const hostsForm: Form<readonly Json[] | undefined> = {
         sitesMax,
       ),
       v.rawTransform(({ dataset, addIssue }) => {
-        // Enforces the size limits and sorts the keys.
+        // Parsing the items as `programs` enforces that field's size limits and sorts the keys.
         const checked = v.safeParse(programsBody, { [ingressProgram]: typed(dataset.value) });
         const items = checked.success ? (checked.output[ingressProgram] ?? []) : [];
         for (const { message } of checked.issues ?? []) addIssue({ message });
@@ -166,7 +167,10 @@ export const hostsForm: Form<readonly Json[] | undefined> = {
   write: (items) => items.flatMap((item) => [writtenItem(item) ?? []].flat()),
 };
 
-/** Validates the argument of `--site`. The port is resolved later. */
+/**
+ * Validates the argument of `muster run --site`. The container port is determined later, so a placeholder is
+ * used here.
+ */
 export function checkHost(text: string): Outcome<unknown, string> {
   const [fault] = readSites([text], somePort).faults;
   return fault === undefined ? ok(text) : refused(`is not of the form NAME or NAME/PATH: ${fault.message}`);
@@ -206,7 +210,8 @@ export function hostConflicts(spec: WithHosts & { readonly template: ReplicaTemp
         message: `together with programs is larger than ${programsBytesMax / 1024} KiB as JSON`,
       },
     ];
-  // Without a TCP port, `apply` and `run` use the port that the image exposes.
+  // If the spec lists no TCP port, validate with a placeholder: `apply` and `run` later fill in the port that
+  // the image exposes.
   const ports = portsOf(spec.template).filter(({ protocol }) => protocol === "tcp");
   return readSites(settings, ports.length === 0 ? somePort : ports).faults.map(({ at, message }) => ({
     path: spec.hosts === undefined ? ["programs", "entrance", ...at] : ["hosts", ...at],

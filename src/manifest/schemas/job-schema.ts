@@ -32,8 +32,8 @@ export function parseScheduleText(text: string): Outcome<string, string> {
 }
 
 /**
- * Validates a time zone. The name is not normalized, because the canonical name of a zone changes between
- * releases.
+ * Validates a time zone. The name is kept as written, because the canonical name of a zone can change between
+ * releases of the time zone database.
  */
 export function parseTimeZone(text: string): Outcome<string, string> {
   if (/^(UTC|GMT)?[+-]\d/i.test(text))
@@ -229,15 +229,15 @@ interface WithJob {
 
 export const restartWithJobError = "cannot be combined with job: job.tries sets the number of attempts";
 
-/** Sets a job's restart policy from its `tries`. Manifests do not set the policy of a job. */
+/** Derives a job's restart policy from `job.tries`. A manifest cannot set `restart` for a job. */
 export function withRestartOfJob<Spec extends WithJob>(spec: Spec): Spec {
   const { job, template } = spec;
   return job === undefined ? spec : { ...spec, template: { ...template, restart: restartOfJob(job) } };
 }
 
 /**
- * Returns the fields that conflict with `job`. The paths are valid for manifests and specs, except for
- * template fields.
+ * Returns the fields that conflict with `job`. The paths are those of a manifest. They also fit a spec,
+ * except for `restartLimit`, which a spec has under `template`.
  */
 export function jobConflicts({ job, replicas, update, place, template }: WithJob): readonly Conflict[] {
   if (job === undefined) return [];

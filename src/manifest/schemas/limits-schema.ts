@@ -186,5 +186,5 @@ export const logsForm: Form<LogLimits> = {
   write: ({ fileBytes, files }) => ({ size: exactBytes(fileBytes), files: `${files}` }),
 };
 
-/** The pattern accepts any name, because `parseUlimit` validates it. */
+/** Validation for the entries of `ulimits`. The pattern accepts any name, because `parseUlimit` checks it. */
 export const ulimitNames: NamedTexts = { what: "limit", pattern: /^/, parse: parseUlimit };

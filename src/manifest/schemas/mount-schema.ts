@@ -154,7 +154,8 @@ export const mountsForm: Form<readonly Mount[]> = {
     [],
   ),
   write: (mounts) => mounts.map(writtenMount),
-  // The listed order is irrelevant, because nested mounts are always mounted after their parent.
+  // Sort by target. The listed order is irrelevant, because a nested mount is always mounted after its
+  // parent.
   canonical: (mounts) => mounts.toSorted((a, b) => order(a.target, b.target)),
 };
 

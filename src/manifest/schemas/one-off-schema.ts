@@ -1,4 +1,6 @@
-/** Schema and conflict checks for `oneOff`. */
+/**
+ * Schema and conflict checks for `oneOff`, which marks a deployment created by `muster run --rm` or `--from`.
+ */
 import * as v from "valibot";
 import type { OneOff, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { closedObject } from "../validation/check.ts";

@@ -1,4 +1,7 @@
-/** Schema of the `programs` field, for API requests and manifests. */
+/**
+ * Schema of the `programs` field, for API requests and manifests. The field holds a deployment's settings for
+ * add-ons such as the ingress, as free-form JSON.
+ */
 import * as v from "valibot";
 import {
   programName,
@@ -51,7 +54,7 @@ function programsOf(read: (given: unknown) => unknown) {
   );
 }
 
-/** Returns an error if the value would not survive encoding for other nodes. */
+/** Returns an error if a string or key in the value could not be sent to other nodes unchanged. */
 function faultOf(value: Json): string | undefined {
   if (typeof value === "string") return invalidTextReason(value);
   if (typeof value !== "object" || value === null) return undefined;
@@ -76,8 +79,8 @@ function isList(value: Json): value is readonly Json[] {
 }
 
 /**
- * Converts manifest scalars, which are strings, to numbers and booleans where JSON would spell them the same
- * way. `1.10` and `no` remain strings.
+ * Converts strings in a manifest value to numbers and booleans, if JSON spells the result the same way. `80`
+ * and `true` are converted, while `1.10` and `no` remain strings.
  */
 export function typed(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(typed);
@@ -96,8 +99,8 @@ function fromManifest(written: unknown): unknown {
 }
 
 /**
- * Converts JSON to manifest form. Returns undefined if the conversion would lose information or hide a change
- * from the field diff.
+ * Converts JSON to manifest form, in which all scalars are strings. Returns undefined if the result would not
+ * convert back to the same JSON, or has an empty map or list, which `muster plan` would not show.
  */
 export function asWritten(value: Json): Written | undefined {
   if (value === null) return undefined;

@@ -6,7 +6,7 @@ import { parseDomain, parseResolver, parseResolverOption } from "../values/dns.t
 import type { Flag, Form } from "../tables/field.ts";
 import { field, listOf, parsedText } from "./text-schemas.ts";
 
-/** MAXNS of resolv.conf(5). */
+/** Maximum number of DNS servers: MAXNS in resolv.conf(5). */
 export const serversMax = 3;
 
 const resolversSchema = v.pipe(

@@ -16,7 +16,10 @@ function parseBound(text: string): Outcome<number, string> {
     : bound;
 }
 
-/** The sign is required: 0.6 or 600m could mean an amount of CPU. */
+/**
+ * Parses a percentage. The `%` sign is required, because `0.6` or `600m` could be mistaken for an amount of
+ * CPU.
+ */
 function parsePercent(text: string): Outcome<number, string> {
   const percent = Number(/^(\d{1,4})%$/.exec(text)?.[1]);
   return percent >= 1 && percent <= cpuPercentMax
@@ -83,8 +86,9 @@ export const scaleFlags: readonly Flag[] = [
 ];
 
 /**
- * Returns whether the raw manifest sets both `scale` and a non-zero `replicas` (0 means stopped). The parsed
- * value cannot tell, because the schema fills in a default.
+ * Returns whether the manifest as written sets both `scale` and a non-zero `replicas`. (`replicas: 0` is
+ * allowed, and stops the deployment.) The parsed spec cannot show this, because the schema fills in a default
+ * for `replicas`.
  */
 export function hasReplicasWithScale(manifest: unknown): boolean {
   const given = v.safeParse(v.object({ scale: v.object({}), replicas: v.string() }), manifest);

@@ -106,7 +106,7 @@ export interface NamedTexts {
   readonly parse?: NamedParser;
 }
 
-/** Returns the canonical form of a value, or an error phrase. */
+/** Returns the canonical form of an entry's value, or an error message. */
 export type NamedParser = (name: string, value: string) => Outcome<string, string>;
 
 export const variableNames: NamedTexts = { what: "variable", pattern: envNamePattern };

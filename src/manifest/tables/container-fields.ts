@@ -1,6 +1,6 @@
 /**
- * The field table of a container. `name` has no row, because whether it is required depends on where the
- * container is declared.
+ * The table of a container's manifest fields (see field.ts). `name` has no row, because it is required for
+ * some containers and optional for others.
  */
 import type { ContainerTemplate } from "../../model/deployment/spec.ts";
 import { attachmentFields } from "./container/attachment-fields.ts";
@@ -9,7 +9,10 @@ import { lifecycleFields } from "./container/lifecycle-fields.ts";
 import { programFields } from "./container/program-fields.ts";
 import type { Table } from "./field.ts";
 
-/** If the compiler reports a missing row, add it to the matching file in container/. */
+/**
+ * Every field of `ContainerTemplate` needs a row. If the compiler reports a missing one, add it to the
+ * matching file in container/.
+ */
 export const containerFields: Table<Omit<ContainerTemplate, "name">> = {
   ...programFields,
   ...confinementFields,

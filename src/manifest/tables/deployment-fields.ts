@@ -1,4 +1,4 @@
-/** The field table of a deployment, excluding its replica template. */
+/** The table of a deployment's manifest fields (see field.ts), except those of its replica template. */
 import { programsForm } from "../schemas/programs-schema.ts";
 import * as v from "valibot";
 import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
@@ -19,8 +19,8 @@ import { defaulted, optionalTrueForm, optional, required, textSet } from "./form
 import { scaleFlags, scaleForm } from "../schemas/scale-schema.ts";
 
 /**
- * Deployment fields as written in a manifest. The namespace is optional, also in references to other
- * deployments.
+ * Deployment fields as written in a manifest. Unlike in a spec, the namespace is optional, both for the
+ * deployment itself and in references to other deployments.
  */
 export interface DeploymentFields extends Omit<DeploymentSpec, "template" | "namespace" | "after" | "place"> {
   readonly namespace?: string;
@@ -60,7 +60,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     meaning: "Namespace of the deployment. Must be a DNS label.",
     example: "shop",
     absent: "the value of `-n`, or `default`",
-    // `-n` is a flag of every command.
+    // No flag is needed here, because every command has `-n`.
     flags: [],
     compose: undefined,
   },

@@ -1,7 +1,7 @@
 /**
- * Types of the field tables. Each row fully describes one field: its manifest syntax, documentation, flags
- * and names in other tools. The schema, `muster explain`, `muster run`, the Compose reader and `plan` iterate
- * over the rows instead of naming fields.
+ * Types for the tables that define the manifest's fields. Each row fully describes one field: its syntax,
+ * documentation, flags and names in other tools. The schema, `muster explain`, `muster run`, the Compose
+ * reader and `muster plan` iterate over the rows, so a new field needs no change in them.
  */
 import type * as v from "valibot";
 import type { Outcome } from "../../model/outcome.ts";
@@ -11,7 +11,10 @@ import { field, type FieldDocs, type Written } from "../schemas/text-schemas.ts"
 export interface Form<Value> {
   /** Parses the manifest value. The schema's default applies if the field is omitted. */
   readonly schema: v.GenericSchema<unknown, Value>;
-  /** Formats the value for a manifest, in long form. */
+  /**
+   * Formats the value for a manifest. If the field has both a short string form and a map form, either may be
+   * returned.
+   */
   readonly write: (value: NonNullable<Value>) => Written | undefined;
   /**
    * Normalizes the value so that equivalent specs have equal hashes. Undefined if values need no
@@ -30,16 +33,19 @@ export interface Flag {
   /** The member that the flag sets, if the field is a map. */
   readonly member?: string;
   /**
-   * Set if each use appends to a list. With `lines`, the last `NAME=value` for a name wins. If undefined, the
-   * last use wins.
+   * Set if the flag can be repeated. With `items`, each use appends to a list. With `lines`, each use is a
+   * `NAME=value` entry, and the last one for a name wins. If undefined, the last use wins.
    */
   readonly repeats?: "items" | "lines";
   /**
-   * Validates the argument early, so that the error can name the flag. The error is a phrase without a
-   * subject.
+   * Validates the argument early, so that the error can name the flag. The error is worded to follow the
+   * value, as in "is not a port".
    */
   readonly check?: (text: string) => Outcome<unknown, string>;
-  /** Replaces `check` if the manifest uses a different notation than the flag. */
+  /**
+   * Used instead of `check` if the argument must be converted, because the manifest has a different notation
+   * than the flag.
+   */
   readonly translate?: (text: string) => Outcome<Written, string>;
   readonly choices?: readonly string[];
   /** The default shown in the help. */
@@ -67,7 +73,10 @@ export interface Field<Value> extends FieldDocs {
   /** Set if init containers cannot have this field. */
   readonly notOfInit?: true;
   readonly flags: readonly Flag[];
-  /** Undefined if Compose has no such key, or if compose/ translates it explicitly. */
+  /**
+   * The Compose key that is copied to this field. Undefined if Compose has no such key, or if code in
+   * ../compose translates it.
+   */
   readonly compose: ComposeKey | undefined;
   /**
    * Other names of the field in Kubernetes, Compose and Docker. Used only for suggestions in errors, never
@@ -99,11 +108,13 @@ export function entriesOf(rows: readonly Row[]): Readonly<Record<string, v.Gener
 }
 
 /**
- * Maps manifest names to spec keys. `checked` must be the output of a schema built from the table's entries.
+ * Builds a part of the spec from validated manifest fields, renaming each from its manifest name to its spec
+ * key. `checked` must be the output of a schema built from the same table.
  */
 export function readFields<Shape>(table: Table<Shape>, checked: Readonly<Record<string, unknown>>): Shape {
   const values = rowsOf(table).map(({ key, name }) => [key, checked[name]]);
-  // `Table` ties each row's schema to the type of its field, but the compiler loses that type in a list.
+  // The cast is safe: `Table` ties each row's schema to the type of its field, but the compiler loses that
+  // link in a list of rows.
   return Object.fromEntries(values.filter(([, value]) => value !== undefined)) as Shape;
 }
 

@@ -1,5 +1,6 @@
 /**
- * Common field forms. Specs omit empty values, so adding a field does not change the hash of a stored spec.
+ * Reusable `Form` values, each of which parses and formats one type of manifest field. Most omit an empty
+ * value from the spec, so that adding a field to Muster does not change the hash of a stored spec.
  */
 import * as v from "valibot";
 import type { Checked } from "../../wire/schemas/template.ts";
@@ -49,7 +50,10 @@ export function defaulted<Value extends string | number>(
   return { schema: v.optional(schema, text), write };
 }
 
-/** Command-line arguments. An empty list differs from an absent one. */
+/**
+ * The form of a list of command-line arguments. An empty list overrides the image's value, while an absent
+ * one does not.
+ */
 export const argumentsForm: Form<readonly string[] | undefined> = {
   schema: v.optional(listOf('a list of strings such as [sleep, "60"]', textOf("text"))),
   write: (texts) => texts,

@@ -1,4 +1,4 @@
-/** The field table of a replica, excluding its containers. */
+/** The table of a replica's manifest fields (see field.ts), except those of its containers. */
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { formatDuration } from "../../format/duration.ts";
@@ -56,7 +56,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     meaning:
       "Restart policy for containers that exit. `on-failure` restarts only after a non-zero exit code. The first restart is immediate, and later ones use an increasing backoff.",
     example: "on-failure",
-    // `muster run` defines `--restart` itself, because it sets both this field and the next.
+    // `muster run` defines `--restart` itself, because that flag sets both `restart` and `restartLimit`.
     flags: [],
     compose: undefined,
     otherNames: ["restartPolicy", "restart_policy"],
@@ -120,7 +120,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     name: "sharedMemory",
     form: {
       ...optional(parsedText("an amount of bytes such as 256Mi", parseSharedMemory), exactBytes),
-      // An explicit default must hash the same as an omitted field.
+      // Drop a value that equals the default, so that the spec has the same hash as one that omits the field.
       canonical: (bytes) => (bytes === sharedMemoryBytesDefault ? undefined : bytes),
     },
     type: "amount of bytes",

@@ -59,7 +59,10 @@ export function writtenSpec(spec: DeploymentSpec): WrittenFields {
   };
 }
 
-/** Fixed field order, because users store and diff exported manifests. Unlisted fields come last. */
+/**
+ * The order of a container's fields in an exported manifest. It is fixed, because users store and diff these
+ * files. Unlisted fields come last.
+ */
 const writtenOrder =
   `image pull entrypoint command env workingDir user resources ulimits privileged allSystemCalls groups
   devices ports probes preStop sidecar stopSignal capabilities readOnlyRoot allowNewPrivileges userNamespace init stdin tty`.split(

@@ -47,7 +47,10 @@ export function withoutConflicts(generated: ReplicaTemplate): ReplicaTemplate {
   }
 }
 
-/** Adds `scale` if it causes no conflict. A manifest with `scale` can set `replicas` only to 0. */
+/**
+ * Adds `scale` to the spec if that causes no conflict. Also sets `replicas` to one of the two values that a
+ * manifest with `scale` can produce: 0 or `scale.min`.
+ */
 export function withScale<Spec extends Parameters<typeof scaleConflict>[0] & { readonly replicas: number }>(
   spec: Spec,
   scale: Scale | undefined,

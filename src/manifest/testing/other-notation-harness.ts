@@ -23,7 +23,7 @@ function choicesOf(coins: () => boolean) {
           .map(([key, value]) => `${key}=${value}`)
           .toReversed()
       : map;
-  // The list form cannot express `from`.
+  // Use the `NAME=value` list form only if no variable has `from`, which that form cannot express.
   const variables = (env: ContainerTemplate["env"]): Written => {
     const texts = Object.entries(env).flatMap(([key, value]) =>
       typeof value === "string" ? [[key, value] as const] : [],
@@ -136,7 +136,10 @@ function otherContainer(
   };
 }
 
-/** Returns an equivalent manifest. `coins` decides each choice of notation. */
+/**
+ * Returns a manifest for the spec in a randomly chosen notation. `coins` returns a random boolean for each
+ * choice.
+ */
 export function equivalentManifest(
   one: DeploymentSpec,
   coins: () => boolean,

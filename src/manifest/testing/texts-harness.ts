@@ -26,7 +26,7 @@ export const text = fc.oneof(
   fc.constant(`${"x".repeat(60)}\n \n${"y ".repeat(60)}\n`),
 );
 
-/** Includes strings that look like other types. */
+/** Generates JSON scalars, including strings that look like numbers or booleans. */
 const scalar = fc.oneof(text, fc.integer(), fc.constantFrom(null, true, 1.5, "80", "true", "1.10", "{}"));
 const mapOrList = (member: fc.Arbitrary<Json>): fc.Arbitrary<Json> =>
   fc.oneof(

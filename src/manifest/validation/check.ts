@@ -1,18 +1,20 @@
-/** Building blocks for input schemas. errors.ts turns their issues into error messages. */
+/**
+ * Building blocks for valibot schemas of user input. errors.ts turns the schemas' issues into error messages.
+ */
 import * as v from "valibot";
 import type { Checked } from "../../wire/schemas/template.ts";
 import { escapeOf } from "../yaml/decoding.ts";
 
 /**
- * Returns an object schema that reports each unknown key as a separate issue. The issue's message carries the
- * known keys, from which `checkDocument` builds the final error.
+ * Returns an object schema that reports each unknown key as a separate issue. The issue's message holds only
+ * the list of known keys. `checkDocument` builds the user's error, with a suggestion, from that list.
  */
 export function closedObject<const Entries extends v.ObjectEntries>(
   entries: Entries,
 ): Checked<v.InferOutput<v.ObjectSchema<Entries, undefined>>> {
   const known = Object.keys(entries).toSorted().join(" ");
   return v.pipe(
-    // valibot would accept an array as an object.
+    // Reject arrays here, because valibot's object schema would accept them.
     v.custom<object>(
       (value) => typeof value === "object" && value !== null && !Array.isArray(value),
       (issue) => `expected a map of fields, found ${describe(issue.input)}`,

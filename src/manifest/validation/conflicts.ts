@@ -1,6 +1,6 @@
 /**
- * Cross-field validation: conflicts between fields that are each valid alone. The paths are valid for both
- * manifests and resolved specs.
+ * Cross-field validation: finds conflicts between fields that are each valid alone. The same checks run on
+ * manifests and on specs that arrive through the API.
  */
 import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
@@ -106,8 +106,8 @@ function programConflicts(container: ContainerTemplate): readonly Conflict[] {
 }
 
 /**
- * The first container cannot be a sidecar, because it represents the replica in `logs`, `exec` and a job's
- * output.
+ * Rejects a sidecar as the first container. `muster logs`, `muster exec` and a job's output use the first
+ * container by default, so it must be the main one.
  */
 function sidecarConflicts({ containers: [first] }: ReplicaTemplate, path: Path): readonly Conflict[] {
   const message =
@@ -126,15 +126,15 @@ function socketConflicts({ mounts, files }: ContainerTemplate): readonly Conflic
 
 function treeConflict({ key, text: formatConflictPath }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
   return {
-    // The disk limit has no row of its own.
+    // The disk limit has no row in the field tables, because it is nested in `resources`.
     path: [allRows.find((row) => row.key === key)?.name ?? "resources"],
     message: `the process runtime does not support ${formatConflictPath}: it runs programs in the host's file system`,
   };
 }
 
 /**
- * The kernel forbids setting IPC sysctls from a user namespace, and the runtime has already entered it by
- * then.
+ * Rejects IPC sysctls together with `userNamespace`. The runtime sets sysctls after it has entered the user
+ * namespace, and the kernel forbids IPC sysctls there.
  */
 function sysctlConflicts({ sysctls = {}, initContainers, containers }: ReplicaTemplate): readonly Conflict[] {
   if (![...initContainers, ...containers].some(({ userNamespace }) => userNamespace)) return [];
@@ -143,7 +143,9 @@ function sysctlConflicts({ sysctls = {}, initContainers, containers }: ReplicaTe
     .map((name) => ({ path: ["sysctls", name], message: `${name} cannot be set with userNamespace` }));
 }
 
-/** A file or mount at /etc/hosts conflicts with `extraHosts`, because one would override the other. */
+/**
+ * Rejects a file or mount at /etc/hosts in a replica with `extraHosts`, because one would override the other.
+ */
 function hostsConflicts({ files, mounts }: ContainerTemplate): readonly Conflict[] {
   const message = "replaces /etc/hosts and would override extraHosts: use only one of the two";
   return [
@@ -267,7 +269,7 @@ function containerConflicts(container: ContainerTemplate, stopTimeoutMs: number)
   return conflicts;
 }
 
-/** A reservation above the limit would hold capacity that the container cannot use. */
+/** Rejects a reservation above the limit, which would hold capacity that the container cannot use. */
 function reservationConflicts(resources: ContainerResources): readonly Conflict[] {
   const { cpuMillis, memoryBytes } = resources;
   const reserved = reservationOf(resources);
@@ -295,7 +297,10 @@ function mountConflicts(mounts: readonly Mount[], memoryBytes: number): readonly
   });
 }
 
-/** Returns errors for settings that would restrict or duplicate the rights of a privileged container. */
+/**
+ * Rejects `userNamespace` and `capabilities` on a privileged container, which already has all of root's
+ * privileges.
+ */
 function privilegeConflicts(container: ContainerTemplate): readonly Conflict[] {
   if (container.privileged !== true) return [];
   const { add, drop } = container.capabilities;

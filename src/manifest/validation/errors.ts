@@ -22,14 +22,15 @@ export function checkDocument<Schema extends v.GenericSchema>(
 }
 
 /**
- * Maximum number of passes in `checkInPasses`. Errors surface in stages: field names, nested fields, then
- * conflicts.
+ * Maximum number of passes in `checkInPasses`. Several are needed because a schema checks field names, nested
+ * fields and conflicts in stages, and stops at the first stage that fails.
  */
 const roundsMax = 4;
 
 /**
- * Like `checkDocument`, but also reports errors that appear only after invalid fields are removed. `removeInvalid`
- * returns the value without the given paths, or undefined if nothing is left to check.
+ * Like `checkDocument`, but reports as many errors as possible at once: it removes the invalid fields and
+ * validates the rest again. `removeInvalid` returns the value without the given paths, or undefined if
+ * nothing is left to check.
  */
 export function checkInPasses<Schema extends v.GenericSchema>(
   schema: Schema,

@@ -4,7 +4,10 @@
  */
 import { allRows } from "../tables/spec-fields.ts";
 
-/** Names of nested fields, which have no row in the tables. */
+/**
+ * Foreign names of Muster's nested fields, such as `probes.liveness`. The names for top-level fields are in
+ * the field tables, under `otherNames`.
+ */
 const ofMembers: readonly (readonly [theirs: string, ours: string])[] = [
   ["activeDeadlineSeconds", "timeLimit"],
   ["concurrencyPolicy", "overlap"],
@@ -55,10 +58,13 @@ export const otherNames: ReadonlyMap<string, string> = new Map([
   }),
 ]);
 
-/** Nested fields that other tools have at the top level. */
+/** Fields that users may write at the top level, but that Muster nests. */
 const misplaced: ReadonlyMap<string, string> = new Map([["schedule", "job.schedule"]]);
 
-/** Returns Muster's path for a foreign field name, if the path starts with one of the `known` fields. */
+/**
+ * Returns Muster's path for a field name from another tool, if the path starts with one of the `known`
+ * fields.
+ */
 export function ourNameOf(name: string, known: readonly string[]): string | undefined {
   const ours = otherNames.get(name) ?? misplaced.get(name);
   return ours !== undefined && known.includes(ours.split(".")[0] ?? "") ? ours : undefined;

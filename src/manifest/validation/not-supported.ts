@@ -5,7 +5,7 @@
 
 const reservations = "use cpuReservation and memoryReservation";
 
-/** Foreign fields that users may write in a Muster manifest. */
+/** Fields of other tools that users may write in a Muster manifest, each with a hint. */
 export const notSupported: ReadonlyMap<string, string> = new Map([
   ["build", "build the image separately, and set image"],
   ["configs", "use files"],
@@ -54,12 +54,14 @@ export const refusedKeys: Readonly<Record<string, string>> = {
   volumes_from: "list the volumes in this service",
 };
 
-/** Keys of a Compose service that are ignored with a note, because the service still works without them. */
+/**
+ * Keys of a Compose service that are ignored with a warning, because the service still works without them.
+ */
 export const notedKeys: Readonly<Record<string, string>> = {
   annotations: "annotations are ignored",
   blkio_config: "block I/O limits are ignored",
   cgroup_parent: "cgroup_parent is ignored: the agent puts all containers under its own cgroup",
-  // This key is specific to Coolify.
+  // This key is an extension by Coolify, a self-hosting platform.
   exclude_from_hc: "exclude_from_hc is ignored: each service has its own health status",
   cpu_shares: "cpu_shares is ignored: under contention, CPU is shared by deploy.resources.reservations.cpus",
   mem_swappiness: "mem_swappiness is ignored: the node controls swapping",

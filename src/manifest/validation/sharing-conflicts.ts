@@ -51,7 +51,7 @@ export function containerSharingConflicts(
   return conflicts;
 }
 
-/** With `network: host` the process binds the host port itself, so ports cannot be remapped. */
+/** Rejects port mappings with `network: host`, where the process binds the host's port itself. */
 function portConflicts({ ports }: ContainerTemplate): readonly Conflict[] {
   return ports.flatMap(({ published, container, local, address }, index) => {
     if (published === undefined) return [];

@@ -9,12 +9,15 @@ const placeholder = "stand-in";
  * against each other.
  */
 const itemStandIns: Readonly<Record<string, (index: number, container: number) => string>> = {
-  // The port must be unique across containers, because they share one network.
+  // Each placeholder port must be unique across containers, because they share one network namespace.
   ports: (index, container) => `${65_535 - 100 * container - index}/udp`,
   mounts: (index) => `${placeholder}-${index}:/${placeholder}-${index}`,
 };
 
-/** Maps with independent entries, from which only the invalid entries are removed. */
+/**
+ * Maps whose entries are independent of each other. Only their invalid entries are removed, not the whole
+ * map.
+ */
 const looseMaps: ReadonlySet<string> = new Set(["env", "labels", "probes", "resources"]);
 
 /**

@@ -1,4 +1,7 @@
-/** Parsers for container-level values and their short forms. Errors are phrases without a subject. */
+/**
+ * Parsers for the values of container fields, including their short string forms. An error is worded to
+ * follow the value, as in "is not an absolute path".
+ */
 import { capabilityNames, parseCapability } from "../../model/container/capability.ts";
 import { deviceOf, type Device } from "../../model/container/device.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -19,7 +22,7 @@ import { namePattern } from "./fields.ts";
 import { nearest } from "../validation/nearest.ts";
 import { parseSize } from "./quantity.ts";
 
-/** PATH_MAX of Linux, without its NUL. */
+/** PATH_MAX of Linux, minus the terminating NUL. */
 export const pathLengthMax = 4_095;
 /** HOST_NAME_MAX of Linux. */
 const hostnameLengthMax = 64;

@@ -1,4 +1,7 @@
-/** Parsers for the values of `dns`, following resolv.conf(5). Errors are phrases without a subject. */
+/**
+ * Parsers for the values of `dns`, following resolv.conf(5). An error is worded to follow the value, as in
+ * "is not a domain".
+ */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { noDomain } from "../../model/deployment/spec.ts";
 import { parseAddress } from "./fields.ts";

@@ -20,9 +20,12 @@ export const imagePattern =
 export const deploymentLabelPattern =
   // oxlint-disable-next-line no-control-regex
   /^(?:[^\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff]|[\ud800-\udbff][\udc00-\udfff]){1,4096}$/;
-/** A node label key, as used in constraints. Follows Kubernetes, with prefix and name in one pattern. */
+/**
+ * A node label key, as used in placement constraints. The syntax follows Kubernetes, but does not distinguish
+ * the prefix from the name.
+ */
 export const labelPattern = /^[A-Za-z0-9](?:[A-Za-z0-9._/-]{0,251}[A-Za-z0-9])?$/;
-/** A token (RFC 9110, 5.6.2). */
+/** An HTTP header name, which is a token (RFC 9110, 5.6.2). */
 export const headerNamePattern = /^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,128}$/;
 /** The path and query of an HTTP request line: printable ASCII without spaces. */
 export const httpPathPattern = /^\/[\x21-\x7e]{0,4095}$/;
@@ -34,7 +37,7 @@ export const durationMsMax = 86_400_000;
 export const logFilesMax = 100;
 /** Maximum number of containers in a replica. Init containers are counted separately. */
 export const containersMax = 64;
-/** Length limits for lists and strings, chosen to fit easily into one log entry. */
+/** Length limits for lists and strings, chosen so that a spec easily fits into one Raft log entry. */
 export const listLengthMax = 256;
 export const textLengthMax = 32_768;
 /** Maximum size of a spec as JSON, in bytes. */
@@ -94,7 +97,10 @@ export function parsePublishedPort(text: string): Outcome<number, string> {
     : refused("is neither a port between 1 and 65535 nor auto");
 }
 
-/** Address prefixes of a published port that mean all addresses, and those that mean loopback. */
+/**
+ * Addresses in a published port, such as `0.0.0.0:8080:80`, that mean all addresses. The next list has those
+ * that mean loopback.
+ */
 const everyAddress = ["0.0.0.0", "[::]"];
 const ownAddress = ["127.0.0.1", "[::1]", "localhost"];
 

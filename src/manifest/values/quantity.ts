@@ -25,8 +25,8 @@ const decimalPowers: ReadonlyMap<string, number> = new Map([
 const safeMax = BigInt(Number.MAX_SAFE_INTEGER);
 
 /**
- * Returns `text` times `scale`, rounded up to an integer. Errors are phrases without a subject; `malformed`
- * is the one for invalid syntax.
+ * Returns the quantity `text` multiplied by `scale`, rounded up to an integer. An error is worded to follow
+ * the value, and `malformed` is the error for invalid syntax.
  */
 export function parseQuantity(
   text: string,
@@ -100,7 +100,7 @@ function nonZero(value: Outcome<number, string>, min: number): Outcome<number, s
 }
 
 function parseBytes(text: string, what: string, min: number): Outcome<number, string> {
-  // Detects Docker's suffixes, which mean powers of two, to suggest the right spelling.
+  // Detect Docker's notation, such as `64m` for 64 MiB, so that the error can suggest `64Mi`.
   const [, count, unit = ""] = /^(\d+(?:\.\d+)?)([kmgt])i?b?$/i.exec(text) ?? [];
   const meant = count === undefined ? "" : `; write ${count}${unit.toUpperCase()}i`;
   const value = parseQuantity(text, 1n, `is not an amount of ${what} such as 64Mi, 1.5Gi or 500M${meant}`);

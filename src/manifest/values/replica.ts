@@ -1,4 +1,7 @@
-/** Parsers for replica-level values. Errors are phrases without a subject. */
+/**
+ * Parsers for the values of replica fields. An error is worded to follow the value, as in "has an invalid
+ * host name".
+ */
 import { isIPv4, isIPv6 } from "node:net";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { nodeAsHost } from "../../model/deployment/spec.ts";
@@ -38,7 +41,10 @@ const ipcSettings: ReadonlySet<string> = new Set([
   ...["kernel.shmmni", "kernel.shm_rmid_forced"],
 ]);
 
-/** Validates and normalizes a sysctl value. The sysctl must be namespaced. */
+/**
+ * Validates and normalizes a sysctl value. The sysctl must belong to the network or IPC namespace, so that it
+ * affects only the replica.
+ */
 export function parseSysctl(name: string, text: string): Outcome<string, string> {
   if (!/^[a-z]+(?:\.[A-Za-z0-9_-]+)+$/.test(name))
     return refused(`${describe(name)} is not a kernel parameter such as net.core.somaxconn`);

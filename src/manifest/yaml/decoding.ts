@@ -2,8 +2,8 @@
 import { controlCharPattern } from "../../model/sanitize.ts";
 
 /**
- * Escapes invisible characters. The result means the same in YAML or JSON, provided that they occur inside
- * double quotes.
+ * Escapes invisible characters in YAML or JSON text. The meaning is unchanged only if all such characters are
+ * inside double-quoted strings.
  */
 export function withEscapes(text: string): string {
   return text.replace(controlCharPattern, (char) => (char === "\n" || char === "\t" ? char : escapeOf(char)));
@@ -58,7 +58,7 @@ function firstBroken(text: string, bytes: Uint8Array): number {
   const again = new TextEncoder().encode(text);
   const different = bytes.findIndex((byte, index) => byte !== again[index]);
   if (different < 0) return -1;
-  // Streaming mode holds back an incomplete trailing character.
+  // Decode in streaming mode, so that an incomplete character at the end is not counted.
   const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
   return decoder.decode(bytes.subarray(0, different), { stream: true }).length;
 }

@@ -73,8 +73,8 @@ export function parseDocuments(
 }
 
 /**
- * Improves the error for Unicode spaces, which come from text pasted from web pages and which YAML treats as
- * letters.
+ * Replaces the parser's message if the line has a Unicode space, such as a no-break space pasted from a web
+ * page. YAML treats those as ordinary characters.
  */
 function nameOddSpace(error: YAMLError, text: string): void {
   const start = text.lastIndexOf("\n", error.pos[0] - 1) + 1;
@@ -125,8 +125,8 @@ export function partitionedFaults(document: Document): readonly [readonly YAMLEr
 }
 
 /**
- * Returns the syntax errors. After a stack overflow the parser reports one per nesting level, so only the
- * first is kept.
+ * Returns the syntax errors. After a stack overflow the parser reports an error for every nesting level, so
+ * only the first of those is returned.
  */
 function faultsOfSyntax({ errors, warnings }: Document): readonly YAMLError[] {
   const exhausted = errors.find(({ code }) => code === "RESOURCE_EXHAUSTION");
@@ -165,7 +165,8 @@ export function anchorsOf(document: Document): {
   const anchors = new Map<string, Anchored>();
   const targets = new Map<Alias, Node>();
   const unused = new Set<Anchored>();
-  // Walks the nodes in source order. The parser's own visitor is quadratic in the nesting depth.
+  // Walk the nodes in source order with an explicit stack. The `yaml` package's own visitor takes time
+  // quadratic in the nesting depth.
   const rest: unknown[] = [document.contents];
   while (rest.length > 0) {
     const node = rest.pop();

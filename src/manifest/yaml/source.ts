@@ -55,7 +55,7 @@ export function readSource(
     const reader = new DocumentReader(document, placeAt, budget);
     if (document.contents === null || isEmpty(document.contents)) continue;
     const value = reader.read(document.contents, [], 0);
-    // The reader checks tags on values only, so tags on keys are reported here.
+    // `DocumentReader` checks only the tags on values, so report tags on keys here.
     if (tags.length > 0 && !reader.hasMetTag)
       faults.push(...tags.map(({ pos }) => ({ ...placeAt(pos[0]), message: tagMessage })));
     faults.push(...reader.faults);
