@@ -131,8 +131,8 @@ test("invalid text bytes are reported at their position", () => {
     return outcome.ok ? "none" : formatPlaces(outcome.error);
   };
   expect(refusalOf()).toBe("none");
-  expect(refusalOf(0xe9, 0x0a)).toBe("in.yaml:2:11: this character is not in UTF-8\n");
-  expect(refusalOf(0x0a, 0x0a, 0xc3)).toBe("in.yaml:4:1: this character is not in UTF-8\n");
+  expect(refusalOf(0xe9, 0x0a)).toBe("in.yaml:2:11: this character is not valid UTF-8\n");
+  expect(refusalOf(0x0a, 0x0a, 0xc3)).toBe("in.yaml:4:1: this character is not valid UTF-8\n");
   expect(refusalOf(0x00)).toBe(
     "in.yaml:2:11: this is not a text file: a manifest must be YAML or JSON in UTF-8\n",
   );

@@ -146,7 +146,7 @@ test.each([
   [
     "apply -f -",
     "name: a\nimage: web\nfiles: [{path: /a, content: x, reload: HUP}]",
-    "only a file with from",
+    "only a file that comes from a config or secret",
   ],
   ["apply -f -", "name: a\nimage: web\nenv: {A: {form: pw}}", "{from: NAME}"],
 ])("%s is refused, case %#", async (text, input, why) => {

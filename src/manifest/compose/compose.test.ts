@@ -132,7 +132,7 @@ test("a Latin-1 file is rejected at its first invalid byte", () => {
   const text = Buffer.from("services:\n  web:\n    image: nginx # größer\n", "latin1");
   const read = readCompose([{ name: "compose.yaml", text }], {}, inMemory(new Map()));
   expect(read.ok ? [] : read.error.map(lineOf)).toEqual([
-    "compose.yaml:3:22: this character is not in UTF-8\n",
+    "compose.yaml:3:22: this character is not valid UTF-8\n",
   ]);
 });
 

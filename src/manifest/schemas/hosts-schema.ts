@@ -99,7 +99,7 @@ const siteDocs: Readonly<Record<SiteField, FieldDocs>> = {
     type: "list of addresses and networks",
     meaning: "Client IP addresses and CIDR ranges that are allowed. All other clients are rejected.",
     example: "[192.0.2.0/24]",
-    absent: "everybody",
+    absent: "all clients",
   },
   rateLimit: {
     type: "REQUESTS/DURATION",

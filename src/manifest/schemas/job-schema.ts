@@ -254,7 +254,8 @@ export function jobConflicts({ job, replicas, update, place, template }: WithJob
     },
     place?.everywhere === true && {
       path: ["place", "everywhere"],
-      message: "cannot be combined with job: declare one job for each node, with place.on",
+      message:
+        "cannot be combined with job: declare one job for each node, and select the node with place.on",
     },
   ].filter((conflict) => conflict !== false);
 }

@@ -169,7 +169,7 @@ export const mountFlags: readonly Flag[] = [
   },
   {
     usage: "--tmpfs <target>",
-    help: "TARGET[:SIZE], memory",
+    help: "mount a tmpfs at TARGET[:SIZE]",
     repeats: "items",
     translate: (text) => {
       const mount = parseMount(`${tmpfsSource}:${text}`);

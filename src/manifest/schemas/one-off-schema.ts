@@ -42,7 +42,7 @@ export function oneOffConflicts({
 }: ReplicaTemplate): readonly Conflict[] {
   if (oneOff === undefined) return [];
   return [
-    restart !== "never" && "runs once: add restart: never",
+    restart !== "never" && "requires restart: never, because a one-off container runs only once",
     containers.length + initContainers.length > 1 && "requires exactly one container and no init containers",
     oneOff.from === undefined &&
       oneOff.replica !== undefined &&

@@ -38,7 +38,7 @@ function programsOf(read: (given: unknown) => unknown) {
         else if (typeof value !== "object" || value === null)
           fail(`expected a map or a list, or one of them as JSON, found ${describe(value)}`);
         else if (!isJson(value, programsDepthMax))
-          fail(`nested more than ${programsDepthMax} deep, or has a number that is too large`);
+          fail(`is nested more than ${programsDepthMax} levels deep, or has a number that is too large`);
         else {
           const fault = faultOf(value);
           if (fault === undefined) programs.set(name, value);

@@ -144,7 +144,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     flags: [
       {
         usage: "--site <name>",
-        help: "NAME or NAME/PATH that the ingress routes to the deployment's only port",
+        help: "host name, as NAME or NAME/PATH, that the ingress routes to the deployment's only port (sets hosts)",
         repeats: "items",
         check: checkHost,
       },

@@ -124,11 +124,11 @@ function socketConflicts({ mounts, files }: ContainerTemplate): readonly Conflic
   ];
 }
 
-function treeConflict({ key, text: formatConflictPath }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
+function treeConflict({ key, text }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
   return {
     // The disk limit has no row in the field tables, because it is nested in `resources`.
     path: [allRows.find((row) => row.key === key)?.name ?? "resources"],
-    message: `the process runtime does not support ${formatConflictPath}: it runs programs in the host's file system`,
+    message: `the process runtime does not support ${text}: it runs programs in the host's file system`,
   };
 }
 
@@ -366,14 +366,20 @@ function contentConflicts(files: readonly FileSpec[]): readonly Conflict[] {
     const { content, binary, secret, from, reload } = file;
     const path = ["files", index, "content"];
     if (from === undefined && reload !== undefined)
-      return [{ path: ["files", index, "reload"], message: "only a file with from is reloaded" }];
+      return [
+        {
+          path: ["files", index, "reload"],
+          message: 'requires "from": only a file that comes from a config or secret can be reloaded',
+        },
+      ];
     if (from !== undefined && content !== undefined)
-      return [{ path, message: "cannot be combined with from" }];
+      return [{ path, message: 'cannot be combined with "from", which already provides the content' }];
     if (from !== undefined && binary === true)
       return [
         {
           path: ["files", index, "binary"],
-          message: "cannot be combined with from: the config determines whether it is binary",
+          message:
+            'cannot be combined with "from", because the referenced config already specifies whether its content is binary',
         },
       ];
     if (from !== undefined)
@@ -381,7 +387,7 @@ function contentConflicts(files: readonly FileSpec[]): readonly Conflict[] {
         ? [
             {
               path: ["files", index, "secret"],
-              message: "cannot be combined with from: a file from a secret is always secret",
+              message: 'cannot be combined with "from": a file that comes from a secret is always secret',
             },
           ]
         : [];

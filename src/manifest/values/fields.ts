@@ -72,7 +72,7 @@ export function parseReplicas(text: string): Outcome<number, string> {
 
 export function parseVersion(text: string): Outcome<number, string> {
   const version = Number(text);
-  return /^\d{1,15}$/.test(text) && version >= 1 ? ok(version) : refused("is not the number of a version");
+  return /^\d{1,15}$/.test(text) && version >= 1 ? ok(version) : refused("is not a version number");
 }
 
 export function parseLogFiles(text: string): Outcome<number, string> {
@@ -117,7 +117,7 @@ export function parseAddress(written: string): Outcome<string, string> {
     );
   const canonical = new URL(`http://[${text}]`).hostname.slice(1, -1);
   return /^(?:::|ff|fe[89ab])/.test(canonical)
-    ? refused("is not an address by which others reach a machine")
+    ? refused("is not an address at which other machines can reach a node")
     : ok(canonical);
 }
 

@@ -37,7 +37,7 @@ export function readText(source: string | Uint8Array): {
   if (control >= 0) return { text, unreadable: { offset: control, message } };
   const broken = typeof source === "string" ? -1 : firstBroken(text, source);
   if (broken < 0) return { text, unreadable: undefined };
-  return { text, unreadable: { offset: broken, message: "this character is not in UTF-8" } };
+  return { text, unreadable: { offset: broken, message: "this character is not valid UTF-8" } };
 }
 
 /**

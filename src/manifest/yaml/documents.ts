@@ -141,7 +141,7 @@ export function syntaxMessage({ code, message }: YAMLError): string {
     case "RESOURCE_EXHAUSTION":
       return "the file is nested too deeply";
     case "TAB_AS_INDENT":
-      return "a tab cannot indent; use spaces";
+      return "a tab cannot be used for indentation; use spaces";
     default:
       if (message.startsWith("All mapping items must"))
         return "this key is indented differently from the other keys of its map";

@@ -64,7 +64,7 @@ export function readSource(
   return { documents, faults: faults.slice(0, faultsMax) };
 }
 
-const tagMessage = "tags are not supported";
+const tagMessage = "YAML tags are not supported";
 
 class DocumentReader {
   readonly faults: Fault[] = [];
@@ -109,7 +109,7 @@ class DocumentReader {
       this.#fault(path, "value", tagMessage);
     }
     if (depth > depthMax) {
-      this.#fault(path, "value", `nested more than ${depthMax} deep`);
+      this.#fault(path, "value", `values are nested more than ${depthMax} levels deep`);
       return null;
     }
     if (isSeq(target)) return target.items.map((item, index) => this.read(item, [...path, index], depth + 1));

@@ -41,7 +41,7 @@ export function surroundingsOf(env: ComposeHost["env"], folder = ".", within?: s
         if (!stat.isFile())
           return refused({
             isMissing: false,
-            message: stat.isDirectory() ? "is a folder" : "is not a regular file",
+            message: stat.isDirectory() ? "is a directory" : "is not a regular file",
           });
         if (stat.size > fileBytesMax) return refused({ isMissing: false, message: "is larger than 8 MiB" });
         return ok(readFileSync(path));

@@ -77,7 +77,10 @@ export class Loader {
   documentsOf(path: string, home: Pick<SourceFile, "folder" | "lookup">, at: Origin): readonly Tree[] {
     this.#files += 1;
     if (this.#files === filesMax)
-      this.#report.refuse(at, `more than ${filesMax} files belong to this project`);
+      this.#report.refuse(
+        at,
+        `this project has more than ${filesMax} files, including those from include and extends`,
+      );
     if (this.#files >= filesMax) return [];
     const text = this.#surroundings.read(path);
     // Show the path as the user would type it.
@@ -194,7 +197,7 @@ class Bases {
         extended.at,
         chainSoFar.includes(here)
           ? "this service extends itself, directly or indirectly"
-          : `more than ${basesMax} services extend each other`,
+          : `the chain of extends is longer than ${basesMax} services`,
       );
       return own;
     }

@@ -152,14 +152,14 @@ class TreeReader {
     if (tag === "!override") return "override";
     // Standard YAML tags are ignored, because the field determines the type.
     if (tag !== undefined && !tag.startsWith("tag:yaml.org,2002:"))
-      this.#report.refuse(at, "unknown tag; Compose files have !reset and !override");
+      this.#report.refuse(at, "unknown YAML tag; Compose files support only !reset and !override");
     return undefined;
   }
 
   #isTooMuch(at: Origin, depth: number): boolean {
     this.#budget.values -= 1;
     if (this.#budget.values === 0) this.#report.refuse(at, "too many values after aliases are expanded");
-    if (depth > depthMax) this.#report.refuse(at, `nested more than ${depthMax} deep`);
+    if (depth > depthMax) this.#report.refuse(at, `values are nested more than ${depthMax} levels deep`);
     return this.#budget.values <= 0 || depth > depthMax;
   }
 
