@@ -80,7 +80,8 @@ export class CniFabric implements Fabric {
   async attach(spec: EndpointSpec): Promise<Endpoint> {
     const endpoint = await this.#ports.fabric.attach(spec);
     try {
-      // In a special network mode, a replica either does not need another interface or must not have one.
+      // Replicas with a `networkMode` get no CNI interface: with host networking they need none, and an
+      // isolated replica must not get another route out.
       if (spec.networkMode === undefined) await this.#serialize(spec.id, () => this.#add(endpoint));
       return endpoint;
     } catch (error) {

@@ -60,7 +60,8 @@ export function readCniNetwork(path: string, directories: readonly string[]): Cn
   const common = [network.cniVersion, ...known].filter((one) =>
     supported.every((all) => all?.includes(one) ?? true),
   );
-  // If no version is common to all plugins, the plugin that rejects ours reports which versions it supports.
+  // If no version is common to all plugins, keep the file's `cniVersion`. A plugin that rejects it then lists
+  // its supported versions in the error.
   return { ...network, cniVersion: common.toSorted(Bun.semver.order).at(-1) ?? network.cniVersion };
 }
 

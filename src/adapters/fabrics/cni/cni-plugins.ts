@@ -63,7 +63,8 @@ export class CniPlugins {
       readonly result: CniResult | undefined;
     },
   ): Promise<string> {
-    // `capabilities` is addressed to the runtime and is not passed to the plugin.
+    // The CNI spec defines `capabilities` as input for the container runtime, so it is not passed to the
+    // plugin.
     const { capabilities: _, ...own } = plugin;
     const { name, cniVersion } = network;
     const request = { ...own, name, cniVersion, ...omitUndefined({ prevResult: result }) };

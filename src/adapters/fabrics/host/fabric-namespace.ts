@@ -40,8 +40,9 @@ const settings: readonly (readonly [string, string])[] = [
   ["ipv6/conf/default/addr_gen_mode", "1"],
   ["ipv4/ip_forward", "1"],
   ["ipv6/conf/all/forwarding", "1"],
-  // Rejections inherit the fwmark of the rejected packet. There may be no other route to a replica that this
-  // node never connects to.
+  // A TCP reset or ICMP error inherits the fwmark of the packet that it rejects, so it is routed back to the
+  // sending node. Without the mark, this node may have no route to a remote replica that it never connects
+  // to.
   ["ipv4/fwmark_reflect", "1"],
   ["ipv6/fwmark_reflect", "1"],
   // The nftables rules validate source addresses instead. `rp_filter` would drop packets whose return path is
@@ -73,7 +74,10 @@ interface Inside {
 export class FabricNamespace implements FabricSide {
   readonly #ports: FabricNamespacePorts;
   readonly path: string;
-  /** Incremented each time the namespace is created. Sockets opened in an earlier namespace are unusable. */
+  /**
+   * Generation of the namespace, incremented each time it is created. Sockets opened in an earlier generation
+   * are unusable.
+   */
   number = 0;
   #inside: Inside | undefined;
   #isWritten: Promise<unknown> | undefined;
@@ -107,7 +111,10 @@ export class FabricNamespace implements FabricSide {
   openNetlink = (family: number): NetlinkSocket =>
     this.within(() => new NetlinkSocket(this.#ports.libc, family));
 
-  /** Resolves when a removed fabric is completely gone. A new fabric reuses its names. */
+  /**
+   * Resolves when the kernel has finished destroying a removed fabric. Wait for this before creating a new
+   * one, which uses the same link names.
+   */
   async waitForRemoval(): Promise<void> {
     await this.#removal;
   }

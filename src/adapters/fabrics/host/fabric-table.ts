@@ -18,8 +18,8 @@ export const uplink = "up0";
  */
 export const vethIpv4 = { machine: "169.254.1.2", fabric: "169.254.1.3" } as const;
 /**
- * Conntrack mark for connections whose replies must return through the host. The lower bits identify the node
- * and replica to return to.
+ * Conntrack mark for connections whose replies must return through the host namespace. The bits below this
+ * one are reserved for marks that identify the node and replica from which a connection came.
  */
 export const machineMark = 0x100_0000;
 const nameServerPort = 53;
@@ -55,12 +55,13 @@ export function fabricTableRules(): string {
     // Replies must pass through the host to reverse its NAT, even if two replicas on this node connect
     // through a published port.
     `iifname "${uplink}" ct state new ct mark set ${machineMark}`,
-    // A connection that is older than this table was routed by the host, which may have applied NAT.
+    // A TCP connection that conntrack first sees in mid-stream predates this table. The host routed it then
+    // and may have applied NAT, so its replies must also pass through the host.
     `${from} ct state new tcp flags & (fin | syn | rst | ack) == ack ct mark set ${machineMark}`,
     `iifname != "${uplink}" ct mark ${machineMark} meta mark set ${machineMark}`,
     "}",
-    // ICMP errors inherit the mark of the packet that caused them. A reply's mark routes to the client, but
-    // the error must reach the reply's sender.
+    // ICMP errors inherit the fwmark of the packet that caused them. If that packet was a reply, its mark
+    // would route the error to the client instead of the reply's sender, so clear it.
     "chain to_sender { type route hook output priority mangle; policy accept;",
     "icmp type destination-unreachable icmp code frag-needed meta mark set 0",
     "icmp type time-exceeded meta mark set 0",

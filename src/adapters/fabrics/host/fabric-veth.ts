@@ -37,18 +37,19 @@ export interface FabricVethPorts {
    * routing table.
    */
   readonly lists: NetlinkSocket;
-  /** Returns undefined while the node is not part of the overlay. */
+  /** Returns the node's overlay addresses, or undefined while the node is not part of the overlay. */
   readonly place: () => OverlayAddresses | undefined;
 }
 
 const hop = { machine: "fe80::2", fabric: "fe80::3" } as const;
 const loopbackIndex = 1;
 
-/** Ranks below the kernel's own route to the same address, which has metric 0. */
+/** Route metric that gives precedence to the kernel's own route to the same address, which has metric 0. */
 const metricLast = 4_096;
 /**
- * Differs from the metric of the first release's direct routes to replicas. After a downgrade, that release
- * can add its preferred route even if this one is left over.
+ * Metric of the host's routes into the fabric. Muster's first release routed directly to replicas, with a
+ * lower metric. After a downgrade, its routes therefore neither clash with leftovers of these nor lose to
+ * them.
  */
 const fabricMetric = 2_048;
 const createBeside = netlinkFlag.create | netlinkFlag.append;
@@ -65,8 +66,8 @@ const machineSettings: readonly (readonly [string, string])[] = [
   ["ipv6/conf/LINK/addr_gen_mode", "1"],
   ["ipv4/conf/LINK/forwarding", "1"],
   ["ipv6/conf/LINK/forwarding", "1"],
-  // Lets the host reach published ports on 127.0.0.1. The table drops such packets if they come from a
-  // replica.
+  // Lets the host reach published ports on 127.0.0.1. The host's nftables table drops packets that replicas
+  // send to loopback addresses.
   ["ipv4/conf/LINK/route_localnet", "1"],
   ["ipv6/conf/LINK/accept_ra", "0"],
   ["ipv6/conf/LINK/accept_redirects", "0"],
@@ -137,8 +138,8 @@ export class FabricVeth {
   }
 
   /**
-   * Deletes the host's address in a block that belongs to another node, along with the routes that use it as
-   * their source.
+   * Deletes the host's IPv4 address from the node's previous block, which may now belong to another node. The
+   * kernel also deletes the routes that use it as their source.
    */
   releaseAddress({ machine: { ipv4 } }: OverlayAddresses): void {
     if (this.exists) deleteAddress(this.#ports.machine, { address: `${ipv4}/32`, link: this.#index() });
@@ -195,8 +196,8 @@ export class FabricVeth {
         add: () => addAddress(machine, { address, link }),
       })),
       {
-        // Replies to the host's ::1 arrive on this link, and the kernel requires that address to be local
-        // there.
+        // When the host connects from ::1 to a published port, the replies arrive on this link. The kernel
+        // accepts them only if ::1 has a local route on this link.
         what: `route to ::1 via ${this.link}`,
         add: () => addRoute(machine, toLoopback(link), createBeside),
       },

@@ -1,15 +1,17 @@
 /**
  * Replica networking on one node, using only the kernel: a network namespace and a routed veth pair for each
- * replica, and nftables DNAT for published ports. Traffic to other nodes is handled by the overlay.
+ * replica (its "endpoint"), and nftables DNAT for published ports. Traffic to other nodes is handled by the
+ * overlay.
  *
- * The fabric, a separate namespace (see `ManagedFabric`), lies between the host and its replicas. Replicas reach
- * each other there, and the host has only one interface and one table. An endpoint's record is written first
- * and removed last, so leftovers from a crash can be listed and detached. Agents on the same machine are
- * separated by their keys: each has its own table, interface group and names.
+ * The fabric, a separate namespace (see `ManagedFabric`), lies between the host and its replicas. Replicas
+ * reach each other there, so the host needs only one interface and one nftables table. An endpoint's on-disk
+ * record is written first and removed last, so leftovers from a crash can be listed and detached. Several
+ * agents can share a machine: each derives the names of its table and links, and its interface group, from
+ * its own `key`.
  *
  * - Links, addresses and routes are configured through netlink: 2 to 3 ms per endpoint, against 10 ms with
  *   `ip` and 30 ms with CNI plugins. These calls block the event loop. The thread enters another namespace
- *   for one synchronous function, and an assertion checks that it returns.
+ *   only for one synchronous function, and an assertion checks that it gets back.
  * - Veth pairs are routed, without a bridge. There is no MAC learning or flooding, and policy is enforced in
  *   routing.
  * - nftables is configured with `nft`. Updates change single elements, and the whole table is rewritten when
@@ -18,8 +20,8 @@
  *   connections.
  * - Conntrack entries are deleted by replica address. Deleting them by port alone would break other
  *   connections.
- * - A host firewall that drops forwarded packets wins, because no table can accept a packet that another
- *   drops. Muster reports such a firewall and never changes it.
+ * - A host firewall that drops forwarded packets blocks replicas, because no table can accept a packet that
+ *   another drops. Muster reports such a firewall and never changes it.
  */
 import { join } from "node:path";
 import { assert } from "../../../model/assert.ts";
@@ -78,7 +80,10 @@ export class HostFabric implements Fabric {
   readonly #records: EndpointRecords;
   readonly #place: OverlayAddressesFile;
   readonly #allocator: EndpointAllocator;
-  /** The fabric namespace and its upkeep. Replicas attach to it, and the overlay is built on it. */
+  /**
+   * Creates, repairs and removes the fabric namespace. Replicas attach to that namespace, and the overlay is
+   * built on it.
+   */
   readonly managed: ManagedFabric;
 
   constructor(ports: HostFabricPorts, options: HostFabricOptions) {
@@ -111,7 +116,8 @@ export class HostFabric implements Fabric {
       await removeEndpoint(before, kernel, this.#clock);
     }
     await kernel.space.waitForRemoval();
-    // There is no await between the checks and the record, so two endpoints cannot claim the same port.
+    // Do not await between checking for conflicts and storing the record, or two endpoints could claim the
+    // same port.
     let record: EndpointRecord;
     try {
       kernel.claims.rejectConflicts(spec, this.#records.all(), this.#place.place !== undefined);

@@ -14,7 +14,7 @@ import { vethAddresses } from "./kernel-names.ts";
 
 /**
  * Sysctls set in the namespace before it has a link. The order matters, because enabling forwarding resets
- * the others.
+ * the other settings.
  */
 export const forwardingSysctls: readonly (readonly [string, string])[] = [
   ["ipv4/ip_forward", "1"],
@@ -25,12 +25,16 @@ export const forwardingSysctls: readonly (readonly [string, string])[] = [
 
 const nameServerPort = 53;
 
-/** Returns the `nft` script for the endpoint's namespace. `key` is the fabric's key. */
+/**
+ * Returns the `nft` script for the endpoint's namespace. `key` identifies the agent on this machine
+ * (`HostFabricOptions.key`).
+ */
 export function hostNetworkRules(key: string): string {
   const arrived = "fib daddr type local meta l4proto { tcp, udp }";
   return replaceRulesScript("muster", [
     "chain arriving { type nat hook prerouting priority dstnat; policy accept;",
-    // The host's packets to replicas have the gateway address as their source.
+    // A DNS query from the host-networked replica arrives with the gateway address as its source, like all
+    // packets from the host. Forward it to the node's DNS server.
     `ip saddr ${replicaGateway.ipv4} meta l4proto { tcp, udp } th dport ${nameServerPort} dnat ip to ${replicaGateway.ipv4}`,
     `meta nfproto ipv4 ${arrived} dnat ip to ${vethIpv4.machine}`,
     `meta nfproto ipv6 ${arrived} dnat ip6 to ${vethAddresses(key).machine}`,

@@ -1,9 +1,10 @@
 /**
- * The overlay network between machines, built on the host fabric: a tunnel to the replicas of other nodes,
- * and a load balancer for services.
+ * The overlay network between machines: a tunnel to the replicas of other nodes, and a load balancer for
+ * services.
  *
- * Everything except one link and a few routes and tables is in the fabric namespace, so the host firewall
- * sees only external traffic. The fabric's upkeep loop also repairs the overlay.
+ * All of its kernel objects, except one link and a few routes and nftables tables, are in the fabric
+ * namespace, so the host firewall sees only external traffic. The fabric's periodic repair loop (`Upkeep`)
+ * also repairs the overlay.
  */
 import { join } from "node:path";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -47,7 +48,7 @@ export interface HostOverlayPorts {
 }
 
 export interface HostOverlayOptions {
-  /** The fabric's key. */
+  /** Identifies the agent on this machine. Must equal `HostFabricOptions.key`. */
   readonly key: string;
   /** State directory, used by this overlay only. */
   readonly statePath: string;
@@ -234,7 +235,10 @@ export class HostOverlay implements Overlay {
     await fabric.settle(undefined);
   }
 
-  /** Leaves the overlay running without the agent, unless it has no replicas or services left. */
+  /**
+   * Called when the agent stops. The overlay's kernel state stays in place, unless the node has no replicas
+   * (`isLast`) and no services.
+   */
   async #close(isLast: boolean): Promise<void> {
     if (isLast && this.#services.size === 0) await this.leave();
     await this.#release();
@@ -361,8 +365,9 @@ export class HostOverlay implements Overlay {
       () => parts.rules.repair(),
       () => this.#repairTunnel(parts, place),
       () => parts.balancer.reconcile(),
-      // Repair the gate last, and only after the isolation tables, which may have failed or been flushed
-      // again in the meantime.
+      // The gate is a routing rule that drops traffic unless the nftables tables have marked it. Repair it
+      // last, and check the isolation tables again first: their repair may have failed, or they may have been
+      // flushed again.
       async () => [
         ...(await this.#ports.fabric.kernel().space.repairFilter()),
         ...(await parts.rules.repair()),
@@ -406,8 +411,8 @@ export class HostOverlay implements Overlay {
   }
 
   /**
-   * Updates a deployment's routes. Replicas in `before` that it does not have any more stay routable for a
-   * while.
+   * Updates a deployment's routes. Replicas that are in `before` but have left the deployment stay routable
+   * for a while, so that their connections can finish.
    */
   #linger(deployment: DeploymentId, before: readonly OverlayReplica[]): void {
     this.#lingering.update(deployment, before, this.#services.get(deployment)?.replicas ?? []);

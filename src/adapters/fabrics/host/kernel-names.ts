@@ -1,6 +1,6 @@
 /**
- * Names, numbers and addresses of an agent's kernel objects. All are derived from the agent's key, so agents
- * on one machine do not clash.
+ * Names, numbers and addresses of an agent's kernel objects. All are derived from `key`, eight hexadecimal
+ * digits that identify the agent, so several agents on one machine do not clash.
  */
 
 /** Prefix of the table names of all agents. */
@@ -16,7 +16,10 @@ export function tableName(key: string): string {
   return tablePrefix + key;
 }
 
-/** Returns a positive, non-zero group number. Tools parse it as signed, and 0 is the default group. */
+/**
+ * Returns the interface group number of the agent's links. It is positive, because tools parse it as signed,
+ * and non-zero, because 0 is the default group.
+ */
 export function interfaceGroup(key: string): number {
   return (Number.parseInt(key, 16) & 0x7fff_ffff) | 1;
 }

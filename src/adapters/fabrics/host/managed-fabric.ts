@@ -1,9 +1,9 @@
 /**
- * Lifecycle of the fabric namespace. The fabric exists from the first endpoint to the last, and while the
- * node is part of the overlay. An agent with neither leaves the machine unchanged.
+ * Lifecycle of the fabric namespace. The fabric exists while the node has a replica or is part of the
+ * overlay. Otherwise the agent leaves the machine's network unchanged.
  *
- * Every few seconds, the actual state is reconciled with the desired state. Reconciliation also migrates
- * running replicas of the first release, whose veth pairs ended in the host namespace, into the fabric.
+ * Every few seconds, the kernel's state is reconciled with the desired state. Reconciliation also migrates
+ * replicas that Muster's first release started, whose veth pairs end in the host namespace, into the fabric.
  */
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -52,8 +52,8 @@ export interface ManagedFabricPorts {
 /** How long the uplink MTU is cached. */
 const uplinkMtuTtlMs = 2_000;
 /**
- * Interval of the full resync. An external change can go unnoticed if it coincides with a change by the
- * agent.
+ * Interval of the full resync. It catches external changes whose netlink notifications were discarded
+ * together with those of the agent's own repairs.
  */
 const resyncIntervalMs = 600_000;
 /** Index of the loopback interface in every namespace. */
@@ -194,8 +194,8 @@ export class ManagedFabric {
     if (kernel === undefined) return;
     await this.upkeep.close();
     await this.#extension?.close(this.#ports.records.all().length === 0);
-    // Remove leftovers of a previous agent run that upkeep has not reached yet. If this fails, the next run
-    // retries.
+    // Remove leftovers of a previous agent run that the repair loop has not reached yet. If this fails, the
+    // next agent run retries.
     await this.removeIfUnused().catch(() => {});
     this.#kernel = undefined;
     kernel.close();
@@ -219,7 +219,7 @@ export class ManagedFabric {
     return records.all().length > 0 || this.#isExpected || place.place !== undefined;
   }
 
-  /** Removes the table and the fabric if nothing needs them. */
+  /** Removes the host's nftables table and the fabric if nothing needs them. */
   async #remove(): Promise<void> {
     const { space, table } = this.kernel();
     if (this.#isNeeded) return;
@@ -240,7 +240,8 @@ export class ManagedFabric {
     const { space, table } = kernel;
     // A full comparison is slow with hundreds of replicas, and usually nothing has changed.
     const isDue = kernel.hasChanged() || this.#ports.clock.now() >= this.#compareAt || !space.exists;
-    // The kernel reports a change only once, so the comparison stays due until one completes.
+    // The kernel sends each notification only once, so keep the comparison due until it has completed, in
+    // case a repair throws.
     if (isDue) this.#compareAt = 0;
     const namespaceRepairs = isDue ? space.ensure(this.#mtuBytes(kernel)) : [];
     return repairEach([
@@ -248,8 +249,8 @@ export class ManagedFabric {
       () => this.#restoreSettings(kernel),
       () => space.repairFilter(),
       () => table.repair(),
-      // This comes before the links: in a recreated fabric, isolation rules must be in place before any
-      // replica is reachable.
+      // Repair the overlay before the replicas' links: in a recreated fabric, its isolation rules must be in
+      // place before any replica is reachable.
       () => this.#extension?.repair() ?? [],
       async () => {
         if (this.#isNeeded) await this.serveDns(kernel);
@@ -259,8 +260,8 @@ export class ManagedFabric {
   }
 
   /**
-   * Restores sysctls on every pass, because the kernel sends no notification for most changes, such as by
-   * `sysctl --system`.
+   * Restores changed sysctls, and returns a description of each. Runs in every repair cycle, because the
+   * kernel sends no notification for most sysctl changes, such as by `sysctl --system`.
    */
   #restoreSettings({ veth, space }: KernelHandles): readonly string[] {
     const ofMachine = [...(this.#isForwarding ? enableForwarding() : []), ...veth.restoreSettings()];

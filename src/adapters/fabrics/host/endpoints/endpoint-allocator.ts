@@ -10,7 +10,10 @@ import type { PortClaims } from "./port-claims.ts";
 export interface EndpointAllocatorPorts {
   readonly records: EndpointRecords;
   readonly pool: Ipv4Pool;
-  /** Returns the node's IPv4 block, or undefined while replica addresses are only node-local. */
+  /**
+   * Returns the node's block of IPv4 addresses. Until the node has one, returns undefined, and replicas get
+   * addresses that are valid only on this node.
+   */
   readonly block: () => string | undefined;
 }
 

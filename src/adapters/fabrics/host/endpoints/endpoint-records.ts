@@ -1,6 +1,7 @@
 /**
- * On-disk records of this node's endpoints. A record is written before any kernel state is created for the
- * endpoint, and removed after all of that state is gone.
+ * On-disk records of this node's endpoints. An endpoint is one replica's network namespace, addresses and
+ * published ports. Its record is written before any kernel state is created, and removed after all of that
+ * state is gone.
  */
 import { mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,12 +13,12 @@ import { canonicalIpv6, isIpv6 } from "../kernel/addresses.ts";
 export interface EndpointRecord extends Omit<Endpoint, "network"> {
   /** The ports as published, including the automatically assigned ones. */
   readonly ports: readonly PortSpec[];
-  /** Human-readable name of the owner, as in `EndpointSpec`. */
+  /** The replica's name, for messages (`EndpointSpec.owner`). */
   readonly owner: string;
   readonly countsAs?: string;
   /**
-   * Address in the node's block, reachable from other machines. If assigned to a running replica, it is in
-   * addition to `ipv4`.
+   * IPv4 address from the node's block, which other machines can reach. It differs from `ipv4` only if the
+   * replica was already running when the node got the block; the replica then has both addresses.
    */
   readonly fleetIpv4?: string;
 }

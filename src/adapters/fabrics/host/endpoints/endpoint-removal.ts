@@ -14,7 +14,10 @@ const deleteTimeoutMs = 30_000;
 const pollMinMs = 2;
 const pollMaxMs = 32;
 
-/** Removes everything except the record. The namespace is removed even if the nftables update fails. */
+/**
+ * Removes an endpoint's nftables entries, namespace, routes and veth pair, but not its on-disk record. The
+ * namespace is removed even if the nftables update fails.
+ */
 export async function removeEndpoint(
   record: EndpointRecord,
   kernel: KernelHandles,

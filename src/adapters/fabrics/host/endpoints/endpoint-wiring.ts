@@ -73,8 +73,8 @@ export class EndpointWiring {
   }
 
   /**
-   * Returns true if the endpoint's link exists, in the fabric or in the host namespace, where the first
-   * release created it.
+   * Returns true if the node's end of the endpoint's veth pair exists. Checks the host namespace as well as
+   * the fabric, because Muster's first release created it there.
    */
   hasLink(endpoint: string): boolean {
     const name = this.linkName(endpoint);
@@ -84,8 +84,8 @@ export class EndpointWiring {
   }
 
   /**
-   * Returns the families in which the replica still has its address. Its processes may disable IPv6, and a
-   * sandbox takes over both addresses.
+   * Returns the IP families in which the replica's interface still has its address. The replica may have
+   * disabled IPv6, and a sandboxed runtime moves both addresses into its own network stack.
    */
   familiesOf({ networkNamespace, ipv4, ipv6 }: EndpointRecord): readonly AddressFamily[] {
     const { libc, namespaces } = this.#ports;
@@ -163,7 +163,8 @@ export class EndpointWiring {
       this.#connect(record, replica, mtuBytes);
       return "the link";
     }
-    // Moving the link drops its routes in the host namespace, but keeps its peer and all connections.
+    // Muster's first release put this link in the host namespace. Moving it into the fabric drops its host
+    // routes, but keeps its peer and all connections.
     moveLink(machine, old.index, space.path);
     this.#wireNode(record);
     for (const route of veth.routesTo(record)) addIfMissing(() => addRoute(machine, route));
@@ -182,8 +183,8 @@ export class EndpointWiring {
   }
 
   /**
-   * A replica that started before its node had a block keeps its address, and gets one from the block as its
-   * source address.
+   * Adds `fleetIpv4` to a replica that started before its node had an address block, and makes it the source
+   * address for new connections. The replica also keeps its original address.
    */
   #addFleetAddress({ id, ipv4, fleetIpv4, networkNamespace }: EndpointRecord): void {
     if (fleetIpv4 === undefined || fleetIpv4 === ipv4 || this.#added.has(`${id} ${fleetIpv4}`)) return;
@@ -214,8 +215,9 @@ export class EndpointWiring {
       });
       this.#wireNode(record);
       wireReplica(replica, record);
-      // Needed for Docker's resolver address. It is set only on this link: the fabric forwards nothing to a
-      // loopback address, but another network might.
+      // Lets the replica send DNS queries for 127.0.0.11 (Docker's resolver address) over this link. No other
+      // interface gets the setting: the fabric never forwards packets to a loopback address, but another
+      // network might.
       this.#ports.namespaces.within(record.networkNamespace, () =>
         writeSysctl(`ipv4/conf/${linkInside}/route_localnet`, "1"),
       );
@@ -254,7 +256,7 @@ function wireReplica(replica: NetlinkSocket, { ipv4, ipv6 }: EndpointRecord): vo
   addAddress(replica, { address: `${ipv4}/32`, link });
   addRoute(replica, { to: `${replicaGateway.ipv4}/32`, link });
   addRoute(replica, { to: "0.0.0.0/0", link, via: replicaGateway.ipv4 });
-  // This route is more specific than the loopback route in the same table. DNAT here would instead enable
-  // conntrack for all of the replica's connections.
+  // Route 127.0.0.11 to the fabric. In the local table, this /32 route takes precedence over 127.0.0.0/8. A
+  // DNAT rule would also work, but would enable conntrack for all of the replica's connections.
   addRoute(replica, { to: `${dockerResolver}/32`, link, via: replicaGateway.ipv4, table: tableLocal });
 }

@@ -1,6 +1,6 @@
 /**
- * Replicas that were removed from their service. They stay routable long enough for existing connections to
- * finish.
+ * Tracks replicas that were recently removed from their service. The overlay keeps its routes to them for an
+ * hour, so that existing connections can finish.
  */
 import type { DeploymentId } from "../../../../model/ids.ts";
 import type { Clock } from "../../../../ports/clock.ts";
@@ -21,7 +21,7 @@ export class LingeringReplicas {
     this.#clock = ports.clock;
   }
 
-  /** The deployments that have such replicas, including deleted deployments. */
+  /** The deployments that have lingering replicas, including deleted deployments. */
   get deployments(): readonly DeploymentId[] {
     return [...this.#left.keys()];
   }

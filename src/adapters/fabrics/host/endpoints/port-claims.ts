@@ -1,6 +1,6 @@
 /**
- * Conflict checks for this node's published ports and addresses. The holder may be another endpoint, a host
- * process or another fleet's agent.
+ * Conflict checks for the ports and addresses that a new replica wants on this node. A port may already be
+ * used by another replica, a host process or another fleet's agent.
  */
 import {
   portsConflict,
@@ -47,7 +47,8 @@ export class PortClaims {
   rejectConflicts(spec: EndpointSpec, records: readonly EndpointRecord[], isBalanced: boolean): void {
     const others = records.filter(({ id }) => id !== spec.id);
     const duplicate = others.find((other) => other.ipv6 === spec.ipv6);
-    // Do not reword "taken by": agents of every release redact by this text (server/permissions/redact.ts).
+    // Do not reword "taken by": agents of every release match this text to hide the holder's name from
+    // unauthorized users (server/permissions/redact.ts).
     if (duplicate !== undefined)
       throw new FabricError(`attach ${spec.id}: address ${spec.ipv6} is taken by ${duplicate.owner}`, {
         code: "address-taken",
@@ -76,9 +77,9 @@ export class PortClaims {
   }
 
   /**
-   * Assigns a free published port to each port in `spec` that has none. The search starts at a hash of the
-   * replica's address and port, so a replica gets the same port after a reboot, and on any node where that
-   * port is free.
+   * Picks a free host port for each port in `spec` that is published as `anyPort`. The search starts at a
+   * hash of the replica's address and port, so a replica gets the same port after a reboot, and on any node
+   * where that port is free.
    */
   choose(spec: EndpointSpec, others: readonly EndpointRecord[]): readonly PortSpec[] {
     const taken = new Set(spec.ports.map(({ protocol, published }) => `${protocol} ${published}`));

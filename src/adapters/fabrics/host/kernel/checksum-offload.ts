@@ -63,7 +63,7 @@ export class ChecksumOffload {
 
   /**
    * Returns true if packets with offloaded checksums arrive corrupted at `peer`, the IPv6 address of another
-   * node's fabric. Returns undefined if no probe gets a response. A healthy path costs one round trip.
+   * node's fabric. Returns undefined if no probe gets a response. If offload works, one probe is enough.
    */
   async isCorrupting(peer: string): Promise<boolean | undefined> {
     const { socket, connect, send, sendto, close } = this.#libc.symbols;
@@ -86,7 +86,8 @@ export class ChecksumOffload {
       to.writeUInt16BE(0, 2);
       const sendComputed = () => sendto(rawSocket, ptr(computed), computed.length, 0, ptr(to), to.length);
       if (!(await this.#isRefused(udpSocket, sendComputed))) return undefined;
-      // Retry with offload, because the path may have been down until just now.
+      // The software checksum got through. Try offload once more, because the first probe may have failed
+      // only because the path was down.
       return !(await this.#isRefused(udpSocket, sendOffloaded));
     } finally {
       for (const fd of [udpSocket, rawSocket]) if (fd >= 0) close(fd);

@@ -15,9 +15,10 @@ const seenReply = 0x2;
 const dataUnacknowledged = 0x10;
 const udp = 17;
 /**
- * Remaining timeout, by TCP state, at or below which a connection counts as stalled. SYN_SENT starts at 120
- * s. ESTABLISHED starts at five days, but at 300 s while data is unacknowledged, and lower after three
- * retransmissions (`conntrackTimeoutRules`). Each packet resets the timeout.
+ * Remaining conntrack timeout, by TCP state, at or below which a connection counts as stalled. Each packet
+ * resets the timeout, so a low value means that nothing has happened for a while. SYN_SENT starts at 120 s.
+ * ESTABLISHED starts at five days, but at 300 s while data is unacknowledged, and lower after three
+ * retransmissions (`conntrackTimeoutRules`).
  */
 const stalledSeconds: Readonly<Record<number, number>> = { [states.synSent]: 118, [states.established]: 298 };
 /** Attribute types of a tuple's addresses, by the address family in the message header. */
@@ -89,9 +90,10 @@ export function isStalled(connection: Buffer): boolean {
 }
 
 /**
- * Returns the reply tuple, which contains the replica's address and identifies the entry. The original tuple
- * would not do: by the time of a delete request, it may belong to a new connection to another replica. Nor
- * would the conntrack ID, which is a hash of that tuple and a memory address.
+ * Returns the reply tuple, which contains the replica's address and so identifies the entry in a delete
+ * request. The original tuple is unsafe for that: by then, it may belong to a new connection to another
+ * replica. The conntrack ID is no safer, because it is only a hash of the original tuple and a memory
+ * address.
  */
 export const replyTupleOf = (connection: Buffer): Buffer =>
   findAttribute(connection, headerBytes, attributes.reply) ?? Buffer.alloc(0);

@@ -1,13 +1,14 @@
 /**
- * Detection of firewalls that block forwarded traffic of replicas, based on the kernel's nftables rules. A
- * packet must pass every base chain of the forward hook, so a drop or reject in any of them is final.
+ * Detection of host firewalls that block forwarded traffic of replicas, based on the kernel's nftables rules.
+ * A packet must pass every base chain of the forward hook, so a drop or reject in any of them is final.
  *
- * A chain blocks replicas through its policy, or through an unconditional rule in it or in a chain that it
- * always jumps to, unless earlier rules accept outbound traffic and its replies. Other conditional rules are
- * not evaluated: published ports count as allowed if any rule accepts by port, address or DNAT status.
+ * A chain counts as blocking if its policy is to drop, or if an unconditional drop rule is reached in it or
+ * in a chain that it always jumps to. Earlier rules that accept outbound traffic and its replies override
+ * this. Other conditions are not evaluated: published ports count as allowed if any rule accepts by port,
+ * address or DNAT status.
  *
- * The JSON output of `nft`, which `doctor` reads for incoming packets, is not enough here. It omits the
- * conntrack states of iptables rules, so a rule for replies would look like a rule for published ports.
+ * The rules are read through netlink, because the JSON output of `nft` omits the conntrack states of iptables
+ * rules. A rule that accepts replies would then look like a rule that accepts published ports.
  */
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import { findAttribute } from "./netlink.ts";
@@ -36,7 +37,7 @@ const payloadOfNetwork = 1;
  */
 const xtStatesAt = 150;
 const xtStatesOpen = 0b110;
-/** The iptables matches that can select some clients. */
+/** The iptables matches that select connections by port or address. */
 const xtSelective: ReadonlySet<string> = new Set(["tcp", "udp", "multiport", "set", "iprange"]);
 
 /**
@@ -71,8 +72,9 @@ export function stoppingChains(
     const stops = (direction: Direction): boolean =>
       (chainVerdict(chain, { byChain, interfaces, direction, depth: 0 }) ?? policy) === "drop";
     const stopsOut = stops("from") || stops("to");
-    // The named interface could be the uplink or docker0. Trust it only if the firewall allows outbound
-    // traffic, which suggests that it was written for replicas.
+    // A rule that accepts traffic from a named interface could mean the uplink, or something unrelated such
+    // as docker0. Count it as allowing published ports only if the firewall also allows the replicas'
+    // outbound traffic, which suggests that it was configured for Muster.
     const stopsIn = stops(stopsOut ? "in" : "in by a link");
     return stopsOut || stopsIn ? { chain, stopsOut, stopsIn } : [];
   });

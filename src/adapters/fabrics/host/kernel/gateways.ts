@@ -1,13 +1,14 @@
 /**
- * Reachability of the default gateways. A machine that hears from no peer may itself be disconnected, in
- * which case its gateway is unresponsive too. The state comes from the kernel's neighbour table, and ARP
- * probes are sent on request. IPv4 only. A gateway without a neighbour entry is not evaluated.
+ * Reachability check for the default gateways. When no peer responds, it shows whether this machine itself is
+ * disconnected: the gateway is then unresponsive too. The state comes from the kernel's neighbour table, and
+ * `probeGateways` refreshes it with ARP probes. IPv4 only. A gateway without a neighbour entry does not count
+ * as unresponsive.
  */
 import type { NetworkCalls } from "./network-syscalls.ts";
 import { attribute, netlinkFlag, NetlinkSocket, netlinkType } from "./netlink.ts";
 import { tableText } from "./uplink.ts";
 
-/** rtnetlink(7), neighbour.h. */
+/** Constants from rtnetlink(7) and neighbour.h. */
 const stateProbe = 0x10;
 const flagUse = 0x01;
 const familyIpv4 = 2;

@@ -35,7 +35,7 @@ async function lookUp(host: string): Promise<string | undefined> {
 
 /**
  * Returns true if an interface with one of the `own` addresses has a carrier. If no interface has them, as
- * behind NAT, any usable address counts.
+ * behind NAT, returns true if the machine has any address other than loopback and link-local ones.
  */
 function isLinked(own: readonly string[]): boolean {
   const links = Object.entries(networkInterfaces())

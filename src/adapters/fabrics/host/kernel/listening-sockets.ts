@@ -95,7 +95,7 @@ function socketOwner(inode: string): { readonly name: string; readonly groups: s
             groups: readFileSync(`/proc/${pid}/cgroup`, "utf8"),
           };
     } catch {
-      // The process has exited or cannot be inspected, so it stays unnamed.
+      // The process has exited or cannot be inspected, so skip it.
     }
   return undefined;
 }

@@ -1,9 +1,9 @@
 /**
- * A raw netlink socket for routing (rtnetlink(7)) and netfilter. An endpoint needs a dozen changes of about
- * 50 us each, while spawning `ip` once costs 2 ms.
+ * A raw netlink socket for routing (rtnetlink(7)) and netfilter. It is faster than the `ip` command: setting
+ * up a replica takes a dozen changes of about 50 us each, while spawning `ip` once costs 2 ms.
  *
  * A socket stays in the network namespace in which it was opened. The kernel responds before `send` returns,
- * so nothing here waits.
+ * so all methods are synchronous.
  */
 import { constants } from "node:os";
 import { ptr } from "bun:ffi";

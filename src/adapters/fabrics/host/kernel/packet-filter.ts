@@ -124,8 +124,8 @@ export class PacketFilter {
       if (!(error instanceof SystemCallError) || error.errno !== constants.errno.EINVAL) throw error;
       this.deleteConntrackSingly(familyV4, ipv4Bytes(ipv4));
     }
-    // The kernel's filter inverts the comparison of IPv6 addresses (ctnetlink_filter_match_tuple, observed in
-    // 6.18).
+    // Delete IPv6 entries one by one, because the kernel's filter inverts the comparison of IPv6 addresses
+    // (ctnetlink_filter_match_tuple, observed in 6.18).
     this.deleteConntrackSingly(familyV6, ipv6Bytes(ipv6));
   }
 

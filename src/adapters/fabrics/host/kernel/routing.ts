@@ -12,7 +12,7 @@ const familyV6 = 10;
 const families = { 4: familyV4, 6: familyV6 } as const;
 const headerBytes = 16;
 const addressHeaderBytes = 8;
-/** Rule headers have the same size. */
+/** Size of a route message's header. A rule message's header has the same size. */
 const routeHeaderBytes = 12;
 const scopeUniverse = 0;
 const scopeLink = 253;
@@ -164,7 +164,8 @@ export function listRoutes(socket: NetlinkSocket, version: 4 | 6, link?: number)
 export type ListedRoute = Buffer;
 
 /**
- * Returns true for protocol `static`, which excludes routes added by the kernel or, by default, with `ip`.
+ * Returns true if the route has protocol `static`, as Muster's routes do. Routes added by the kernel or, by
+ * default, with `ip` have other protocols.
  */
 export function isOurs(listed: ListedRoute): boolean {
   return listed.readUInt8(headerBytes + 5) === protocolStatic;

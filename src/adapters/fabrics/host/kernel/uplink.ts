@@ -69,7 +69,8 @@ export function ipv4HostRoutes(table = tableText("route")): (address: string) =>
 
 /**
  * Returns the first of `ranges` that overlaps no network of the machine, or the first range if all overlap.
- * Host routes are ignored: they belong to this or another agent, and are avoided per address.
+ * Ignores /32 routes: agents on this machine create them, and address allocation skips each such address (see
+ * `ipv4HostRoutes`).
  */
 export function freeRange(ranges: readonly string[], routes: readonly Ipv4Route[]): string | undefined {
   const networks = routes.filter((route) => route.size > 1 && route.size < 2 ** 32);
