@@ -9,7 +9,10 @@ import { addressBytes, ipv4Bytes, ipv6Bytes } from "./kernel/addresses.ts";
 
 export interface NftTableOptions {
   readonly table: string;
-  /** Interface group of this agent's links: the link to the fabric, and any created by the first release. */
+  /**
+   * Interface group of this agent's links in the host namespace: the link to the fabric, and any links to
+   * replicas that Muster's first release created.
+   */
   readonly interfaceGroup: number;
   /** Host ports that replicas must not reach on any address. */
   readonly closedPorts: readonly number[];
@@ -59,19 +62,22 @@ export function nodeTableRules(options: NftTableOptions): string {
   const from = `iifgroup ${options.interfaceGroup}`;
   const to = `oifgroup ${options.interfaceGroup}`;
   const notTo = `oifgroup != ${options.interfaceGroup}`;
-  // Before 0.9.9, nft needs a single protocol match before the map. Before 1.0.0, it needs `addr . port`.
+  // Two workarounds: nft before 0.9.9 needs a match on a single protocol ahead of the map lookup, and nft
+  // before 1.0.0 needs the words `addr . port`.
   const translate = ["tcp", "udp"].flatMap((protocol) => [
     `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to meta l4proto . th dport map @publish4`,
     `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to meta l4proto . th dport map @publish6`,
   ]);
-  // Old nft versions also require the key to have as many parts as the value.
+  // Rules for ports that are published on one address. There is one map per protocol, because old nft
+  // versions require a map's key to have as many parts as its value.
   const translateAt = ["tcp", "udp"].flatMap((protocol) => [
     `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to ip daddr . th dport map @${protocol}4`,
     `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to ip6 daddr . th dport map @${protocol}6`,
   ]);
   const chains = [
     ...chain("guard", "filter hook prerouting priority raw", [
-      // `route_localnet` is enabled only for replies, which carry a non-loopback address on the wire.
+      // `route_localnet` would let replicas reach the host's loopback services, so drop such packets. Replies
+      // to the host's own connections pass, because they have a non-loopback address until NAT is reversed.
       `${from} ip daddr 127.0.0.0/8 drop`,
       `${from} ip6 daddr ::1 drop`,
       `${from} ip6 saddr ::1 drop`,
@@ -81,7 +87,8 @@ export function nodeTableRules(options: NftTableOptions): string {
       ...translate.map((rule) => `meta l4proto . th dport != @local ${rule}`),
       ...toResolver(from, options.loopbackResolver),
     ]),
-    // A loopback resolver answers only local clients.
+    // A resolver on a loopback address answers only local clients, so make replicas' queries appear to come
+    // from 127.0.0.1.
     ...chain("resolver", "nat hook input priority 100", [
       `${from} ct status dnat ip daddr 127.0.0.0/8 snat ip to 127.0.0.1`,
     ]),
@@ -99,8 +106,8 @@ export function nodeTableRules(options: NftTableOptions): string {
       `${to} ip6 saddr ::1 masquerade`,
       "ct status dnat ip saddr . ip daddr @self4 masquerade",
       "ct status dnat ip6 saddr . ip6 daddr @self6 masquerade",
-      // Replica addresses are not routable outside. Traffic that merely passes through the machine is not
-      // masqueraded.
+      // Masquerade outbound traffic, because replica addresses are not routable outside the fleet. Other
+      // traffic that the machine forwards is left alone.
       `${from} ${notTo} masquerade`,
     ]),
   ];

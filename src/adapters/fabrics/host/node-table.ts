@@ -1,9 +1,10 @@
 /**
- * Lifecycle of the published-ports table: written for the first endpoint, deleted with the last, and restored
- * after external changes.
+ * Lifecycle of the host's nftables table for published ports: written for the first replica, deleted with the
+ * last, and restored after external changes.
  *
  * A marker file exists from before the table is written until after it is deleted. An agent that starts
- * without endpoints thus knows whether a crash may have left the table, and otherwise does not run `nft`.
+ * without replicas runs `nft` to clean up only if it finds that file, because a crash may then have left the
+ * table behind.
  */
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -38,7 +39,10 @@ export class NodeTable {
   readonly #options: NodeTableOptions;
   readonly #table: ManagedTable;
   readonly #marker: string;
-  /** Endpoints that are being removed. Their records still exist, because they are deleted last. */
+  /**
+   * IDs of endpoints that are being removed. Their on-disk records are deleted last, so `records()` still
+   * returns them.
+   */
   readonly #withdrawn = new Set<string>();
   #written: Promise<void> | undefined;
   #stoppingChains = "";
@@ -50,7 +54,9 @@ export class NodeTable {
     this.#marker = join(options.statePath, "table");
   }
 
-  /** Deletes the table, even one left by a killed agent. Call this after the last record is gone. */
+  /**
+   * Deletes the table, even one left by a killed agent. Call this after the last endpoint record is deleted.
+   */
   async drop(): Promise<void> {
     if (this.#written === undefined && !existsSync(this.#marker)) return;
     this.#written = undefined;
@@ -130,7 +136,8 @@ export class NodeTable {
     const all = this.#ports.records();
     const records = all.filter(({ id }) => !this.#withdrawn.has(id));
     if (records.length === all.length) this.#withdrawn.clear();
-    // A replica sends UDP replies from its fleet address, so DNAT must target that address.
+    // A replica sends UDP replies from its fleet-wide address (`fleetIpv4`), so DNAT must target that address
+    // for the replies to match.
     const publications = records.map((record) => ({ ...record, ipv4: record.fleetIpv4 ?? record.ipv4 }));
     const changes = [...elementsOf(publications)].flatMap(([set, wanted]) => [
       ...[...this.#table.of(set).keys()]
@@ -172,7 +179,10 @@ export class NodeTable {
     });
   }
 
-  /** Deletes conntrack entries. Failures are only logged, because a stale entry is not worth failing for. */
+  /**
+   * Deletes conntrack entries. A failure is only logged, because a stale entry should not make an attach or
+   * detach fail.
+   */
   #deleteConntrack({ id }: EndpointRecord, deleteConntrack: (filter: PacketFilter) => void): void {
     try {
       deleteConntrack(this.#ports.packetFilter);

@@ -1,6 +1,6 @@
 /**
  * This node's addresses and routes in the overlay network. They are stored on disk, so that a restarted agent
- * keeps them until it is configured again.
+ * keeps them in effect until it has rejoined the overlay.
  */
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";

@@ -14,7 +14,7 @@ export class PartialRepairError extends Error {
   }
 }
 
-/** Runs all repairs in order. If any failed, throws PartlyMendedError at the end. */
+/** Runs all repairs in order. If any failed, throws `PartialRepairError` at the end. */
 export async function repairEach(parts: readonly RepairStep[]): Promise<readonly string[]> {
   const repairs: string[] = [];
   const failures: unknown[] = [];

@@ -1,5 +1,6 @@
 /**
- * Background discovery of peers: probes their path MTU and WireGuard connectivity, and applies the results.
+ * Background probing of tunnel peers. Measures the path MTU to each, checks whether it is reachable over
+ * WireGuard, and stores the results in `PeerTable`.
  */
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
@@ -60,8 +61,8 @@ export class PeerDiscovery {
   }
 
   /**
-   * Probes all unresponsive peers, and one other in rotation, because a path MTU may have shrunk. Rounds do
-   * not overlap: with many unresponsive peers, a round outlasts the repair interval.
+   * Probes all unresponsive peers, plus one peer in rotation in case its path MTU has shrunk. Does nothing
+   * while the previous call is still running, which is common with many unresponsive peers.
    */
   async reprobe(): Promise<void> {
     if (this.#isReprobing) return;

@@ -1,9 +1,10 @@
 /**
- * Liveness and latency checks of peers through the tunnel. Each round probes a fixed number of peers, least
- * recently probed first, so traffic does not grow with the fleet. `PeerDiscovery` retries unresponsive peers.
+ * Liveness and latency checks of peers, with ICMPv6 echo through the tunnel. Each round probes a fixed number
+ * of peers, least recently probed first, so traffic does not grow with the fleet. `PeerDiscovery` retries
+ * unresponsive peers.
  *
- * Incoming requests show which direction is blocked: if an unresponsive peer's requests arrive here, then
- * this node's packets do not arrive there.
+ * Incoming echo requests show which direction is blocked: if an unresponsive peer's requests arrive here,
+ * then this node's packets do not arrive there.
  */
 import type { Instant } from "../../../../core/machine.ts";
 import { commandName } from "../../../../model/problems/advice-text.ts";
@@ -33,7 +34,10 @@ const waitMs = 2_000;
 const shortWaitMs = 300;
 const namedMax = 5;
 const readsMax = 2_000;
-/** Longer than the time during which an exchange sends packets. */
+/**
+ * How long `receivesFrom` listens. This is longer than a peer takes to send an echo request and all its
+ * retries.
+ */
 const listenMs = 1_500;
 const pollIntervalMs = 20;
 
@@ -95,7 +99,10 @@ export class PeerLiveness {
     }
   }
 
-  /** Returns true if echo requests from `node` arrive while it has been instructed to send some. */
+  /**
+   * Listens for `listenMs`, and returns true if an echo request from `node` arrives. The caller must make
+   * that node send requests at the same time.
+   */
   async receivesFrom(fleetPrefix: string, node: NodeId): Promise<boolean> {
     const { clock, peers } = this.#ports;
     this.#listen(fleetPrefix);
@@ -114,7 +121,7 @@ export class PeerLiveness {
     this.#requestSocket?.close();
   }
 
-  /** Runs exchanges one at a time. */
+  /** Probes the peers that `choose` returns, after all earlier calls have finished. */
   #serialize(fleetPrefix: string, choose: (now: Instant) => readonly OverlayPeer[]): Promise<void> {
     const before = this.#last;
     const pending = (async () => {

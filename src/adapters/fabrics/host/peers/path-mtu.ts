@@ -40,13 +40,15 @@ export class PeerPaths {
 
   check(peer: OverlayPeer, { fleetPrefix, block }: OverlayPlace): PathCheck {
     const { name, address } = peer;
-    // One of the two nodes is about to choose another block.
+    // Both nodes have claimed the same IPv4 block. This is temporary, because one of them will choose
+    // another.
     if (peer.block === block)
       return { problem: `${name} has claimed the IPv4 addresses of this node, ${block}` };
     const bytes = addressBytes(address);
     if (bytes === undefined)
       return { problem: `${name} has the address ${address}, which is not an IP address` };
-    // The tunnel's own packets would be routed into the tunnel.
+    // An address inside the overlay cannot be a tunnel endpoint: the tunnel's own packets would be routed
+    // back into the tunnel.
     if (bytes.startsWith(fleetPrefix) || (familyOf(bytes) === 4 && isWithin(bytes, peer.block)))
       return {
         problem: `${name} advertises ${address}, which is an address inside the fleet's network`,
@@ -60,8 +62,8 @@ export class PeerPaths {
       return {
         problem: `the path to ${name} (${address}) has an MTU of ${path.mtuBytes} bytes, but the network between machines needs ${mtuMinBytes + overhead}`,
       };
-    // Inside WireGuard, nodes use IPv6 addresses. If the WireGuard overhead does not fit as well, its packets
-    // are fragmented.
+    // With WireGuard, the overhead is VXLAN over IPv6 plus WireGuard's own header. The MTU never drops below
+    // the IPv6 minimum, so on a small path the WireGuard packets are fragmented.
     const totalOverhead = peer.key === undefined ? overhead : overheadBytes[6] + securedBytes[family];
     const mtuBytes = Math.max(mtuMinBytes, Math.min(path.mtuBytes - totalOverhead, mtuMaxBytes));
     return { mtuBytes, source: path.source };
@@ -94,7 +96,10 @@ export class PeerPaths {
     this.#echo?.close();
   }
 
-  /** Runs exchanges one at a time. Resolves with undefined after `close`. */
+  /**
+   * Runs `exchange` after all earlier ones have finished, because they share one socket. Resolves with
+   * undefined after `close`.
+   */
   #serialize<T>(exchange: (echo: PeerEcho) => Promise<T>): Promise<T | undefined> {
     const before = this.#last;
     const result = (async () => {
@@ -124,8 +129,8 @@ export class PeerPaths {
       if (replied.has(full)) found.set(peer, mtuBytes);
       else if (replied.has(small.get(peer) ?? full)) lossy.push(peer);
       else found.set(peer, undefined);
-    // A single local link may be the cause for all peers, so the size found for the first is tried on the
-    // others.
+    // These peers reply only to small packets. The cause is often one link near this node, so search for the
+    // MTU with the first peer, and try that size on the others before searching again.
     for (let bytes = mtuBytes; lossy[0] !== undefined;) {
       const passes = await this.#narrow(echo, { address: addressOf(lossy[0]), bytes });
       found.set(lossy[0], passes);
@@ -139,8 +144,8 @@ export class PeerPaths {
   }
 
   /**
-   * Searches for the path MTU by probing evenly spaced sizes and narrowing the interval. A black hole gives
-   * no hint of its size.
+   * Searches for the path MTU by probing evenly spaced sizes and narrowing the interval. This is needed on a
+   * path that drops large packets without an ICMP error. Returns 0 if even the minimum MTU fails.
    */
   async #narrow(echo: PeerEcho, lost: Echo): Promise<number> {
     let passes = mtuMinBytes - 1;

@@ -1,9 +1,9 @@
 /**
  * ICMPv6 echo requests through the tunnel to the fabrics of other nodes, whose kernels reply.
  *
- * The first request also announces this node: machines and switches on the path learn its location, which
- * otherwise takes many seconds after a start or an address change. A full-size request detects a path MTU
- * black hole, which the kernel cannot.
+ * Besides testing reachability, the first request updates the neighbour and MAC tables of machines and
+ * switches on the path, which otherwise takes many seconds after a start or an address change. A full-size
+ * request detects a path that silently drops large packets, which the kernel's path MTU discovery cannot.
  */
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import { EchoSocket, echoTypes } from "./echo-socket.ts";
@@ -13,7 +13,10 @@ const tokenBytes = 8;
 export const smallestBytes = headersBytes + tokenBytes;
 /** Wait after each attempt, before unanswered requests are resent. */
 const pausesMs = [10, 40, 150, 400, 1_000];
-/** More simultaneous replies could overflow the socket buffer and look like packet loss. */
+/**
+ * Requests sent at a time. More simultaneous replies could overflow the socket buffer and look like packet
+ * loss.
+ */
 const batchSize = 32;
 
 export interface Echo {

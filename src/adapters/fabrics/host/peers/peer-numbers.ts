@@ -1,7 +1,7 @@
 /**
- * The numbers that identify peers in this node's connection marks. A connection keeps its mark for its
- * lifetime, so a restarted agent recovers the numbers from the kernel, and a freed number is reused as late
- * as possible.
+ * Allocation of the numbers that identify peers in this node's conntrack marks. A connection keeps its mark
+ * for its lifetime, so numbers must be stable: a restarted agent recovers them from the kernel's routing
+ * tables, and a freed number is reused as late as possible.
  */
 import type { NodeId } from "../../../../model/ids.ts";
 import type { KernelEntry } from "../tunnel/kernel-entry.ts";

@@ -105,7 +105,7 @@ export class PeerTable {
     return { gone, fresh };
   }
 
-  /** Returns the peer if packets can be sent to it. */
+  /** Returns the peer, or undefined if it is unknown or its path has a problem. */
   reached(node: NodeId): ReachedPeer | undefined {
     const known = this.#peers.get(node);
     if (known === undefined || "problem" in known.path) return undefined;
@@ -174,7 +174,7 @@ export class PeerTable {
     return isNews;
   }
 
-  /** Records that packets arrived from the peers that match `isHeard`. */
+  /** Records that packets arrived from the peers that match `hasReceived`. */
   recordReceived(hasReceived: (peer: OverlayPeer) => boolean, now: Instant): void {
     for (const known of this.#peers.values()) if (hasReceived(known.peer)) known.receivedAt = now;
   }

@@ -1,9 +1,11 @@
 /**
- * A fail-closed gate: the fabric forwards nothing while its nftables rules are missing. Routes alone would
- * connect every replica to every other, so they apply only to packets marked by the gate's table, which is
- * written after the isolation tables.
+ * A fail-closed gate: the fabric forwards nothing while its nftables rules are missing. Without those rules,
+ * every replica could reach every other, regardless of namespace isolation. Routing rules therefore send
+ * packets to a blackhole unless the gate's nftables table has marked them, and that table is written only
+ * after the isolation tables.
  *
- * Until then, packets are dropped silently. Connections stall, and resume once NAT is back.
+ * While the gate is closed, packets are dropped silently. Connections stall, and resume once the tables are
+ * restored.
  */
 import { replicaGateway } from "../../../../ports/fabric.ts";
 import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
@@ -19,7 +21,10 @@ import { replaceRulesScript } from "../nft-table.ts";
 import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
 import { refusingChain } from "./rule-table.ts";
 
-/** The mark is set only during the route lookup. */
+/**
+ * Packet mark that lets a packet through the gate. It is set just before the route lookup and cleared right
+ * after.
+ */
 const passMark = 0x2000_0000;
 const closedTable = 99;
 const preferences = { marked: 900, own: 901, closed: 902, passed: 903 } as const;
@@ -30,23 +35,26 @@ export function isGateRule(preference: number): boolean {
 }
 
 const routes: readonly Route[] = [
-  // Proxy ARP for the gateway address depends on a route lookup, and ARP bypasses the table that sets the
-  // mark.
+  // Exempt the gateway address. Proxy ARP needs a successful route lookup for it, and ARP packets bypass the
+  // nftables table that sets the mark.
   { to: `${replicaGateway.ipv4}/32`, link: 0, type: "throw", table: closedTable },
   { to: "0.0.0.0/0", link: 0, type: "blackhole", table: closedTable },
   { to: "::/0", link: 0, type: "blackhole", table: closedTable },
 ];
 
 /**
- * The closing rule is added last. It uses a blackhole table instead of a drop action, because a 0.1.0 agent,
- * which would not rewrite the gate's nftables table, deletes rules that refer to a table.
+ * The gate's routing rules, in the order in which they are added: the rule that blocks traffic comes last.
+ *
+ * That rule refers to a table with blackhole routes instead of dropping packets itself, to allow a downgrade.
+ * A 0.1.0 agent does not maintain the gate's nftables table, but it does delete unknown rules that refer to a
+ * routing table, which removes the gate.
  */
 const rules = ([4, 6] as const).flatMap((version): readonly RoutingRule[] => [
   { version, preference: preferences.passed },
   { version, preference: preferences.marked, mark: passMark, goto: preferences.passed },
   { version, preference: preferences.own, arrivedBy: "lo", goto: preferences.passed },
-  // Replica addresses are in fc00::/7. The kernel's next-hop lookup for a new route has no source address, so
-  // it passes.
+  // For IPv6, block only sources in fc00::/7, which contains all replica addresses. This exempts the next-hop
+  // lookup that the kernel makes when a route is added, which has no source address.
   {
     version,
     preference: preferences.closed,
@@ -65,8 +73,8 @@ export class Gate {
   constructor(fabric: NetfilterAccess, { table, rules }: { readonly table: string; readonly rules: string }) {
     this.#table = new ManagedTable(fabric, { table, sets: [] });
     this.#routing = fabric.openNetlink(netlinkFamily.route);
-    // The first line changes nothing, but makes the whole script fail if the isolation table was just
-    // flushed.
+    // The first line adds a chain that already exists in the isolation table. It changes nothing, but makes
+    // the whole script fail if that table was just deleted, so the gate stays closed.
     this.#text = `add chain inet ${rules} ${refusingChain}\n${replaceRulesScript(table, [
       "chain pass { type filter hook prerouting priority 300; policy accept;",
       `meta mark set meta mark or ${passMark}`,

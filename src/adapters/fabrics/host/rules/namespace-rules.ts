@@ -30,7 +30,7 @@ export class NamespaceRules {
     this.#table = new ManagedTable(fabric, { table: options.table, sets });
   }
 
-  /** Writes the table. `guests` are this node's replicas. */
+  /** Writes the table, with the elements for this node's replicas. */
   async write(localReplicas: readonly LocalReplica[]): Promise<void> {
     this.#localReplicas = localReplicas;
     await this.#table.write(ruleTable(this.#name));
@@ -68,7 +68,10 @@ export class NamespaceRules {
     if (this.#isSelective(before)) await this.#sync("a removed service");
   }
 
-  /** Returns true if the service admits specific callers, whose packets must be marked. */
+  /**
+   * Returns true if the service is private or has an `allow` list. Packets from its permitted callers must
+   * then get a special packet mark.
+   */
   #isSelective(service: OverlayService | undefined): boolean {
     if (service === undefined) return false;
     return (service.allow ?? []).length > 0 || this.#privateDeployments.has(service.name);

@@ -1,4 +1,7 @@
-/** One node's isolation policy as nftables set elements. Addresses and marks are hexadecimal kernel bytes. */
+/**
+ * One node's namespace isolation policy, as nftables set elements. Addresses and packet marks are hexadecimal
+ * strings of the bytes that the kernel stores.
+ */
 import { isCaller } from "../../../../model/network/reach.ts";
 import type { DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
@@ -9,7 +12,10 @@ import { markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-tabl
 /** A replica of this node. */
 export interface LocalReplica {
   readonly deployment: DeploymentName;
-  /** Another deployment whose access this replica also has as a caller. */
+  /**
+   * Another deployment whose identity this replica also has when it connects to others, so that it may reach
+   * whatever that deployment may.
+   */
   readonly countsAs?: DeploymentName | undefined;
   readonly ipv6: string;
   /** A replica has two addresses if it started before its node had a block. */

@@ -1,12 +1,12 @@
 /**
- * The isolation table, as an `nft` script. The rules are static, and replicas and namespaces are set
- * elements.
+ * The nftables table that isolates Muster namespaces from each other, as an `nft` script. The rules are
+ * static, and replicas and namespaces are set elements.
  *
- * The first packet of a connection is marked with the number of the sender's namespace. The tunnel carries
- * the number in the VXLAN group policy field, so the destination node can decide alone, whichever address the
- * client used, and needs to know only its own replicas. If a deployment allows the sender explicitly, the
- * sender's node marks the packet as allowed. Traffic from published ports and from hosts has no mark and is
- * accepted.
+ * The first packet of a connection gets a packet mark with the number of the sender's namespace. The tunnel
+ * carries that number in the VXLAN group policy field. The destination node can therefore decide alone,
+ * whichever address the client used, and needs to know only its own replicas. If a deployment allows the
+ * sender explicitly, the sender's node also sets an "allowed" bit. Traffic from published ports and from
+ * hosts has no mark and is accepted.
  */
 import type { DeploymentName } from "../../../../model/ids.ts";
 import { namespaceNumberOf } from "../../../../wire/encoding/digest.ts";
@@ -27,9 +27,12 @@ export const ruleSets = {
   guarded: ["rule_guarded4", "rule_guarded6"],
   /** Pairs of a sender mark and a local replica that the sender may reach. */
   reached: ["rule_reached4", "rule_reached6"],
-  /** Maps a local sender and a replica on any node that allows it to the mark that grants access. */
+  /**
+   * Maps a pair of addresses (a local sender, and a replica on any node whose deployment allows that sender)
+   * to the packet mark that grants access.
+   */
   allowed: ["rule_allowed4", "rule_allowed6"],
-  /** The replicas in open namespaces. */
+  /** The local replicas in open namespaces, which are not isolated from each other. */
   open: ["rule_open4", "rule_open6"],
 } as const;
 
@@ -72,7 +75,8 @@ export function ruleTable(table: string): string {
     "}",
     "chain rule_forward { type filter hook forward priority -5; policy accept;",
     "ct state established,related accept",
-    // Traffic that the host forwarded came through a published port, regardless of its sender.
+    // Mark packets from local replicas. Skip connections that the host forwarded: they came through a
+    // published port, which is open to every sender.
     `iifname "${interfacePrefix}*" ct mark != ${machineMark} jump rule_sender`,
     `meta mark and ${senderMark} == 0 accept`,
     // For remote destinations, the destination node decides.

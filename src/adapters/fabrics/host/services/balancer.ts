@@ -4,7 +4,8 @@
  *
  * The balancer has its own nftables tables, one in the fabric and one in the host namespace, so rewriting
  * other tables does not affect services. Deployment changes update only set elements, through netlink. A
- * restarted agent adopts the existing elements, and keeps unknown ones until `settled`.
+ * restarted agent adopts the existing elements. It keeps those of unknown services until `settled` signals
+ * that all services have been set.
  */
 import { join } from "node:path";
 import { defined } from "../../../../model/assert.ts";
@@ -147,8 +148,9 @@ export class Balancer {
   }
 
   /**
-   * Abandons pending connections to removed replicas that will never respond, as when their machine is dead.
-   * Call this before their routes are removed.
+   * Deletes the conntrack entries of unanswered connection attempts to `replicas`, which will never respond,
+   * for example because their machine is dead. The clients' retries then reach another replica. Call this
+   * before the routes to `replicas` are removed.
    */
   async abandon(replicas: readonly OverlayReplica[]): Promise<void> {
     if (replicas.length > 0) await this.#connections.abandon(new Set(replicas.flatMap(hexPair)));

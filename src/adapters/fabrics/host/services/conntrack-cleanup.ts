@@ -3,14 +3,16 @@
  * entries are in the fabric, which performs the DNAT. Direct connections to a replica's address are not
  * touched.
  *
- * The kernel cannot see the end of a UDP flow, so UDP entries are deleted immediately and the sender moves to
- * another replica. A TCP connection continues while its replica responds, because the replica may be
- * finishing a request. Otherwise the entry is deleted: the next packet reaches another replica, which resets
- * the connection, so the client does not hang. An entry in the middle of its handshake is kept briefly,
- * because without it the SYN-ACK would come from the replica's own address, which the client does not expect.
+ * - A UDP entry is deleted immediately, because a flow has no end to wait for. The sender moves to another
+ *   replica.
+ * - A TCP entry is kept while the replica responds, because the replica may be finishing a request. Otherwise
+ *   it is deleted: the next packet reaches another replica, which resets the connection, so the client does
+ *   not hang.
+ * - An entry in the middle of its handshake is kept briefly. Without it, the SYN-ACK would come from the
+ *   replica's own address, which the client does not expect.
  *
- * Removed replicas are not tracked. An entry is stale if its destination is not a current backend. This also
- * catches entries from a previous agent run, and UDP flows that began while the rules were missing.
+ * There is no list of removed replicas: an entry is stale if its destination is not a current backend. This
+ * also catches entries from a previous agent run, and UDP flows that began while the rules were missing.
  */
 import type { Instant } from "../../../../core/machine.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
@@ -136,8 +138,8 @@ export class ServiceConnections {
   }
 
   /**
-   * Scans conntrack and deletes stale entries. Returns true if another scan is needed. The `dead` replicas
-   * are known to be dead.
+   * Scans conntrack and deletes stale entries. Returns true if another scan is needed. Connection attempts to
+   * the replicas in `dead` are deleted without waiting for a SYN-ACK.
    */
   async #scan(dead: ReadonlySet<string>): Promise<boolean> {
     const { clock, socket } = this.#ports;

@@ -1,7 +1,7 @@
 /**
  * The set and map elements of one nftables table, managed through netlink. A change is one kernel
- * transaction, independent of the table's size. The desired state is kept in memory, so external changes can
- * be detected and undone.
+ * transaction, and its cost does not depend on the table's size. The desired state is kept in memory, so
+ * external changes can be detected and undone.
  */
 import { cString } from "../../../../linux/libc.ts";
 import { attribute, type NetlinkRequest, type NetlinkSocket, netlinkFlag } from "../kernel/netlink.ts";
@@ -94,7 +94,8 @@ export class ManagedElements {
   #send(what: string, due: readonly ElementChange[], replaced: readonly ElementChange[]): Changed {
     const added = due.filter(({ value }) => value !== undefined);
     const requests = [...this.#requests(deleteElement, replaced), ...this.#requests(newElement, added)];
-    // Large batches occur only at startup or in a repair, where atomicity does not matter.
+    // Larger batches are split into several transactions. They occur only at startup or in a repair, where
+    // atomicity does not matter.
     const isOne = due.length <= elementsPerRequest;
     const size = isOne ? Math.max(requests.length, 1) : requestsPerTransaction;
     let transactions = 0;

@@ -33,8 +33,8 @@ export class ManagedTable {
   #rules: string | undefined;
   #hasAdopted = false;
   /**
-   * Ruleset generation at which this table was last known to be intact. While it is current, no external
-   * change has occurred.
+   * The kernel's ruleset generation (a counter of nftables transactions) when this table was last known to be
+   * intact. If the kernel still reports this value, no other process has changed anything.
    */
   #generation: number | undefined;
 
@@ -46,8 +46,9 @@ export class ManagedTable {
   }
 
   /**
-   * Writes the first of `texts` that this kernel supports. The scripts keep the elements of a previous agent
-   * run. Unchanged rules are not rewritten, to avoid spawning `nft`. Returns the same as `repair`.
+   * Writes the first of the alternative scripts in `texts` that this kernel accepts. Set elements from a
+   * previous agent run are kept. Unchanged rules are not rewritten, to avoid spawning `nft`. Returns a
+   * description of each change, like `repair`.
    */
   async write(...texts: readonly string[]): Promise<readonly string[]> {
     if (!Bun.deepEquals(texts, this.#texts)) {
@@ -122,7 +123,7 @@ export class ManagedTable {
   }
 
   async #writeRules(): Promise<void> {
-    // If a script fails, retry after deleting the table: one from another release or program may have
+    // If a script fails, delete the table and retry: a table created by another release or process may have
     // incompatible set types.
     const scripts = this.#texts.flatMap((text) => [text, `${dropTable(this.#table)}\n${text}`]);
     for (const [index, script] of scripts.entries())
@@ -134,7 +135,10 @@ export class ManagedTable {
       }
   }
 
-  /** Returns the number of restored elements. `generation` was read before the rules were checked. */
+  /**
+   * Restores the set elements, and returns how many had changed. `generation` must have been read before the
+   * rules were checked, so that any later external change is still detected.
+   */
   #restoreElements(generation: number): number {
     if (this.#rules === undefined)
       throw new Error(`another process deletes table ${this.#table} as soon as it is written`);

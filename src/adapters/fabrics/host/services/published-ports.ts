@@ -1,6 +1,6 @@
 /**
- * Published ports of services. The host table applies DNAT to the service address, and the fabric then picks
- * a replica, so this table does not change when replicas do.
+ * Published ports of services. An nftables table in the host namespace applies DNAT from the port to the
+ * service address. The fabric then picks a replica, so the host's table does not change when replicas do.
  */
 import type { DeploymentId } from "../../../../model/ids.ts";
 import { placeOf } from "../../../../model/network/host-port.ts";
@@ -18,7 +18,10 @@ export interface HostNetfilterAccess extends NetfilterAccess {
   readonly deleteUdpConntrack: (port: number) => void;
 }
 
-/** The sets that depend only on the services. */
+/**
+ * The nftables sets whose contents follow from the services alone, unlike `machineSets.held`, which follows
+ * the host's listening sockets.
+ */
 const portSets = [...machineSets.port, ...Object.values(machineSets.at).flat(), machineSets.local];
 
 interface Publication {
@@ -58,7 +61,8 @@ export class PublishedPorts {
       return { set, key, value: wanted.get(`${set} ${key}`) };
     });
     await this.#table.change(`publish ports of ${name}`, [...touched, ...this.#held()]);
-    // A UDP sender that never pauses would otherwise keep its old destination.
+    // Delete the conntrack entries of changed UDP ports. A sender that never pauses would otherwise keep its
+    // old destination.
     const changed = [...without(before.ports, ports), ...without(ports, before.ports)];
     for (const port of udpPorts(changed)) this.#side.deleteUdpConntrack(port);
   }
@@ -66,7 +70,8 @@ export class PublishedPorts {
   async repair(): Promise<readonly string[]> {
     const repairs = await this.#table.repair();
     await this.#table.change("update the ports held by host processes", this.#held());
-    // UDP flows that began while the table was broken went to the host itself, and would continue to.
+    // UDP flows that began while the table was broken went to the host itself, and conntrack would keep
+    // sending them there.
     if (repairs.length > 0)
       for (const { ports } of this.#publications.values())
         for (const port of udpPorts(ports)) this.#side.deleteUdpConntrack(port);
@@ -94,7 +99,8 @@ export class PublishedPorts {
   }
 
   /**
-   * Returns the desired values by set and key. When a port moves between services, both briefly publish it.
+   * Returns the desired values by set and key. When a port moves between services, both briefly publish it,
+   * and one of them wins.
    */
   #wanted(): ReadonlyMap<string, string | undefined> {
     const elements = [...this.#publications.values()].flatMap((publication) => publication.elements);

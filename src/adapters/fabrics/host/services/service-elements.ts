@@ -1,6 +1,6 @@
 /**
- * Conversion of services to nftables set elements. Addresses are hexadecimal kernel bytes, so eight digits
- * mean IPv4.
+ * Conversion of services to nftables set elements. Each service has numbered backend slots, each with one
+ * replica's address. Addresses are hexadecimal strings of their bytes, so eight digits mean IPv4.
  */
 import type { PortSpec, Protocol } from "../../../../model/deployment/spec.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
@@ -30,10 +30,10 @@ export function slotsIn(of: ElementsOf, service: string): readonly string[] {
 }
 
 /**
- * Returns the element changes that put these replicas into a service's slots.
+ * Returns the element changes that put these replicas into a service's backend slots.
  *
- * An unused slot stays until the next change. The kernel looks up the replica count and then the slot, so a
- * change between the two lookups would otherwise leave a packet without a backend.
+ * A slot that becomes unused is deleted only by the next change. The kernel first looks up the replica count
+ * and then the slot, so deleting it between the two lookups would leave a packet without a backend.
  */
 export function replicaChanges(
   of: ElementsOf,

@@ -3,13 +3,13 @@
  * are set and map elements, which survive a rewrite of the rules.
  *
  * In the fabric, the service address maps to a replica count, the count selects a chain, and the chain picks
- * a replica at random. The address does not map directly to a verdict, because the kernel revalidates all
- * verdicts of a map whenever one changes. Traffic from the host goes to the service's nearest replica
- * instead, if it has one.
+ * one of that many backend slots at random. The address does not map directly to a verdict, because the
+ * kernel revalidates all verdicts of a map whenever one changes. If a service prefers local replicas and has
+ * one, traffic from the host goes to that replica instead.
  *
- * In the host, DNAT maps a published port to the service address. A host process that listens on the port
- * keeps it. For external connections, a socket match detects that. For local connections, the agent maintains
- * the set `service_held`.
+ * In the host, DNAT maps a published port to the service address, unless a host process listens on that port.
+ * For external connections, a socket match detects such a process. For the host's own connections, the agent
+ * lists these ports in the set `service_held`.
  */
 import { nodeAddress } from "../../../../model/network/address.ts";
 import type { NodeId } from "../../../../model/ids.ts";
@@ -53,7 +53,9 @@ const hooks = {
   outbound: "nat hook postrouting priority 99",
 } as const;
 
-/** First rule of chains that see every packet but concern only the first packet of a connection. */
+/**
+ * First rule of the chains that apply only to new connections. It skips all later packets of a connection.
+ */
 const acceptEstablished = "ct state established,related accept";
 
 export interface FabricTableOptions {
@@ -121,8 +123,9 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
         name: "service_inbound",
         hook: hooks.inbound,
         rules: [
-          // The fabric table marks connections older than itself as coming from the host. Clear that mark: a
-          // replica's connection to a service address never passes through the host.
+          // The fabric's base table (fabric-table.ts) assumes that a connection first seen in mid-stream came
+          // through the host, and marks it so. Clear that mark: a replica's connection to a service address
+          // never passes through the host.
           ...services.map((service) => `iifname != "${uplink}" ${service} ct mark set 0`),
           `iifname "${uplink}" dnat ip to ip daddr map @${fabricSets.nearest[0]}`,
           `iifname "${uplink}" dnat ip6 to ip6 daddr map @${fabricSets.nearest[1]}`,
@@ -151,12 +154,14 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
 export function machineTable(options: MachineTableOptions): string {
   const { table, node, fleetPrefix, range, link, ipv4 } = options;
   const ipv6 = nodeAddress(fleetPrefix, node, "machine");
-  // Before 0.9.9, nft needs a single protocol match before the map. Before 1.0.0, it needs `addr . port`.
+  // Two workarounds: nft before 0.9.9 needs a match on a single protocol ahead of the map lookup, and nft
+  // before 1.0.0 needs the words `addr . port`.
   const translate = ["tcp", "udp"].flatMap((protocol) => [
     `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to meta l4proto . th dport map @${machineSets.port[0]}`,
     `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to meta l4proto . th dport map @${machineSets.port[1]}`,
   ]);
-  // Old nft versions also require the key to have as many parts as the value.
+  // Rules for ports that are published on one address. There is one map per protocol, because old nft
+  // versions require a map's key to have as many parts as its value.
   const translateAt = (["tcp", "udp"] as const).flatMap((protocol) => [
     `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to ip daddr . th dport map @${machineSets.at[protocol][0]}`,
     `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to ip6 daddr . th dport map @${machineSets.at[protocol][1]}`,
@@ -199,8 +204,8 @@ export function machineTable(options: MachineTableOptions): string {
       {
         name: "service_outbound",
         hook: hooks.outbound,
-        // Local replicas need no SNAT, because the fabric routes replies back through the host, which
-        // reverses the DNAT.
+        // Only loopback sources need SNAT. For all others, including local replicas, the fabric routes
+        // replies back through the host, which reverses the DNAT.
         rules: toServices.map(({ to, loopback, as }) => `oifname "${link}" ${to} ${loopback} snat ${as}`),
       },
     ],
@@ -210,7 +215,7 @@ export function machineTable(options: MachineTableOptions): string {
 const halfClosedSeconds = 86_400;
 /**
  * Conntrack timeout after three unanswered retransmissions. It is below the 300 s for unacknowledged data, so
- * that the two cases can be distinguished (see `waitsInVain`).
+ * that the two cases can be distinguished (see `isStalled` in kernel/conntrack.ts).
  */
 const retransmitTimeoutSeconds = 200;
 

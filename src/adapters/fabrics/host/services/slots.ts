@@ -1,11 +1,14 @@
-/** Selection of a service's backends on one node, and their assignment to slots. */
+/**
+ * Selection of a service's backends on one node, and their assignment to the load balancer's numbered backend
+ * slots. These are unrelated to a deployment's replica slots.
+ */
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
 import { slotsMax } from "./service-tables.ts";
 
 /**
- * Returns all replicas, or as many as there are slots. Local replicas come first. The rest differ from node
- * to node, so that the load spreads over all replicas.
+ * Returns all replicas, or `slotsMax` of them if there are more. Local replicas are then preferred, and the
+ * rest are chosen by a hash that differs from node to node, so that the load spreads over all replicas.
  */
 export function replicasFor(node: NodeId, replicas: readonly OverlayReplica[]): readonly OverlayReplica[] {
   if (replicas.length <= slotsMax) return replicas;

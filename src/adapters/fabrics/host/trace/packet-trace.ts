@@ -41,7 +41,10 @@ const routingHint = stepAdvice(
 const dropped =
   "a rule on the path drops it: in a firewall, in the replica itself, or for namespace isolation";
 
-/** Treats a sender that uses host networking as the host itself. */
+/**
+ * Returns the request without `from` if that replica uses host networking, because its packets start at the
+ * host.
+ */
 function asSent(request: PacketTraceRequest): PacketTraceRequest {
   const isSender = request.part === "leaving" || request.part === "whole";
   return isSender && request.from?.networkMode === "host" ? { ...request, from: undefined } : request;
@@ -134,7 +137,8 @@ export class PacketTrace {
   #serviceSkipsReplica({ service, to }: RequestPart<"leaving">): PacketStep | undefined {
     if (service === undefined) return undefined;
     const { led, isAmong } = this.#backendsOf(service, to);
-    // If all slots are in use, each node routes to a different subset of the replicas.
+    // A service with more replicas than `slotsMax` is balanced over a different subset on each node, so a
+    // missing replica is no error.
     if (isAmong || led === slotsMax) return undefined;
     return { at: "service", passes: false, detail: "does not route to this replica", ...routingHint };
   }

@@ -1,4 +1,7 @@
-/** Trace steps for a local replica: its interface and its listening sockets. */
+/**
+ * The checks of `muster net trace` that concern a replica on this node: its interface, routes and listening
+ * sockets.
+ */
 import { advise } from "../../../../model/problems/advice-text.ts";
 import { stepAdvice, type PacketPort } from "../../../../model/network/network-views.ts";
 import type { Protocol } from "../../../../model/deployment/spec.ts";

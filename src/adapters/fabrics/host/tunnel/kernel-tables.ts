@@ -18,7 +18,10 @@ import {
 import { isGateRule } from "../rules/gate.ts";
 import { describe, keyOf, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";
 
-/** The kernel's default rules have preference 0, and this value or higher. */
+/**
+ * Preference of the kernel's default rule for the main table. All default routing rules have either
+ * preference 0 or at least this one.
+ */
 const lastPreference = 32_766;
 /** Link-local and multicast prefixes, which the kernel adds to each interface automatically. */
 const linkLocal = /^(fe[89ab]\w|ff\w\w):/;
@@ -63,8 +66,8 @@ export class KernelTables {
   }
 
   /**
-   * Returns, by key, all entries on the tunnel's devices, and all rules except the kernel's defaults and the
-   * gate's.
+   * Returns, by key, all entries on the tunnel's devices, and all routing rules except the kernel's defaults
+   * and those of rules/gate.ts.
    */
   list(): ReadonlyMap<string, KernelEntry> {
     const socket = this.#socket;

@@ -44,8 +44,8 @@ export class MemberFilter {
   }
 
   /**
-   * Sets the addresses that may send unencrypted packets, the peer numbers for connection marks, and the
-   * blocks of all other members.
+   * Sets the addresses that may send unencrypted packets, the peer numbers for conntrack marks, and the IPv4
+   * blocks of all other nodes.
    */
   async setMembers(
     sources: readonly string[],

@@ -1,4 +1,7 @@
-/** The desired kernel entries, grouped by owner. Applies only the differences, and repairs drift. */
+/**
+ * The desired kernel entries of the tunnel (addresses, routes, rules and neighbours), grouped by an owner
+ * such as a peer or a deployment. Applies only the differences, and repairs drift.
+ */
 import { SystemCallError } from "../../../../linux/libc.ts";
 import { describe, isSame, keyOf, type KernelEntry } from "./kernel-entry.ts";
 import type { KernelTables } from "./kernel-tables.ts";

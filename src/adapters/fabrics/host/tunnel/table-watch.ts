@@ -18,8 +18,8 @@ const headerBytes = 16;
  */
 const groups = 0x1 | 0x4 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x4_0000;
 /**
- * Interval of the full resync. An external change can go unnoticed if it coincides with a change by the
- * agent.
+ * Interval of the full resync. It catches external changes whose notifications `ignoring` discarded together
+ * with the agent's own.
  */
 const resyncIntervalMs = 120_000;
 const newRoute = 24;

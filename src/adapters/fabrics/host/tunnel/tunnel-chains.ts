@@ -48,34 +48,38 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
       `iifname != "${securedLink}" ${ours} drop`,
       `${ours} notrack`,
       // A client may connect to several machines from one source port and reach the same replica through
-      // each. Each machine therefore gets its own conntrack zone, from the last two bytes of its MAC address.
-      // On a clash, the replica sees a different source port.
+      // each. Each sending machine therefore gets its own conntrack zone, taken from the last two bytes of
+      // its MAC address. If two machines share a zone, NAT keeps such connections apart by changing the
+      // source port.
       `iifname ${links} ct original zone set @ll,80,16`,
       "}",
       "chain tunnel_out { type filter hook output priority raw; policy accept;",
       `${ours} notrack`,
       "}",
-      // Services use the lowest eight bits of the packet mark. This chain marks the whole connection.
+      // Record in the conntrack mark which node a connection came from, so that its replies are routed back
+      // to that node. The lowest eight bits are left to the load balancer.
       "chain way_back { type filter hook prerouting priority mangle; policy accept;",
       `iifname ${links} ct state new ct mark set ether saddr map @${entrySet}`,
       // A sender that is not in the map is not a current member.
       `iifname ${links} ct state new ct mark 0 drop`,
       "ct direction reply ct mark != 0 meta mark set ct mark",
       "}",
-      // Clear the mark, or it would also route the outer packet if that is routed in this namespace. A sender
-      // mark does not affect routing.
+      // Clear the packet mark before encapsulation, or it would also select the route of the outer packet if
+      // that is routed in this namespace. A mark with `senderMark` stays: VXLAN must carry it, and it does
+      // not affect routing.
       "chain unmark { type filter hook postrouting priority mangle; policy accept;",
       `oifname ${links} meta mark and ${senderMark} == 0 meta mark set 0`,
       "}",
       "chain nowhere {",
-      // TCP acts on an ICMP error only after a retransmission, a second or more later.
+      // Reject TCP with a reset, because TCP acts on an ICMP error only after a retransmission, a second or
+      // more later.
       "meta l4proto tcp reject with tcp reset",
       "reject with icmpx type port-unreachable",
       "}",
       "chain forward { type filter hook forward priority filter; policy accept;",
       `oifname ${links} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu`,
-      // Packets to unused fleet addresses would loop between fabric and host until their TTL expires. Replies
-      // to local replicas are exempt, because the host may have to reverse its NAT.
+      // Reject packets to unused fleet addresses, which would loop between fabric and host until their TTL
+      // expires. Replies are exempt, because the host may have to reverse its NAT for them.
       `oifname "${uplink}" ct direction original ip daddr ${block} ip daddr != ${machineIpv4(block)} goto nowhere`,
       `oifname "${uplink}" ct direction original ip daddr & ${blockMask} == @${blockSet} goto nowhere`,
       `oifname "${uplink}" ct direction original ip6 daddr ${fleetIpv6} ip6 daddr != ${nodeAddress(fleetPrefix, node, "machine")} goto nowhere`,
@@ -92,7 +96,8 @@ export function machineTunnelTable(options: TunnelTableOptions): string {
   ];
   return replaceRulesScript(options.table, sets, [
     "chain tunnel_in { type filter hook prerouting priority raw; policy accept;",
-    // This also blocks replicas, which other nodes would mistake for this machine after masquerading.
+    // Accept VXLAN packets only from other nodes. This also drops those sent by local replicas, which other
+    // nodes would mistake for this machine's after masquerading.
     `${ours} ip saddr != @${memberSets[4]} drop`,
     `${ours} ip6 saddr != @${memberSets[6]} drop`,
     // Tracking outer packets would waste two conntrack entries for each inner connection.

@@ -3,7 +3,8 @@
  * so outer packets use the host's routes and inner packets bypass the host firewall. The device for encrypted
  * traffic has its socket in the fabric, next to the WireGuard device.
  *
- * MAC learning is off. The fleet supplies all FDB entries, and a learned entry would hide a missing one.
+ * MAC learning is off: the agent installs all FDB entries from the fleet's membership, and a learned entry
+ * would hide a missing one.
  */
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";

@@ -34,26 +34,32 @@ const groupBits = 6;
 const groupSize = 1 << groupBits;
 const groupMask = markMask & ~((groupSize - 1) << markShift);
 
-/** Packets with a sender mark are routed like unmarked packets. */
+/**
+ * Preference of the rule that routes packets with `senderMark` by the main table. Their lower bits hold a
+ * namespace number, which must not be mistaken for a peer number.
+ */
 const senderPreference = 999;
 const unmarkedPreference = 1_000;
 const groupPreference = 1_001;
 /**
- * Preference of the first group's first rule. Each group has one extra rule, because a goto needs an existing
- * target.
+ * Peers' rules are arranged in groups of `groupSize`, and this is the preference at which the first group
+ * starts. Each group begins with an extra no-op rule, because a goto needs an existing target.
  */
 const peerPreference = 2_000;
-/** A lookup of the main table ahead of the kernel's default rule, which `ip rule flush` deletes. */
+/**
+ * Preference of Muster's own lookup of the main table. It duplicates the kernel's default rule, which `ip
+ * rule flush` deletes.
+ */
 const restPreference = 30_000;
 const firstTable = 1_000;
-/** Limited by the preferences available before the kernel's default rules. */
+/** Maximum number of peers. Each needs its own rule preference below `restPreference`. */
 export const peersMax = 16_384 - 1;
 
 /** Metric of routes to nodes. */
 const nodeMetric = 1_024;
 /**
- * Ranks below routes to local links, so a replica that runs here is always reached locally, even if it is
- * also reported elsewhere.
+ * Metric of routes to remote replicas. Routes to local links have a lower metric, so a replica that runs here
+ * is always reached locally, even if it is also reported elsewhere.
  */
 const replicaMetric = 2_048;
 
@@ -89,9 +95,11 @@ export function numberOfTable(table: number): number | undefined {
 }
 
 /**
- * Returns this node's addresses and base rules. Each tunnel link gets the node's addresses, because an ICMP
- * error takes its source from the outgoing link. The addresses of the fabric's other links are the same on
- * all nodes, so the peer would drop them as its own.
+ * Returns this node's addresses and base routing rules.
+ *
+ * Each tunnel link gets the node's addresses, because an ICMP error takes its source address from the
+ * outgoing link. Otherwise the kernel would use an address of another fabric link. Those are the same on all
+ * nodes, so the peer would drop the packet as coming from itself.
  */
 export function ownEntries(place: OverlayPlace, links: readonly TunnelLink[]): readonly KernelEntry[] {
   const addresses = [
@@ -206,7 +214,7 @@ function bytesOf(address: string): string {
   return (isIpv6(address) ? ipv6Bytes(address) : ipv4Bytes(address)).toString("hex");
 }
 
-/** `ipv4` is in hexadecimal. */
+/** Returns true if `ipv4`, in hexadecimal, is in `block`. */
 export function isWithin(ipv4: string, block: string): boolean {
   const { base, size } = rangeOf(block);
   const value = Number.parseInt(ipv4, 16);
