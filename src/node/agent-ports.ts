@@ -50,8 +50,8 @@ export interface AgentPorts {
     readonly inviteStore: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
   };
   /**
-   * Records that the machine at `original` had this node's identity first, so that the next start fails with
-   * that reason.
+   * Records that this machine is a clone of the machine at `original`, which had the same node identity
+   * first. Later starts of this agent then fail with that reason.
    */
   readonly disown: (original: Address) => void;
   /** Resident memory of this process, for the status. */

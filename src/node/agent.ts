@@ -194,14 +194,14 @@ export class Agent implements NodeApi {
   }
 
   /**
-   * Shuts down a clone of another machine: stops sending under the shared identity, then stops the duplicate
-   * replicas.
+   * Shuts down this agent after it has found that its machine is a clone of the one at `original`. First
+   * stops sending under the shared identity, then stops the duplicate replicas.
    */
   async #stopAsClone(original: Address): Promise<void> {
     const { promiseTable, groups, membership, network, transport } = this.#modules;
     if (this.#isClosed) return;
     this.#ports.disown(original);
-    // Leave time for the response to the other machine's identity check to be sent.
+    // Give the transport time to send its response to the original machine's identity check.
     await pause(this.#ports.clock, responseFlushMs);
     membership.close();
     groups.close();

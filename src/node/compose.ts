@@ -79,8 +79,8 @@ export interface RunningNode {
   /** Stops the agent. Containers keep running. Idempotent. */
   close(): Promise<void>;
   /**
-   * Like `close`, for a start that fails later. Also deletes a fleet that this start created, because it
-   * would keep the machine from joining another fleet.
+   * Like `close`, for a caller whose own startup fails after the node has started. If this start created a
+   * new fleet, also deletes its identity, which would otherwise keep the machine from joining another fleet.
    */
   undo(): Promise<void>;
 }
@@ -92,9 +92,8 @@ const memoryShare = 0.9;
 const architecture = process.arch === "x64" ? "amd64" : process.arch;
 
 /**
- * Starts a node as an existing member, as a joining member, or as the first member of `fleet` or of a new
- * fleet.
- * Rejects with ProblemError.
+ * Starts a node. The node resumes its existing membership, joins a fleet, or becomes the first member of a
+ * new fleet (`fleet`, if given). Rejects with ProblemError.
  */
 export async function startNode(options: NodeOptions, fleet?: PendingFleet): Promise<RunningNode> {
   const fault = options.encryption === "on" ? wireguardProblem() : undefined;
@@ -109,7 +108,7 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
     { clock, write: boundedLog(errorLines(Bun.stderr.writer()), options.dataDirectory) },
     { level: options.logLevel, format: options.logFormat, fields: { node: options.name } },
   );
-  // Lock the store first, so that two agents cannot both create an identity.
+  // Open and lock the local database first, so that two agents cannot both create an identity.
   const store = openStore(options.dataDirectory);
   try {
     const { isFounder, ...own } = await identityFor({ dial: requestJoin, logger }, options, fleet);
@@ -135,8 +134,8 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
       throw error;
     }
     if (restored !== undefined) {
-      // Deployments restored from here on keep running even if this start fails. Keep the identity, so that
-      // the next start resumes the restore.
+      // This start restores a backup. Restored deployments keep running even if the start fails, so keep the
+      // identity: the next start then resumes the restore.
       shouldDeleteIdentity = false;
       const restore = (one: SavedDeployment) => agent.deployments.restore(one);
       const restoring = {
@@ -177,7 +176,8 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
 export async function forgetMembership(dataDirectory: string): Promise<void> {
   const store = openStore(dataDirectory);
   try {
-    // Delete the keys last: without them, a retry would find nothing to delete.
+    // Delete the keys last. They are how a membership is detected, so a retry after an interruption would
+    // otherwise skip the remaining files.
     store.removeFiles();
     deleteIdentity(dataDirectory);
   } finally {
@@ -214,7 +214,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
   const { clock, logger, store, identity, seeds, processMetrics, cgroupParent } = parts;
   const { dataDirectory } = options;
   const entropy = new SystemEntropy();
-  // The transport handles join requests before the agent exists to list members.
+  // The transport needs the agent to answer join requests, but is created before it. `agent` is set below.
   const made: { agent?: Agent } = {};
   const { transport, keyring, invites } = openTransport(options, parts, () => made.agent);
   const names = new HostNameServer(
@@ -351,8 +351,7 @@ function openTransport(
       inwardInterfaces: interfacePrefix,
     },
   );
-  // This listener must be the first, because the other listeners use the transport to announce the key
-  // change.
+  // This keyring listener must be the first, because the others use the transport to announce the key change.
   keyring.listen((chain) => transport.changeKeys({ chain, proofPem: proof() }));
   return { transport, keyring, invites };
 }

@@ -26,8 +26,9 @@ const knownNames: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Creates the data directory if it is missing. Throws ProblemError if it contains unrelated files: the path
- * is probably a typo, and the agent deletes unknown files in its subdirectories.
+ * Creates the data directory if it is missing. Throws ProblemError if it contains unrelated files and no
+ * Muster database. The path is then probably a typo, and using it is dangerous, because the agent deletes
+ * unknown files in its subdirectories.
  */
 export function claimDataDirectory(path: string): void {
   try {

@@ -2,7 +2,10 @@
 export interface LogOptions {
   /** Number of applied entries between snapshots. */
   readonly entriesPerSnapshot: number;
-  /** Number of entries kept before a snapshot, for followers that lag slightly. */
+  /**
+   * Number of log entries kept from before the latest snapshot, so that a follower that lags slightly can
+   * catch up without the snapshot.
+   */
   readonly tailEntries: number;
 }
 

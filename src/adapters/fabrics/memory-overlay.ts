@@ -19,9 +19,9 @@ export class MemoryRoutes {
   readonly services = new Map<DeploymentId, OverlayService & ServicePlace>();
   /** Machines that do not reply. */
   readonly silent = new Set<NodeId>();
-  /** Callback of the running agent. */
+  /** Notifies the running agent that a peer became unresponsive or recovered. */
   pathsChanged = (): void => {};
-  /** Simulated disk state: a service keeps its address permanently. */
+  /** Each service's IPv4 address. This simulates disk state, so `clear` keeps it. */
   readonly addresses = new Map<DeploymentId, string>();
 
   /** Called on a power failure, or when the node leaves its fleet. */

@@ -1,6 +1,6 @@
 /**
- * Resolves the container that a request refers to. The node that receives the request selects the replica,
- * and the replica's node finds the container's latest run.
+ * Resolves the container that a request such as exec or copy refers to. The node that receives the request
+ * selects the replica, and the replica's node finds the container's latest run.
  */
 import type { ContainerChoice } from "../../api/containers.ts";
 import { advise } from "../../model/problems/advice-text.ts";
@@ -41,8 +41,9 @@ export function chosenContainer(
 }
 
 /**
- * Returns a problem if only an operator may access the replica. The request to the replica's node names this
- * exact promise, whose template is immutable, so a later spec change cannot bypass the check.
+ * Returns a problem if only an operator may access the replica, because its template gives it access to the
+ * machine. The caller then addresses the replica by its promise, whose template is immutable, so a later spec
+ * change cannot bypass the check.
  */
 export function accessProblem(view: DeploymentView, replica: ReplicaView): Problem | undefined {
   const isItsVersion = ({ templateHash }: { readonly templateHash: string }): boolean =>
@@ -95,7 +96,10 @@ export function isRunning({ replica, container }: ChosenContainer): boolean {
   return phase === "running" || containers.some((one) => one.name === container && one.phase === "running");
 }
 
-/** Also true for a one-off in the `starting` phase, where it waits for a client to attach. */
+/**
+ * Returns whether a client can attach: the container is running, or it belongs to a one-off run that is
+ * waiting for its client in the `starting` phase.
+ */
 export function isAttachable(chosen: ChosenContainer, { spec }: DeploymentView): boolean {
   return isRunning(chosen) || (spec.template.oneOff !== undefined && chosen.replica.phase === "starting");
 }

@@ -20,7 +20,7 @@ export interface CopiesPorts {
 }
 
 const openTimeoutMs = 2_000;
-/** Well below the size limit of a message between nodes. */
+/** Size limit of one archive chunk, well below the size limit of a message between nodes. */
 const chunkBytesMax = 256 * 1024;
 
 export class Copies {

@@ -1,8 +1,8 @@
 /**
- * Streams the logs of replicas on any node. A follower keeps receiving a replica's logs across container
- * restarts, agent restarts and moves to another node. To achieve this, it polls the deployment, keeps one
- * reader for each promise of a selected replica, and resumes an interrupted reader after the last line
- * received.
+ * Streams the logs of replicas on any node. With `follow`, the client keeps receiving a replica's logs across
+ * container restarts, agent restarts and moves to another node. To achieve this, this module polls the
+ * deployment, opens one stream for each promise of a selected replica, and resumes an interrupted stream
+ * after the last line received.
  */
 import * as v from "valibot";
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
@@ -43,7 +43,7 @@ const linesPerMessageMax = 64;
  */
 const lineLength = 16 * 1024;
 const weigh = ({ text }: LogLine): number => Math.max(1, text.length / lineLength);
-/** Poll interval, and thus the longest delay before a follower notices that a replica has moved. */
+/** Poll interval, and thus the longest delay before a followed log notices that a replica has moved. */
 const pollIntervalMs = 1_000;
 /** Initial poll interval while there is no replica to read. It doubles after each poll. */
 const firstPollIntervalMs = 100;
@@ -101,7 +101,10 @@ export class LogStreams {
     return ok(channel.read());
   }
 
-  /** Waits for all copies to finish, then rejects with the first error, if any. */
+  /**
+   * Copies the lines of all `wanted` replicas into the channel. Waits for all of them to finish, then rejects
+   * with the first error, if any.
+   */
   async #copyAll(
     wanted: readonly ReplicaView[],
     query: LogQuery,
@@ -148,7 +151,7 @@ export class LogStreams {
       pauseMs = readers.size === 0 ? Math.min(2 * pauseMs, pollIntervalMs) : pollIntervalMs;
       await pause(this.#ports.clock, pauseMs, query.signal);
       const seen = await fetchDeployment();
-      // The lookup may succeed at the next poll, and running readers continue meanwhile.
+      // Ignore a failed lookup: the next poll may succeed, and the open streams continue meanwhile.
       if (!seen.ok && seen.error.code !== "not-found") continue;
       if (!seen.ok || seen.value.status === "deleted") break;
       for (const replica of wantedOf(seen.value, query)) read(replica, true);
@@ -199,14 +202,15 @@ export class LogStreams {
   }
 
   /**
-   * Yields the container's lines, then the saved output. A job attempt's output is saved when its container
-   * is removed, which can happen during a read.
+   * Yields the lines of a local container, then any further lines from a job's saved output. That output is
+   * saved when the container is removed, which can happen during a read.
    */
   async *#localLines(
     promise: PromiseId,
     range: Range & { readonly signal: AbortSignal },
   ): AsyncGenerator<LogLine> {
-    // The log of each run begins with the lines of earlier runs, so the position filters duplicates.
+    // The log of a restarted container begins with the lines of its earlier runs. `position` filters out
+    // these duplicates.
     const position = new LogPosition();
     yield* this.#linesOfContainer(promise, range, position);
     const { sinceMs = 0, tail = Infinity } = position.resume(range);
@@ -215,7 +219,10 @@ export class LogStreams {
     yield* rest.slice(Math.max(0, rest.length - tail));
   }
 
-  /** Follows the promise from one run of its container to the next. */
+  /**
+   * Yields the lines of the promise's container. With `follow`, continues with the next run after each
+   * restart.
+   */
   async *#linesOfContainer(
     promise: PromiseId,
     { signal, container, ...range }: Range & { readonly signal: AbortSignal },
@@ -305,6 +312,6 @@ async function drain(duplex: Duplex): Promise<void> {
   try {
     while ((await reader.next()).done !== true);
   } catch {
-    // The peer has disconnected, which ends the stream as a clean close does.
+    // The peer has disconnected. Treat that like a clean close.
   }
 }

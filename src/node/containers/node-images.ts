@@ -35,7 +35,10 @@ export interface NodeImagesPorts {
   readonly images: ImageStore & ImageExchange;
   readonly clock: Clock;
   readonly promiseTable: { entries(): Iterable<HeldImages> };
-  /** Returns the cohorts that this node is a member of. The node keeps the images of their versions. */
+  /**
+   * Returns the cohorts that this node is a member of. The images of their deployments' versions are
+   * protected from automatic removal.
+   */
   readonly cohorts: () => readonly { readonly state: CohortState | undefined }[];
 }
 
@@ -154,9 +157,9 @@ export class NodeImages implements ImagesApi {
 }
 
 /**
- * Returns the images that must not be removed: the images of all promises, and images that still run although
- * their tag has moved. The latter are also listed as `name@digest`, which is how the store keeps them. Other
- * names of the same image do not count as in use.
+ * Returns the images that must not be removed: the images of all promises, and images that containers still
+ * run although their tag has moved. The latter are also listed as `name@digest`, the name under which the
+ * image store keeps them. Other names of the same image do not count as in use.
  */
 function imagesInUse(
   entries: Iterable<HeldImages>,
@@ -180,8 +183,8 @@ function imagesInUse(
 }
 
 /**
- * Runs `work` and yields its progress, throttled and at the reader's pace. Superseded progress updates are
- * dropped.
+ * Runs `work` and yields its progress, at most once per `progressIntervalMs`. If the consumer is slower, it
+ * gets only the latest update.
  */
 async function* withProgress(
   clock: Clock,
@@ -211,8 +214,9 @@ async function* withProgress(
 }
 
 /**
- * Adds the hint to load the image from a file. A push fails with the same errors, but the hint applies only
- * to a pull.
+ * Rethrows a pull error. If the image was not found or access was denied, adds a hint to load it from a file.
+ * This is separate from `nextSteps`, because a push fails with the same codes and the hint would be wrong
+ * there.
  */
 function failedPull(error: unknown): never {
   if (!(error instanceof ImageError)) throw error;

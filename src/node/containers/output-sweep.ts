@@ -1,6 +1,6 @@
 /**
- * Deletes the saved output of runs that are past their job's retention. A node that has only a job's output
- * gets no notification, so it polls.
+ * Deletes this node's saved output of job runs that the job's run history no longer lists. A node that only
+ * stores output is not in the job's cohort and gets no notification, so it polls.
  */
 import type { DeploymentId } from "../../model/ids.ts";
 import type { RunLogsPorts } from "./run-logs.ts";
@@ -51,8 +51,8 @@ export class OutputSweep {
     if (first === undefined) return;
     this.#schedule(deployment, sweepIntervalMs);
     const listed = await this.#ports.runs(first);
-    // These two codes mean that the job was deleted or has become a service. After any other error, it is
-    // unknown which runs to keep.
+    // `not-found` means that the job was deleted, and `invalid-request` that it has become a service: no run
+    // is kept. After any other error, it is unknown which runs to keep, so delete nothing.
     if (!listed.ok && listed.error.code !== "not-found" && listed.error.code !== "invalid-request") return;
     const runs = listed.ok ? listed.value.runs : [];
     await outputs.drop(

@@ -1,7 +1,8 @@
 /**
- * Samples this node's resource usage at a fixed interval (a step), and collects the usage history of all
- * nodes on request. Steps follow the monotonic clock and are sent as ages, so a wrong or adjusted wall clock
- * cannot shift samples against each other.
+ * Samples this node's resource usage at a fixed interval, and collects the usage history of all nodes on
+ * request. The intervals are numbered, and called steps. They follow the monotonic clock, and a node reports
+ * the age of its last step instead of a timestamp, so a wrong or adjusted wall clock cannot shift samples
+ * against each other.
  */
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import {
@@ -92,7 +93,8 @@ export class PastUsage {
 
   #own(request: PastUsageRequest): OwnPast {
     const sinceMs = this.#ports.clock.now() - this.#origin;
-    // An overdue step is reported as a gap, so that old samples do not appear to be current.
+    // If sampling is overdue, report the missed steps as gaps, so that old samples do not appear to be
+    // current.
     const until = Math.max(this.#lastStep, Math.round(sinceMs / pastStepMs) - 1);
     const ageMs = Math.max(0, Math.round(sinceMs - until * pastStepMs));
     return { ageMs, ...this.#rings.read(until, request) };
@@ -123,7 +125,7 @@ function requestOf(
 ): PastUsageRequest {
   if (!containers) return { namespaces: [], steps, containersMax: 0 };
   const namespaces = namespace === undefined ? within : [namespace];
-  // The lower bound of 30 accounts for the space that a container's names take in the response.
+  // Count at least 30 samples per container, because its names also take space in the response.
   const containersMax = Math.ceil(responseStepsMax / Math.max(steps, 30) / machines);
   return {
     ...omitUndefined({ namespaces, name }),

@@ -1,6 +1,6 @@
 /**
- * Wraps this node's volume store, and keeps each volume listed in the fleet's data register for as long as it
- * exists.
+ * A wrapper around this node's volume store. While a volume exists, the wrapper keeps it registered in the
+ * fleet's directory, so that other nodes can find out which node has the data.
  */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -22,7 +22,10 @@ export interface DataPorts extends DataLocationsPorts, VolumeHomesPorts {
   readonly volumes: VolumeStore;
 }
 
-/** Creates this node's volume store and the fleet's registers of which node has which data. */
+/**
+ * Creates this node's volume store, and the two fleet-wide registers of which node has which data:
+ * `dataPlaces` for the volumes of a deployment's replicas, and `volumeHomes` for shared volumes.
+ */
 export function openData(
   ports: DataPorts,
   self: NodeId,
@@ -65,8 +68,9 @@ export class RegisteredVolumes implements VolumeStore {
   }
 
   /**
-   * Registers all local volumes, now and periodically. An entry is lost if all nodes that stored it fail
-   * together, and releases without the register never created one.
+   * Registers all local volumes, immediately and then periodically. Repeating it restores entries that were
+   * lost because all their directory nodes failed together, and adds volumes that older releases created
+   * without registering them.
    */
   start(): void {
     this.#registerAll()
@@ -98,8 +102,8 @@ export class RegisteredVolumes implements VolumeStore {
     user: VolumeUser,
   ): Promise<{ readonly path: string; readonly sinceMs: number }> {
     if (owner.name === undefined) {
-      // A volume that exists locally belongs to this node. A missing volume may already have been created on
-      // another node.
+      // Before creating a shared volume here, check the register: another node may already have created it. A
+      // volume that exists locally needs no check.
       if (!(await this.#has(owner.deployment)))
         await this.#homes.beforeCreate(`${owner.namespace}/${volume}`);
       return this.#store.directory(owner, volume, user);

@@ -1,7 +1,7 @@
 /**
- * Streams the output of a job's run. Queries the run's nodes for their attempts, then reads each attempt like
- * a replica's log. If a node does not respond, only the tail of the output that the cohort stores is
- * available.
+ * Streams the output of a job's run. Queries the nodes on which the run executed for their attempts, then
+ * reads each attempt like a replica's log. If a node does not respond, falls back to the last few KiB of
+ * output, which are stored in the job's replicated state.
  */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
@@ -26,14 +26,14 @@ export interface RunLogsPorts extends LogStreamsPorts {
   readonly runs: (key: DeploymentKey) => Promise<Outcome<RunsView, Problem>>;
 }
 
-/** Poll interval, and thus the longest delay before a follower receives a line. */
+/** Poll interval, and thus the longest delay before a followed log shows a new line. */
 const pollIntervalMs = 500;
 /** Maximum number of lines buffered for `tail`. */
 const tailMax = 65_536;
 
 type Try = HeldTry & Holder;
 
-/** The progress of one reader through one run. */
+/** How far one client has read the output of one run. */
 interface ReadProgress {
   readonly positions: Map<PromiseId, LogPosition>;
   /** Attempts that have finished and have been read completely. */
@@ -72,7 +72,8 @@ export class RunLogs {
     if (newest === undefined && !(query.follow && query.run === undefined))
       return refused(noRun(view, query));
     if (query.follow) return ok(this.#follow(view, newest, query));
-    // After a network partition, both sides may have had a run with this number.
+    // Several runs can have the requested number, if both sides of a network partition started one. Show them
+    // all.
     return ok(this.#readAll(view, query.run === undefined ? chosen.slice(0, 1) : chosen, query));
   }
 
@@ -117,7 +118,7 @@ export class RunLogs {
     }
   }
 
-  /** Yields the lines that this reader has not received yet, one attempt after another. */
+  /** Yields the lines that this client has not received yet, one attempt after another. */
   async *#unreadLines(
     view: DeploymentView,
     run: RunView,
@@ -219,7 +220,10 @@ function missingOutputNote(
     : `run ${run.number} has not started yet`;
 }
 
-/** Yields the last `tail` lines. Notes do not count as lines, and only the last note is kept. */
+/**
+ * Yields the last `tail` lines. Muster's own explanatory lines (`isNote`) do not count, and only the last of
+ * them is kept.
+ */
 async function* lastOf(
   lines: AsyncIterable<ReplicaLogLine>,
   tail: number | undefined,

@@ -1,6 +1,6 @@
 /**
- * Relays a session with a process on another node. Input and output travel as messages over one stream
- * between the two nodes.
+ * Relays an exec, attach or port-forward session with a process on another node. Input and output travel as
+ * messages over one stream between the two nodes.
  */
 import * as v from "valibot";
 import type { ExecSession } from "../../model/container/exec.ts";
@@ -12,8 +12,8 @@ import { MessageStream } from "../peers/message-stream.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";
 
 /**
- * A kill message queues behind pending input. After this timeout the stream is aborted, which also kills the
- * process.
+ * Time to wait for a kill message to take effect, because it queues behind pending input. Afterwards the
+ * stream is aborted, which also kills the process.
  */
 const killTimeoutMs = 2_000;
 /**
@@ -86,7 +86,8 @@ async function feedSession(clock: Clock, stream: MessageStream, session: ExecSes
 
 /**
  * Waits until the process has consumed a write. As with a pipe, input that it never reads is lost. The stream
- * is not read during the wait, so empty messages are sent to detect a disconnected client.
+ * is not read during the wait, so a disconnected client would go unnoticed. Empty messages are therefore sent
+ * periodically, and the process is killed if one fails.
  */
 async function awaitWrite(
   clock: Clock,
@@ -136,7 +137,8 @@ function remoteSession(
       exit.reject(failure);
       throw failure;
     } finally {
-      // A connection allows a limited number of streams, and a stream counts until both sides have closed it.
+      // Close this side too: a connection allows a limited number of streams, and a stream counts until both
+      // sides have closed it.
       void stream.finish().catch(() => undefined);
       abortSoon();
     }

@@ -1,6 +1,6 @@
 /**
- * Ring buffers with one hour of usage samples, for this node and for each container of each replica on it.
- * Steps are plain numbers; this module has no clock.
+ * Ring buffers with one hour of usage samples, for this node and for each container of each replica on it. A
+ * step is the sequence number of a sampling interval. The caller supplies it, so this module needs no clock.
  */
 import {
   pastSteps,
@@ -11,7 +11,7 @@ import {
 } from "../../model/usage/past-usage.ts";
 import type { ContainerUsageView, NodeUsageView } from "../../model/usage/usage.ts";
 
-/** Each ring takes 2.8 KiB. */
+/** Maximum number of ring buffers. Each takes 2.8 KiB. */
 export const ringsMax = 4_000;
 
 type ContainerKey = Omit<ContainerPast, keyof PastFigures>;
@@ -19,8 +19,8 @@ export type Reading = Pick<NodeUsageView, "atMs" | "machine" | "containers">;
 
 class Ring {
   /**
-   * CPU and memory of each step, interleaved. NaN means unknown. A 24-bit mantissa represents any whole
-   * number of pages up to 64 GiB exactly.
+   * CPU and memory of each step, interleaved. NaN means unknown. A 32-bit float is precise enough: it
+   * represents any multiple of 4 KiB up to 64 GiB exactly.
    */
   readonly #samples = new Float32Array(2 * pastSteps).fill(NaN);
   readonly #first: number;
@@ -56,8 +56,8 @@ class Ring {
 export class UsageRings {
   readonly #machine = new Ring(0);
   /**
-   * Keyed by replica and container name instead of by run, so a crash loop uses one ring. Ordered by when
-   * each was last seen running.
+   * Keyed by replica and container name instead of by container ID, so a crash loop uses one ring. The
+   * container that stopped running earliest comes first.
    */
   readonly #rings = new Map<string, { readonly place: ContainerKey; readonly ring: Ring }>();
   /** Running containers for which no ring was free. */
@@ -76,7 +76,8 @@ export class UsageRings {
     this.#machine.put(step, rate(cpuMicros, before?.machine.cpuMicros), memoryBytes);
 
     const counted = new Map(before?.containers.map((run) => [run.id, run.cpuMicros]));
-    // A key has two runs during a start-first update.
+    // During a start-first update, the old and the new container run under the same key. Their usage is added
+    // up.
     const places = Map.groupBy(reading.containers, keyOf);
     this.#untracked = this.#allocateRings(step, places);
     for (const [key, runs] of places) {

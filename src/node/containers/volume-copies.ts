@@ -1,6 +1,7 @@
 /**
- * Sends volumes to other nodes in copy passes, with one stream per volume, and receives volumes from other
- * nodes.
+ * Sends volumes to other nodes, and receives volumes from them, when a replica moves with its data. Each
+ * volume has its own stream. A volume is sent in several copy passes, each of which transfers the changes
+ * since the previous one.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -22,7 +23,7 @@ export interface VolumeCopiesPorts {
   readonly copier: VolumeCopier;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Returns whether this node has agreed to receive that copy from that node. */
+  /** Returns whether this node has agreed to receive the volume `copy` from the node `from`. */
   readonly expects: (from: NodeId, copy: MovingVolume) => boolean;
 }
 
@@ -61,7 +62,10 @@ export class VolumeCopies {
     return new Transfer(clock, senders);
   }
 
-  /** Removes old copies after 7 days, and the leftovers of earlier removals. */
+  /**
+   * Deletes the copies that moved volumes left behind on this node, once they are 7 days old. Also finishes
+   * interrupted deletions.
+   */
   async removeExpired(): Promise<void> {
     const { copier, clock, logger } = this.#ports;
     for (const { owner, volume, move, atMs } of await copier.oldCopies()) {

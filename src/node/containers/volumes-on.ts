@@ -6,7 +6,10 @@ import { jsonAs } from "../../wire/encoding/codec.ts";
 import { volumeViewsSchema } from "../../wire/views/deployments.ts";
 import type { Peers } from "../peers/peers.ts";
 
-/** The timeout is long because the node measures its volumes before it responds. */
+/**
+ * Timeout of a volume query to another node. It is long because the node measures its volumes before it
+ * responds.
+ */
 const listTimeoutMs = 12_000;
 
 /** Queries a node for its volumes. Rejects if the node does not respond. */
@@ -14,7 +17,10 @@ export async function volumesOn(peers: Peers, node: NodeId): Promise<readonly Vo
   return jsonAs(volumeViewsSchema, (await peers.call(node, methods.volumes, {}, listTimeoutMs)).json);
 }
 
-/** Queries a node for its old copies. The node's release must support moves. */
+/**
+ * Queries a node for the copies that moved volumes left behind on it. The node's release must support moving
+ * volumes.
+ */
 export async function oldCopiesOn(peers: Peers, node: NodeId): Promise<readonly OldCopyView[]> {
   return (await peers.call(node, methods.oldCopies, {}, listTimeoutMs)).copies;
 }

@@ -32,7 +32,8 @@ export function deploymentMetrics(
     const view = withProblems(deploymentView(state, fleet, steward, freshness), { nowMs });
     return { ...view, runs: state.job?.runs ?? [] };
   });
-  // The run history always keeps the last successful and the last failed run.
+  // These metrics can rely on the run history, because it always keeps the last successful and the last
+  // failed run.
   const lastRunTimestamp = (name: string, help: string, fits: (run: Run) => boolean): MetricFamily => ({
     type: "gauge",
     name,
@@ -111,8 +112,8 @@ export function deploymentMetrics(
 }
 
 /**
- * Directory nodes report a deployment even when its cohort is unresponsive, which distinguishes an outage
- * from a deletion.
+ * Returns `muster_deployment_declared`. Directory nodes report it even when the deployment's cohort is
+ * unresponsive, so that alerts can distinguish an outage from a deletion.
  */
 export function declaredDeployments(charters: readonly Charter[]): MetricFamily {
   return {

@@ -4,7 +4,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Store, StoreTable, StoreWrite } from "../../ports/store.ts";
 import { Histogram } from "./histogram.ts";
 
-/** A store wrapper that measures commit latency and counts failures. */
+/** A wrapper around the node's local database that measures commit latency and counts failures. */
 export class MeteredStore implements Store {
   readonly #store: Store;
   readonly #clock: Pick<Clock, "now">;

@@ -1,4 +1,7 @@
-/** The gauges that this node's replicas have reported. They live in memory, and expire unless they are reported again. */
+/**
+ * Custom gauges that programs on this node have reported through the API. They are kept in memory, and expire
+ * unless they are reported again.
+ */
 import type { ProgramReplica } from "../../model/permissions/program.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { gaugePrefix, gaugeTtlMs, type Gauge } from "../../model/usage/program-gauge.ts";

@@ -3,16 +3,16 @@ import { single, type MetricFamily } from "../../model/usage/metric.ts";
 import type { InstanceReport } from "../../model/cohort/promise.ts";
 
 /**
- * Counts instance restarts on this node since the agent started. A report has only the count of one promise,
- * which disappears with the promise.
+ * Counts instance restarts on this node since the agent started. The total is kept here because an instance's
+ * status report has only its own restart count, which disappears with its promise.
  */
 export class RestartCount {
   readonly #known = new Map<PromiseId, number>();
   #total = 0;
 
   /**
-   * Counts a report and returns it. The first report of a promise from an earlier agent run includes that
-   * run's restarts, which are skipped.
+   * Adds the new restarts in `report` to the total, and returns `report`. For a promise adopted from an
+   * earlier agent run, the restarts in its first report are not counted.
    */
   observe(report: InstanceReport): InstanceReport {
     const { promise, phase, restarts } = report;

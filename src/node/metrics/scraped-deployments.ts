@@ -1,7 +1,7 @@
 /**
- * A cache of the deployments that have the scrape label. Listing them queries every leader, and the targets
- * endpoint is open to any client that can connect. The list is therefore cached, and served stale while
- * leaders are slow.
+ * A cache of the deployments that have the label for Prometheus scraping. Listing them queries every
+ * deployment's leader, and any client that can connect may call the service discovery endpoint. The list is
+ * therefore cached, and served stale while leaders are slow.
  */
 import { scrapePlaceOf } from "../../model/usage/scrape-target.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -30,7 +30,7 @@ export class ScrapedDeployments {
     this.#ports = ports;
   }
 
-  /** Returns the deployments that have the scrape label, valid or not. Never rejects. */
+  /** Returns the deployments that have the scrape label, even if its value is invalid. Never rejects. */
   async all(): Promise<readonly DeploymentView[]> {
     const { clock } = this.#ports;
     if (clock.now() < this.#freshUntil) return this.#cached;
@@ -45,7 +45,8 @@ export class ScrapedDeployments {
   async #refresh(): Promise<void> {
     const { deployments, logger } = this.#ports;
     try {
-      // An unknown deployment keeps its last targets: its replicas still run.
+      // If a deployment's current state cannot be fetched, keep its last targets, because its replicas still
+      // run.
       const views = (await deployments.list(undefined)).flatMap((listed) =>
         isKnown(listed) ? listed : this.#cached.filter(({ id }) => id === listed.id),
       );

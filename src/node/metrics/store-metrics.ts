@@ -12,15 +12,16 @@ interface Cohort {
 }
 
 /**
- * A directory node that is not a member of the store reports 0, so a store whose members are all dead still
- * has a sample.
+ * Returns `muster_value_store_has_leader`. A store's directory node reports 0 unless it is also a member of
+ * the store, so a store whose members are all dead still has a sample.
  */
 export function storeLeaders(
   cohorts: readonly Cohort[],
   guarded: readonly Charter[],
   nodes: readonly NodeView[],
 ): MetricFamily {
-  // A learner never starts an election, so it keeps pointing at a dead leader.
+  // Check that the leader is up, because a Raft learner never starts an election and so keeps naming a dead
+  // leader.
   const up = new Set(
     nodes.filter(({ status }) => status === "alive" || status === "suspect").map(({ id }) => id),
   );

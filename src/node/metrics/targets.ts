@@ -5,7 +5,7 @@ import { scrapePlaceOf, type TargetGroup } from "../../model/usage/scrape-target
 import type { DeploymentView } from "../../model/views.ts";
 import { fleetZone } from "../names/name-candidates.ts";
 
-/** The responding node and its metrics address. */
+/** The node that serves the discovery request, and its metrics address. */
 interface Self {
   readonly id: NodeId;
   readonly metricsListen?: string;
@@ -20,8 +20,8 @@ export function machineTargets(members: readonly MemberRecord[], self: Self): re
     if (member.status === "left") return [];
     const { metricsListen, life } = member.meta;
     const isSelf = member.id === self.id;
-    // An agent gossips no metrics address in its first second. Without a guess, every restart and upgrade
-    // would remove targets.
+    // An agent does not gossip its metrics address in its first second. Guess the address during that time,
+    // or every restart and upgrade would briefly remove its target.
     const isNotYetGossiped = life === undefined;
     const listen = isSelf
       ? self.metricsListen
@@ -45,7 +45,7 @@ function guessMetricsAddress({ metricsListen }: Self): string | undefined {
 /** Returns the address to scrape, or undefined if the scraper cannot reach the listener. */
 function scrapeAddress(listen: string, member: MemberRecord, isSelf: boolean): string | undefined {
   const { host, port } = split(listen);
-  // The kernel chose the port, and only the listener knows it.
+  // With port 0 the kernel chooses the port, and only the listener knows it.
   if (port === "0") return undefined;
   const hosts = hostsOf(member);
   // Given another machine's loopback address, the scraper would connect to its own machine.
@@ -76,7 +76,8 @@ export function replicaTargets(
       __meta_muster_namespace: namespace,
       __meta_muster_deployment: name,
       __meta_muster_replica: `${replica}`,
-      // With `allow`, a client is admitted only after it has resolved the name.
+      // Scrape this address if the deployment has an `allow` list, which admits a client only after it has
+      // resolved the deployment's name.
       __meta_muster_address_by_name: `${replica}.${name}.${namespace}.${fleetZone}:${place.value.port}`,
       ...placeLabels(nodeName, member),
     };
@@ -92,7 +93,7 @@ function hostsOf({ addresses }: MemberRecord): readonly string[] {
   return addresses.map((address) => split(address).host);
 }
 
-/** An IPv6 host keeps its brackets. */
+/** Splits `host:port`. An IPv6 host keeps its brackets. */
 function split(address: string): { readonly host: string; readonly port: string } {
   const at = address.lastIndexOf(":");
   return { host: address.slice(0, at), port: address.slice(at + 1) };

@@ -1,6 +1,6 @@
 /**
- * The reconciliation loop of the replica network. It runs every few seconds and keeps a history of repairs.
- * Operations on the whole network run one at a time.
+ * The reconciliation loop of the replica network. It runs every few seconds, undoes changes that other
+ * processes made, and keeps a history of these repairs. Operations on the whole network run one at a time.
  */
 import { type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -24,7 +24,7 @@ export class Upkeep {
   #repairs: OverlayView["repairs"] = [];
   #last: Promise<void> = Promise.resolve();
   #cancel = (): void => {};
-  /** The error of the last pass, so that a persistent failure is logged only once. */
+  /** The error of the last reconciliation, so that a persistent failure is logged only once. */
   #failure: string | undefined;
   #isClosed = false;
 

@@ -3,7 +3,8 @@
  * replica.
  *
  * The configuration lives in the kernel and outlives the agent. A restarted agent adopts it, and removes
- * nothing until it knows the desired state: peers after `setPeers`, and replicas after `settled`.
+ * nothing until it knows the desired state. It removes stale peers after the first call of `setPeers`, and
+ * stale replicas after the call of `settled`.
  */
 import { assert } from "../../../../model/assert.ts";
 import type { NodeId } from "../../../../model/ids.ts";
@@ -77,8 +78,8 @@ export interface TunnelOptions {
 }
 
 /**
- * The default port is next to the agent's. The standard VXLAN port is often in use, by Docker Swarm on the
- * machine or by the network that hosts a VM, which then drops those packets.
+ * The default port is next to the agent's API port. The standard VXLAN port (4789) is avoided: Docker Swarm
+ * may use it on the machine, or the network that hosts a VM may use it and drop the VM's packets to it.
  */
 export const tunnelDefaults = { port: 7_441, uplink: "up0" } as const;
 
@@ -179,9 +180,11 @@ export class Tunnel {
     const isFirst = this.#place === undefined;
     if (isFirst) this.#mtuBytes = this.#devices.mtuBytes() ?? this.#mtuBytes;
     await this.#encryption?.ensure(this.#mtuBytes);
-    // Set this only now. Otherwise a concurrent repair would create the same devices and report them as lost.
+    // Set `#place` only now, because it enables `repair`. An earlier repair would create the devices itself
+    // and report them as having been lost.
     this.#place = place;
-    // If the previous agent run encrypted and this one does not, no route may use the old device.
+    // Without WireGuard, remove the encrypted VXLAN device that a previous agent run may have left, so that
+    // no route uses it.
     if (isFirst && this.#encryption?.index === undefined) this.#devices.remove([tunnelLinks.secured]);
     this.#watch.ignoring(() => {
       this.#ensureDevices(place);
@@ -191,8 +194,8 @@ export class Tunnel {
   }
 
   /**
-   * Replaces all peers, and cuts off any others. Resolves when nftables is updated too. For `absent`, see
-   * `OtherBlocks`.
+   * Replaces all peers, and blocks traffic from any other machine. Resolves when nftables is updated too.
+   * `absent` lists the IPv4 blocks of fleet members that are not peers (`OtherBlocks.absent`).
    */
   async setPeers(peers: readonly OverlayPeer[], absent: readonly string[] = []): Promise<void> {
     const { node } = this.#joined();
@@ -259,7 +262,10 @@ export class Tunnel {
     return this.#peers.paths(this.#options.port);
   }
 
-  /** Returns true if packets from `node` arrive while it has been instructed to send some. */
+  /**
+   * Listens briefly, and returns true if an echo request from `node` arrives. The caller must make that node
+   * send requests at the same time.
+   */
   receivesFrom(node: NodeId): Promise<boolean> {
     return this.#liveness.receivesFrom(this.#joined().fleetPrefix, node);
   }
@@ -296,7 +302,10 @@ export class Tunnel {
     this.#fabric.close();
   }
 
-  /** Entries from the previous agent run must not be removed until the desired state is known. */
+  /**
+   * Returns true if `entry` may be removed when it is not in the desired state. Entries from the previous
+   * agent run must stay until the desired peers or replicas are known.
+   */
   #isOurs(entry: KernelEntry): boolean {
     return isReplicaRoute(entry) ? this.#isSettled : this.#arePeersSet;
   }

@@ -24,7 +24,10 @@ export interface EncryptionPorts extends WireguardPorts {
 }
 
 const metric = 1_024;
-/** Attempts are spaced out, because each one makes the kernel try to load its module. */
+/**
+ * Delay between attempts to create the device. Each attempt makes the kernel try to load the WireGuard
+ * module.
+ */
 const retryMs = 60_000;
 
 export class Encryption {

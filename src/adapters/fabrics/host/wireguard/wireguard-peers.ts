@@ -33,8 +33,8 @@ export function readDevice(dump: string): WireguardDevice {
 }
 
 /**
- * Returns one argument list per peer. The endpoint is always set: that is harmless, and the device may have
- * roamed to another one.
+ * Returns the `wg set` arguments for each removed or wanted peer. A peer's endpoint is always set again: that
+ * is harmless, and WireGuard's roaming may have changed it.
  */
 export function peerChanges(
   allowed: WireguardDevice["allowed"],

@@ -2,12 +2,12 @@
 import { readFileSync, writeFileSync } from "node:fs";
 
 export const defaultWireguardPort = 51_820;
-/** Well above the number of fleets that may share a machine. */
+/** Number of consecutive ports to try. This is well above the number of fleets that may share a machine. */
 const triesMax = 256;
 
 /**
- * The chosen port. It is stored in a file, so that a firewall rule for it stays valid unless another process
- * takes the port.
+ * The WireGuard port that this node has chosen. It is stored in a file, so that a firewall rule for it stays
+ * valid unless another process takes the port.
  */
 export class StoredPort {
   readonly #path: string;

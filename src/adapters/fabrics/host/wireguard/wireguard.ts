@@ -1,7 +1,7 @@
 /**
- * The WireGuard device under the tunnel. It is in the fabric namespace, and its socket is in the host
- * namespace. Each peer has a single address there, so its allowed IPs do not depend on which replicas it
- * runs.
+ * The WireGuard device that carries the VXLAN tunnel's encrypted traffic. The device is in the fabric
+ * namespace, and its UDP socket is in the host namespace. Each peer has a single address inside WireGuard, so
+ * its allowed IPs do not depend on which replicas it runs.
  *
  * The kernel module is preferred. The fallback is wireguard-go, which keeps running without the agent.
  */
@@ -29,7 +29,10 @@ export interface WireguardPorts {
   readonly fabric: NetlinkSocket;
   /** Path of the fabric's namespace file. */
   readonly path: string;
-  /** These run a function in the respective namespace. Processes that it starts run there too. */
+  /**
+   * `inMachine` runs a function in the host namespace, and `inFabric` in the fabric namespace. Processes that
+   * the function starts run there too.
+   */
   inMachine<T>(start: () => T): T;
   inFabric<T>(start: () => T): T;
 }
