@@ -148,6 +148,7 @@ export class Modules {
     this.following = new Following({ ...ports, ...known, peers }, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces({ ...ports, ...known, peers, directory });
     this.access = new Access({ ...ports, ...known, peers, directory });
+    // Image layers are unpacked with empty files in place of device nodes while any user has the editor role.
     // All namespaces share the layers, so an editor of any namespace counts.
     ports.images.emptyDevicesWhile(() => this.access.hasEditor());
     this.quotas = new Quotas({ ...ports, ...known, peers, directory, fleet, namespaces: this.namespaces });
@@ -280,8 +281,8 @@ export class Modules {
         free: () => freeOf(this.promiseTable.summary()),
         promises: () => this.promiseTable.summary().lines.length,
         labelsAndTaints: () => this.condition.labelsAndTaints.current,
-        // Membership emits no event for this node's own changes, but the local cohorts depend on its load
-        // too.
+        // Membership emits no event for this node's own metadata changes, so notify the agent explicitly: the
+        // local cohorts also depend on this node's load.
         gossip: (meta) => this.membership.updateMeta(meta, this.#agent.scheduleFleetChanged),
         membership: this.membership,
       },

@@ -106,8 +106,8 @@ function containersOf(
 ): readonly Container[] {
   const usagesOf = Map.groupBy(usages, slotOf);
   const present = entries.filter(({ report }) => report.containers.length > 0);
-  // During an update, a replica and its replacement may run side by side with the same labels. The first one
-  // in the promise table is reported until it stops.
+  // During an update, a replica and its replacement may run side by side, and their samples would have the
+  // same labels. Only the first one in the promise table is reported, until it stops.
   return [...Map.groupBy(present, ({ terms }) => slotOf(terms))].flatMap(([slot, [entry]]) => {
     if (entry === undefined) return [];
     const { namespace, name, replica, template } = entry.terms;

@@ -1,4 +1,7 @@
-/** The target node's side of a volume move: its steps, and its responses to the source node. */
+/**
+ * The target node's side of a volume move: performs its steps, and responds to the source node's requests.
+ * See docs/internals/protocols/ for the protocol.
+ */
 import { volumeKey, type ArrivalStep } from "../../core/moving/move-records.ts";
 import type { StepResult } from "../../core/moving/protocol.ts";
 import { formatMemory } from "../../format/bytes.ts";
@@ -31,10 +34,16 @@ export interface ArrivalsPorts extends NotifyCohortsPorts {
 }
 
 const done: StepResult = { kind: "done" };
-/** Headroom on the target's disk, because the data may grow during the move. */
+/**
+ * The target needs this multiple of the data's size as free disk space, because the data may grow during the
+ * move.
+ */
 const headroomFactor = 1.1;
 const pollIntervalMs = 10;
-/** Shorter than the source's RPC timeout. The source retries. */
+/**
+ * How long `take` waits for the received volumes to be installed. This is shorter than the source's RPC
+ * timeout, so the source gets an error and retries.
+ */
 const installWaitMs = 2_000;
 
 export class Arrivals {
@@ -44,7 +53,7 @@ export class Arrivals {
     this.#ports = ports;
   }
 
-  /** Removes incoming copies that an earlier agent run left behind. */
+  /** Removes partly received volumes that an earlier agent run left behind. */
   async dropLeftovers(): Promise<void> {
     const { copier, ledger } = this.#ports;
     for (const move of new Set((await copier.incoming()).map((copy) => copy.move)))
@@ -81,8 +90,9 @@ export class Arrivals {
   }
 
   /**
-   * The commit point of a move. Resolves with undefined if this node has accepted the data, or with the
-   * reason if it never will. Rejects while the outcome is undecided.
+   * Handles the source's request to take over the data, which is the commit point of a move. Resolves with
+   * undefined if this node has accepted the data, or with the reason if it never will. Rejects while the
+   * outcome is undecided.
    */
   async take(move: Move): Promise<string | undefined> {
     const { ledger, copier, clock } = this.#ports;
@@ -91,7 +101,8 @@ export class Arrivals {
       .map(volumeKey);
     const isComplete = move.cargo.volumes.every((volume) => complete.includes(volumeKey(volume)));
     await ledger.take(isComplete ? { kind: "take", move } : { kind: "drop", id: move.id });
-    // The source keeps its copy in place until this node has installed its own.
+    // Respond only once the received volumes are installed here, because the source keeps its own in place
+    // until it gets the response.
     for (const until = clock.now() + installWaitMs; clock.now() < until; await pause(clock, pollIntervalMs)) {
       const step = await ledger.seen(({ arrivals }) => arrivals.get(move.id)?.step);
       if (step === "tell" || step === "outlast") return undefined;
@@ -127,8 +138,8 @@ export class Arrivals {
   }
 
   /**
-   * Updates the directory before notifying the cohorts, because this node queries the directory when they
-   * award their replicas.
+   * Announces the data's new location. Updates the directory first, because notifying the cohorts makes them
+   * award replicas to this node, which then checks the directory.
    */
   async #announce(move: Move): Promise<void> {
     const { volumeHomes, dataPlaces, clock } = this.#ports;

@@ -1,4 +1,7 @@
-/** The source node's side of a volume move. */
+/**
+ * The source node's side of a volume move: copies the volumes to the target node, stops the replicas, hands
+ * the data over, or rolls the move back.
+ */
 import type { DepartureStep } from "../../core/moving/move-records.ts";
 import type { StepResult } from "../../core/moving/protocol.ts";
 import { defined } from "../../model/assert.ts";
@@ -43,8 +46,8 @@ const pollIntervalMs = 20;
 /** Extra time on top of the containers' stop timeouts. */
 const stopGraceMs = 30_000;
 /**
- * Time for the cohorts to learn of the move and release their replicas themselves, which gives a more
- * informative history line.
+ * Time for the cohorts to learn of the move and release their replicas themselves. Their event history then
+ * names the move as the cause. After this time, this node gives the promises back.
  */
 const releaseWaitMs = 3_000;
 const notifyAttemptsMax = 5;
@@ -119,8 +122,8 @@ export class Departures {
   }
 
   /**
-   * Plans the move again, because the deployments may have changed and the target may have filled up during
-   * the copy passes.
+   * Checks that the replicas can be stopped for the final copy. Plans the move again, because the deployments
+   * may have changed and the target may have filled up while the volumes were being copied.
    */
   async #check(move: Move, signal: AbortSignal): Promise<StepResult> {
     try {
@@ -135,7 +138,7 @@ export class Departures {
     }
   }
 
-  /** Waits for the replicas to stop. The fence halted them when this step began. */
+  /** Waits for the replicas to stop. `Fence` told the supervisor to stop them when this step began. */
   async #stop({ cargo: moveSet }: Move, signal: AbortSignal): Promise<StepResult> {
     const { promiseTable, clock } = this.#ports;
     const isAffected = (terms: PromiseTerms): boolean => mounts(terms, moveSet);
@@ -183,15 +186,16 @@ export class Departures {
     const until = clock.now() + releaseWaitMs;
     while (left().length > 0 && clock.now() < until && !signal.aborted)
       await pause(clock, pollIntervalMs, signal);
-    // The supervisor gets this input before the hold is lifted, and persists the two in that order.
+    // Give the promises back while `Fence` still blocks their replicas. The supervisor persists the two
+    // changes in that order, so a replica cannot restart here without its data.
     promiseTable.giveBack(left(), movedReason);
     logger.info("volumes released after a move", { move: id });
     return done;
   }
 
   /**
-   * Rolls back a move. Notifications are best effort, because the target also finds out by polling and a
-   * missing history line is harmless.
+   * Rolls back a move. Notifications are best effort: the target also finds out by polling, and a cohort
+   * would only miss an event in its history.
    */
   async #rollBack(move: Move, reason: string | undefined, signal: AbortSignal): Promise<StepResult> {
     const { peers, clock, logger } = this.#ports;

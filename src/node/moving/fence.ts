@@ -1,4 +1,10 @@
-/** Prevents this node's replicas from using volumes that are being moved or have moved away (M3, M6). */
+/**
+ * Prevents this node's replicas from using volumes that are being moved or have moved away.
+ *
+ * During the last steps of a move, the volumes are "held": the supervisor stops the replicas that mount them,
+ * and starts none. After the move, a "forwarding" records which node has the data, and awards that need the
+ * data are refused. These are invariants M3 and M6 of the volume move protocol in docs/internals/protocols/.
+ */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { slotKey, volumeKey, type Forwarding } from "../../core/moving/move-records.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -30,7 +36,7 @@ export const movedReason = "its data has moved";
 export class Fence {
   readonly #ports: FencePorts;
   readonly #self: NodeId;
-  /** A fingerprint of the hold that was last sent to the supervisor. */
+  /** A fingerprint of the held and forwarded volumes that were last sent to the supervisor. */
   #lastHold = "";
 
   constructor(ports: FencePorts, self: NodeId) {
@@ -38,7 +44,10 @@ export class Fence {
     this.#self = self;
   }
 
-  /** Updates the supervisor's hold. Called after each step of the move state machine. */
+  /**
+   * Tells the supervisor which replicas must not run, because their volumes are held or have moved away.
+   * Called after each step of the move state machine.
+   */
   renew(): void {
     const { promiseTable, ledger } = this.#ports;
     const held = ledger.machine.held();
@@ -54,8 +63,8 @@ export class Fence {
   }
 
   /**
-   * Gives back promises whose data has moved away. Such a promise was admitted during the move, or was
-   * restarted after it had finished.
+   * Gives promises whose data has moved away back to their leaders. Such a promise was admitted during the
+   * move, or belongs to a finished replica that was restarted afterwards.
    */
   promiseTableChanged(): void {
     const { promiseTable, ledger } = this.#ports;
@@ -75,9 +84,10 @@ export class Fence {
   }
 
   /**
-   * Refuses a job attempt while its volumes are held or have just moved. An admitted attempt that the move
-   * then releases would count as lost, whereas a refusal costs the run no attempt. This is synchronous, so no
-   * hold can begin between the check and the admission.
+   * Refuses the award of a job attempt while its volumes are held by a move or have just moved. If the
+   * attempt were admitted and then released by the move, it would count as lost, whereas a refusal uses up no
+   * attempt. This method is synchronous, so a move cannot hold the volumes between this check and the
+   * admission.
    */
   postponed(terms: PromiseTerms): Refusal | undefined {
     if (terms.run === undefined) return undefined;
@@ -90,8 +100,9 @@ export class Fence {
   }
 
   /**
-   * Refuses an award that depends on data that has moved away, and names the new node. Any other award starts
-   * with fresh data on this node.
+   * Refuses an award that needs data that has moved away, and names the node that has the data. Returns
+   * undefined for any other award. If the moved data has since been abandoned, also deletes its forwardings,
+   * so that the replica starts here with empty volumes.
    */
   async forwarded(terms: PromiseTerms): Promise<Refusal | undefined> {
     const { ledger, view } = this.#ports;
@@ -103,8 +114,8 @@ export class Fence {
         const home = await this.#newLocationOf(forwarding, terms);
         if (home === undefined) continue;
         const left = await this.#leftBehind(terms);
-        // Without `hasMoved`, the slot stays bound to this node, and waits until its own volumes have moved
-        // too.
+        // Some of the replica's volumes are still here. Omit `hasMoved`, so that the leader keeps the slot
+        // bound to this node until those volumes have moved too.
         if (left !== undefined)
           return { node, reason: "policy", detail: splitData(terms, left, nodeNameOf(view, home)), home };
         return {
@@ -153,7 +164,8 @@ export class Fence {
     }
     const found = await deployments.inspect(terms);
     const { freshness, replicas = [], homes = [] } = found.ok ? found.value : {};
-    // Another lineage or a lagging member may know less than the leader that sent the award.
+    // Trust only a response from the leader that sent this award. Another lineage or a lagging member may not
+    // know where the data is.
     if (freshness?.source !== "steward" || !replicas.some(({ promise }) => promise === terms.id))
       throw new ProblemError({ code: "no-steward", message: "the deployment's leader did not respond" });
     return homes.some(({ replica }) => place !== undefined || replica === terms.replica) ? to : undefined;
@@ -184,8 +196,8 @@ export function unfinished(promiseTable: PromiseTableDriver): readonly PromiseTe
 }
 
 /**
- * Returns the forwarding keys for a promise's data. A deployment's own volumes are keyed by slot, because
- * another slot may start with fresh volumes of the same names.
+ * Returns the keys under which forwardings for a promise's data are stored. A deployment's own volumes are
+ * keyed by slot, because another slot may start with fresh volumes of the same names.
  */
 function claimsOf(terms: PromiseTerms): readonly string[] {
   const others = placesOf(terms).filter(({ owner }) => owner.deployment !== terms.deployment);

@@ -1,4 +1,7 @@
-/** Runs the move state machine in this node's turns, and persists its ledger. */
+/**
+ * Runs the state machine for volume moves as part of this node's turns, and persists its ledger: the moves in
+ * progress, and where moved volumes have gone.
+ */
 import * as v from "valibot";
 import {
   arrivalSteps,

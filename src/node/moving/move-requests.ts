@@ -159,7 +159,8 @@ export class MoveRequests implements MovesApi {
     await ledger.take({ kind: "depart", move, ...omitUndefined({ withinMs }) });
     const departure = ledger.machine.departures.get(id);
     if (departure !== undefined) return this.#ports.viewOf(departure);
-    // A concurrent request won. The target polls for this move, finds none, and drops it.
+    // A concurrent request started another move of these volumes first. The target needs no notification: it
+    // polls for this move, finds none, and drops it.
     departures.undertakings.delete(id);
     throw new ProblemError({
       code: "conflict",

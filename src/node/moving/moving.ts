@@ -1,6 +1,6 @@
 /**
- * This node's part in volume moves: drives the move state machine, and serves the requests of the other node
- * in each move.
+ * This node's part in moving volumes between nodes. Drives the move state machine, and serves the requests of
+ * the other node (source or target) in each move.
  */
 import { stageOf, type Departure } from "../../core/moving/departure.ts";
 import { arrivalSteps, type ArrivalStep } from "../../core/moving/move-records.ts";
@@ -76,8 +76,8 @@ export class Moving {
   }
 
   /**
-   * Loads the ledger. Call this before the supervisor starts any container, because a volume may be in the
-   * middle of a move.
+   * Loads the persisted moves. Call this before the supervisor starts any container, because a volume may be
+   * in the middle of a move.
    */
   start(): Promise<void> {
     return this.#ledger.start();

@@ -1,4 +1,7 @@
-/** Notifies the cohorts in a move of its progress, through an entry in their logs. */
+/**
+ * Reports the progress of a volume move to the cohorts of the affected deployments, as an entry in their Raft
+ * logs.
+ */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteOptions } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";

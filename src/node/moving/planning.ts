@@ -1,6 +1,6 @@
 /**
- * Plans a move from the current state of the fleet: which volumes and replicas move, and whether the move
- * must be rejected or must wait before stopping replicas.
+ * Plans a volume move from the current state of the fleet: which volumes and replicas move, and whether the
+ * move must be rejected or must wait before stopping replicas.
  */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { moveSetOf } from "../../core/moving/move-set.ts";
@@ -75,9 +75,9 @@ export async function planMove(
 }
 
 /**
- * Returns the deployments that may have to move. Other deployments are involved only through a shared volume.
- * Rejects if the state of any of them is unknown, because the move would leave that deployment's other
- * volumes behind.
+ * Returns the deployments that may have to move: the requested one, and all others in the namespace if a
+ * shared volume is involved. Rejects if the state of any of them is unknown, because moving a shared volume
+ * without that deployment would leave its other volumes behind.
  */
 async function affectedDeployments(
   { deployments }: PlanningPorts,
@@ -95,7 +95,8 @@ async function affectedDeployments(
     stored.flatMap(({ owner }) => (owner.namespace === namespace ? (owner.name ?? []) : [])),
   );
   const doubt = "it is not known whether its data has to move too";
-  // The list omits a deployment whose directory record is unreachable.
+  // The list omits a deployment whose directory record is unreachable, so look up each unlisted deployment
+  // that has volumes on this node.
   for (const owner of owners.difference(new Set(listed.map((one) => one.name)))) {
     const found = await deployments.inspect({ namespace, name: owner });
     if (found.ok ? found.value.status === "active" : found.error.code !== "not-found")
@@ -163,7 +164,10 @@ export function reasonToWait(
   return newcomer && `replica ${newcomer.replica} of ${deploymentName(newcomer)} is still starting`;
 }
 
-/** Returns whether stopping the replica would interrupt work that is not restarted. */
+/**
+ * Returns whether the replica is a job attempt or has the restart policy `never`. Stopping it for a move
+ * would interrupt work that is not resumed.
+ */
 function runsOnce({ template, run }: PromiseTerms): boolean {
   return template.restart === "never" || run !== undefined;
 }

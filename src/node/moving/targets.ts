@@ -1,4 +1,7 @@
-/** Selects the target node of a move, by requesting offers as a deployment leader would. */
+/**
+ * Evaluates candidate target nodes for a volume move, by requesting offers as a deployment leader would, and
+ * makes the chosen node pull the images.
+ */
 import { commandName } from "../../model/problems/advice-text.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -94,7 +97,8 @@ export async function pullImages(
     const { name, place } = needsAmong(view, plan);
     const request = {
       ...{ deployment: view.id, template: view.spec.template, ...pinsField(view.pins) },
-      // No promise has the number 0, so no existing promise's resources are counted as free.
+      // The request must name a promise to replace. Name one that cannot exist (number 0), so that the node
+      // does not count the resources of a real promise as free.
       replaces: `${view.id}.0.00000000/0`,
       ...omitUndefined({ name, place }),
     };

@@ -20,7 +20,8 @@ export interface DnsResponderPorts {
 }
 
 /**
- * Maximum number of shadowed names to log per agent run. A limit is needed because replicas choose the names.
+ * Maximum number of names that `#logShadowed` logs per agent run. It logs external names that a fleet
+ * namespace may be hiding. A limit is needed because replicas choose the names.
  */
 const loggedMax = 100;
 
@@ -34,7 +35,7 @@ export class DnsResponder {
     this.#names = new FleetNames(ports);
   }
 
-  /** Never rejects. */
+  /** Returns the response to a query, or the decision to forward or ignore it. Never rejects. */
   async reply({ packet, from, isStream }: NameQuestion): Promise<NameReply> {
     const read = readQuestion(packet);
     if (read === undefined) return { kind: "silence" };
@@ -90,9 +91,12 @@ export class DnsResponder {
 }
 
 /**
- * Returns whether the client may be walking its search domains. musl ends its search at a name that exists
- * without an address, so `shop.muster.internal` would hide the host `shop` in the machine's own domain. musl
- * queries without EDNS, whereas resolvers that apply NXDOMAIN to all names below (RFC 8020) use EDNS.
+ * Returns whether the query looks like musl trying its search domains. Such a client must get NXDOMAIN for a
+ * name that exists without an address. Otherwise musl ends its search there, so the namespace
+ * `shop.muster.internal` would hide the host `shop` in the machine's own domain.
+ *
+ * musl is recognised by its lack of EDNS. Clients with EDNS get the correct empty response, because they may
+ * apply NXDOMAIN to all names below (RFC 8020).
  */
 function maySearch({ type, datagramBytes }: DnsQuestion): boolean {
   return (type === "A" || type === "AAAA") && datagramBytes === undefined;

@@ -34,7 +34,10 @@ export type Resolution =
     }
   /** An empty non-terminal: the name has no records, but names below it exist (RFC 8020). */
   | { readonly kind: "branch" }
-  /** NXDOMAIN. `namespace` is set if that fleet namespace may be shadowing an external name. */
+  /**
+   * NXDOMAIN. `namespace` is set if the name may be external but ends in that fleet namespace, which hides
+   * it.
+   */
   | { readonly kind: "no-such-name"; readonly namespace?: string }
   /** The name belongs to the fleet, but the lookup failed. */
   | { readonly kind: "unavailable" }
@@ -70,7 +73,8 @@ export class FleetNames {
     if (isKubernetesBranch(name)) return { kind: "branch" };
 
     const { readings, aliased, namespace, labels } = candidatesOf(name, home);
-    // The client's own namespace takes precedence over other namespaces, even while a lookup in it fails.
+    // Look in the client's own namespace first. Its result stands even if the lookup fails, so that the
+    // client is never sent to another namespace instead.
     const isInOwnNamespace = (reading: NameCandidate): boolean => reading.namespace === home;
     const isInOtherNamespace = (reading: NameCandidate): boolean => !isInOwnNamespace(reading);
     const found =
@@ -86,8 +90,8 @@ export class FleetNames {
       ));
     if (found !== undefined && found.kind !== "unavailable") return found;
     if (labels !== undefined) return found ?? this.#inZone(labels, query);
-    // Any other short name may be external, and external names must resolve regardless of the state of the
-    // fleet.
+    // A short name that does not end in a fleet namespace may be external. Forward it even if the fleet
+    // lookup failed, because external names must resolve regardless of the state of the fleet.
     if (namespace === undefined || !(await this.#directory.hasNamespace(namespace)))
       return { kind: "outside" };
     return found ?? { kind: "no-such-name", namespace };
@@ -160,8 +164,8 @@ export class FleetNames {
     if (address === undefined) return { kind: "branch" };
     if (type !== "PTR") return { kind: "found", answers: [] };
     const replica = owner?.replicas.find(({ ipv4, ipv6 }) => ipv4 === address || ipv6 === address);
-    // Servers look up every client that connects, including replicas that are not ready. An unknown address
-    // gets a generic name without a query to other nodes.
+    // Many servers do a reverse lookup of every client, including replicas that are not ready and so not
+    // known here. Such an address gets a generic name, which avoids a query to other nodes.
     const names =
       owner === undefined
         ? [`${labelOfAddress(address)}.${fleetZone}`]
@@ -174,7 +178,10 @@ export class FleetNames {
     };
   }
 
-  /** The gateway address counts too, because the node is also a client of its replicas. */
+  /**
+   * Returns whether the reverse name is in one of the fleet's networks. The gateway address counts too,
+   * because it is the source of the node's own connections to its replicas.
+   */
   #isOwn(reverseName: string): boolean {
     return isReverseIn(reverseName, () => [...this.#directory.networks(), `${replicaGateway.ipv4}/32`]);
   }
@@ -235,8 +242,8 @@ function partsOf(
   { service, replicas }: NamedDeployment,
   { part }: NameCandidate,
 ): readonly { readonly part: NameCandidate["part"]; readonly target: Target }[] {
-  // A connection may go to any replica, so a family that some replica does not listen on would fail
-  // intermittently.
+  // Offer only the families that all replicas listen on. A connection may go to any replica, so another
+  // family would fail intermittently.
   const families = addressFamilies.filter((family) =>
     replicas.every((one) => familiesOf(one).includes(family)),
   );
@@ -248,8 +255,8 @@ function partsOf(
 }
 
 /**
- * Defaults to both families if the replica has not been scanned, because most clients fall back to the other
- * family.
+ * Returns the address families that the replica listens on. Defaults to both if they are not known yet,
+ * because most clients fall back to the other family.
  */
 function familiesOf({ families }: NamedReplica): readonly AddressFamily[] {
   return families === undefined || families.length === 0 ? addressFamilies : families;

@@ -10,7 +10,7 @@ import { protocols, type Protocol } from "../../model/deployment/spec.ts";
 
 export const fleetZone = "muster.internal";
 export const kubernetesZone = "svc.cluster.local";
-/** Docker Swarm's name for `replicas`. */
+/** Docker Swarm's label for all replicas of a service, as in `tasks.web`. Equivalent to `replicas`. */
 const swarmReplicas = "tasks";
 
 /** Returns the DNS search domains of a namespace, which complete short names such as `web` and `web.shop`. */
@@ -69,8 +69,8 @@ function shortNameCandidates(written: Place, clientNamespace?: string): NameCand
   const { others } = splitPortLabels(written.labels);
   const inClientNamespace =
     clientNamespace === undefined ? [] : [{ ...written, labels: [...written.labels, clientNamespace] }];
-  // `tasks` is a plausible deployment name, so `tasks.shop` means that deployment first, and the replicas of
-  // `shop` second.
+  // `tasks.shop` is ambiguous, and `tasks` is a plausible deployment name. Try the deployment `tasks` in the
+  // namespace `shop` first, and then all replicas of the deployment `shop`.
   const places =
     others[0] === swarmReplicas ? [written, ...inClientNamespace] : [...inClientNamespace, written];
   const [namespace, name, part, ...rest] = others.toReversed();

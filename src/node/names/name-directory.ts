@@ -1,4 +1,7 @@
-/** The data source for DNS responses: the deployments that this node follows, and its own replicas. */
+/**
+ * The data source for DNS responses: this node's own replicas, and the deployments that it follows
+ * (subscribes to for endpoint updates).
+ */
 import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { PortSpec } from "../../model/deployment/spec.ts";
 
@@ -6,7 +9,7 @@ export interface NamedReplica {
   readonly replica: number;
   readonly ipv4: string;
   readonly ipv6: string;
-  /** The address families that the replica listens on. Undefined until it has been scanned. */
+  /** The address families that the replica listens on. Undefined until its node has checked its sockets. */
   readonly families?: readonly AddressFamily[];
 }
 
@@ -33,11 +36,11 @@ export interface NameDirectory {
   /** Returns the subset of `resolversAt` that the replica could reach directly. Never rejects. */
   reachableResolversAt(address: string): Promise<readonly string[]>;
   /**
-   * Returns the deployment, or undefined if it does not exist. The first lookup makes the node follow the
-   * deployment, which takes a moment. Rejects if the answer cannot be determined.
+   * Returns the deployment, or undefined if it does not exist. The first lookup subscribes to the
+   * deployment's endpoints, which takes a moment. Rejects if the answer cannot be determined.
    *
    * External names pass through here too, since `example.com` could be the deployment `example` in the
-   * namespace `com`. An unknown namespace must therefore be detected immediately.
+   * namespace `com`. For an unknown namespace, this must therefore return immediately.
    */
   find(namespace: string, name: string): Promise<NamedDeployment | undefined>;
   /**

@@ -17,8 +17,8 @@ export interface NameServicePorts {
 }
 
 /**
- * Maximum time that a new container waits for the decision. By then the node has contacted its fleet, if it
- * can.
+ * Maximum time that a new container waits for the decision whether to use this DNS server. By then the node
+ * has contacted its fleet, if it can.
  */
 const decisionMs = 5_000;
 
@@ -46,8 +46,8 @@ export class NameService {
   }
 
   /**
-   * Decides against using the DNS server for now. While the fleet has nodes of a release without DNS, this
-   * node may be rolled back to that release, and containers configured to query it would get no response.
+   * Decides against using the DNS server for now, so new containers get the host's resolvers. Called if there
+   * is no DNS server, or if the node has no address block.
    */
   refrain(): void {
     this.#decision.resolve();

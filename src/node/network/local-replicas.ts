@@ -53,7 +53,7 @@ export class OwnReplicas {
     return new Set(this.#seenAt.keys());
   }
 
-  /** The fixed ports that those replicas publish. */
+  /** The fixed ports that the current and recent replicas on this node publish. */
   get publishedPorts(): ReadonlyMap<DeploymentId, readonly HostPort[]> {
     const groups = Map.groupBy(this.#seenPorts.values(), ({ deployment }) => deployment);
     return new Map([...groups].map(([deployment, seen]) => [deployment, seen.map(({ place }) => place)]));

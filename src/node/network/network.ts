@@ -1,10 +1,10 @@
 /**
  * Drives the overlay network on this node. Configures it with this node's address block, its peers, and the
- * ready replicas of each followed deployment.
+ * ready replicas of each deployment that this node follows (subscribes to for endpoint updates).
  *
- * Changes are batched into reconcile passes, which run one at a time. A dead node is removed from every
- * service in the pass that its death triggers, without waiting for any deployment leader. The same applies to
- * this node's own replicas, because the local promise table learns of their state first.
+ * Changes are batched into reconcile passes, which run one at a time. When a node dies, the next pass removes
+ * its replicas from every service, without waiting for any deployment leader. A local replica that stops
+ * being ready is removed just as quickly, because the local promise table learns of that first.
  */
 import type { Instant } from "../../core/machine.ts";
 import type { MembershipEvent } from "../../core/membership/protocol.ts";
@@ -84,7 +84,10 @@ export interface NetworkOptions {
 const retryMs = 5_000;
 /** Poll interval while the node waits for its first contact with the fleet. */
 const firstContactPollMs = 250;
-/** In a healthy fleet, all leaders have reported within this time after startup. */
+/**
+ * Minimum time after startup before the leftovers of the previous agent run are removed. In a healthy fleet,
+ * all leaders have sent their endpoints by then.
+ */
 const settleMs = 15_000;
 /**
  * After this time, the leftovers of the previous agent run are removed even if the leader of a followed
@@ -132,8 +135,8 @@ export class Network {
   #isSettled = false;
   #stopListening = (): void => {};
   /**
-   * The time at which to re-evaluate the fleet without an event: when members start to count as dead, or at
-   * the next poll for first contact.
+   * The time at which to re-evaluate the fleet even without an event: when members known only from disk start
+   * to count as dead, or at the next poll for first contact with the fleet.
    */
   #recheckAt: Instant = Infinity;
   #failure = "";
@@ -357,7 +360,8 @@ export class Network {
 
   #followedChanged(followed: Followed): Promise<void> {
     const { deployment, endpoints, isFresh } = followed;
-    // No report has arrived in this agent run, so the previous run's configuration stays in effect.
+    // No endpoints have arrived for this deployment in this agent run, so the previous run's configuration
+    // stays in effect.
     if (endpoints === undefined && !isFresh) return Promise.resolve();
     this.#reach.update(followed);
     this.#services.set(deployment, endpoints);
@@ -385,7 +389,7 @@ export class Network {
     if (this.#isTableDirty) this.#readTable();
     if (this.#isFleetDirty || clock.now() >= this.#recheckAt) await attempt(() => this.#syncFleet());
     // Start DNS even if joining the overlay failed, because replicas that start now keep their resolver
-    // setting for life.
+    // setting for as long as they run.
     if (this.#own.block !== undefined) await attempt(() => this.#nameService.begin());
     this.#resumed.resolve();
     if (this.#own.joined !== undefined) {
@@ -419,7 +423,8 @@ export class Network {
     const members = membership
       .allKnownMembers()
       .map((member): MemberRecord => withEffectiveStatus(member, id));
-    // Until membership has settled, this node's view of the fleet is incomplete.
+    // `isSettled` is false until this node has contacted its fleet or given up on it. Until then, its list of
+    // members is incomplete.
     const hasMet = membership.isSettled;
     this.#recheckAt = hasMet ? membership.cachedMembersDeadAt : clock.now() + firstContactPollMs;
     const update = (): void => {
@@ -451,8 +456,8 @@ export class Network {
     try {
       if (hasMet) await namespaces.ensureLoaded();
       await this.#own.join();
-      // Until membership has settled, the kernel state from the previous agent run is more accurate than the
-      // persisted peer list.
+      // While the list of members is incomplete, leave the peers alone: the kernel state from the previous
+      // agent run is more accurate than the persisted peer list.
       if (this.#arePeersSynced || !hasMet) return;
       this.#arePeersSynced = true;
       this.#hasBegun = true;
@@ -466,8 +471,8 @@ export class Network {
   }
 
   /**
-   * Configures the peers. A route to a node exists before any service uses it, and until no service uses it
-   * any more.
+   * Configures the peers. New peers are added before services use them, and departed peers are removed only
+   * after services have stopped using them.
    */
   async #syncPeers(): Promise<void> {
     const { overlay } = this.#ports;

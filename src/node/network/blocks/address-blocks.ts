@@ -19,8 +19,8 @@ export const blockSize = 512;
 export const defaultRange: Ipv4Range = { base: 10 * 2 ** 24 + 208 * 2 ** 16, size: usualBlocks * blockSize };
 
 /**
- * 10.210.0.0/16 holds replicas that the first release started, and 10.223.0.0/16 holds each node's service
- * addresses.
+ * Ranges that blocks must avoid. 10.210.0.0/16 holds node-local replica addresses, as Muster's first release
+ * assigned them, and 10.223.0.0/16 holds each node's service addresses.
  */
 export const reservedRanges = [210, 223].map((second): Ipv4Range => ({
   base: 10 * 2 ** 24 + second * 2 ** 16,
@@ -71,7 +71,7 @@ export function chooseBlock(
 ): number | undefined {
   const [first, count] = [blockAt(constraints.range.base), constraints.range.size / blockSize];
   const start = Number.parseInt(node.slice(-8), 16);
-  // An odd stride visits every block.
+  // `count` is a power of two, so an odd stride visits every block.
   const stride = (Number.parseInt(node.slice(-16, -8), 16) % count) | 1;
   for (let step = 0; step < count; step += 1) {
     const block = (first + ((start + step * stride) % count)) % (2 ** 32 / blockSize);

@@ -3,19 +3,23 @@
  * nodes can therefore pick the same block, concurrently or during a network partition. The node with the
  * lower ID keeps it, and the other picks a new one.
  *
- * A claim is young for a while after it is made or after the agent restarts. A young claim yields to every
- * other claim, so a forgotten node that returns cannot take its block back from the current owner.
+ * A claim is "young" for a few seconds after it is made or after the agent restarts. A young claim yields to
+ * every other claim, regardless of IDs. A node that returns after a long absence thus cannot take its block
+ * back from a new owner.
  *
- * A block that no longer fits is replaced by one that does. If none fits, a block that overlaps a host
- * network is better than no block.
+ * A block that is outside the allowed range or overlaps a host network is replaced. If every free block
+ * overlaps a host network, one of them is used anyway.
  */
 import type { Instant } from "../../../core/machine.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { chooseBlock, fits, type BlockConstraints } from "./address-blocks.ts";
 
-/** Longer than gossip takes to reach every node. */
+/** How long a claim counts as young. This is longer than gossip takes to reach every node. */
 export const youngMs = 5_000;
-/** How long an old claim waits for a young claim to yield. */
+/**
+ * How long this node waits before giving up its block to a node with a lower ID. If that node's claim is
+ * young, it yields first.
+ */
 export const yieldMs = 3_000;
 
 /** The claim of another member. */

@@ -70,8 +70,8 @@ export class HostNetworkMonitor {
   }
 
   /**
-   * Returns the constraints on this node's block. The members' own addresses are avoided too, because a host
-   * may not know its network.
+   * Returns the constraints on this node's block. Besides the networks that members gossip, their own
+   * addresses are avoided too, in case a member does not gossip the network that it is in.
    */
   blockConstraints(members: readonly MemberRecord[]): BlockConstraints {
     const theirs = members
@@ -88,8 +88,9 @@ export class HostNetworkMonitor {
   }
 
   /**
-   * Gossips the host networks that overlap a block or may do so later. A network stays in the gossip once it
-   * is there, so that a node that moved out of it does not move back into it later.
+   * Gossips the host networks that overlap a claimed block or a range from which blocks are chosen. A network
+   * stays in the gossip even after the overlap has ended, so that the node that gave up its block does not
+   * choose it again.
    */
   gossipOverlaps(claims: readonly OtherClaim[]): void {
     const all = [...this.#own.machine, ...this.#own.services].toSorted((a, b) => b.size - a.size);

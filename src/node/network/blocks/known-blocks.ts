@@ -1,6 +1,6 @@
 /**
- * Persists each node's address block and WireGuard key. A restarted agent then knows all its peers
- * immediately, even while the fleet has a node of an earlier release, during which blocks are not gossiped.
+ * Persists each node's address block and WireGuard key, so that a restarted agent knows all its peers
+ * immediately instead of waiting for gossip.
  */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";

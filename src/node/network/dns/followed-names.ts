@@ -1,4 +1,7 @@
-/** Implements `NameDirectory` for this node's replicas, using the services that its network routes to. */
+/**
+ * The data source for this node's DNS server (`NameDirectory`). Looking up a deployment makes the node follow
+ * it, that is, subscribe to its endpoints and set up its service in the overlay.
+ */
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -14,7 +17,10 @@ import type { OwnResolvers } from "../local-replicas.ts";
 import { ResolverAccess, type ResolverAccessPorts } from "./resolver-access.ts";
 import type { ServiceTable, SyncedService } from "../services/service-table.ts";
 
-/** Resolvers typically allow five seconds for a query, and send it twice in that time. */
+/**
+ * Timeout of a deployment lookup. Resolvers typically allow five seconds for a query, and send it twice in
+ * that time.
+ */
 const findTimeoutMs = 2_000;
 
 export interface FollowedNamesPorts {
@@ -31,8 +37,8 @@ export interface FollowedNamesPorts {
   readonly openNamespaces: ResolverAccessPorts["openNamespaces"];
   readonly deploymentsOf: ResolverAccessPorts["deploymentsOf"];
   /**
-   * Returns a promise until the network has been configured with services, and undefined afterwards. Service
-   * addresses are unknown before then.
+   * Returns a promise that resolves when the overlay is ready for services, or undefined if it already is.
+   * Service addresses are unknown before then.
    */
   readonly beginning: () => Promise<void> | undefined;
   /** Resolves when the network has applied all known changes. */

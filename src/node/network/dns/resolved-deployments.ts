@@ -1,7 +1,7 @@
 /**
- * The deployments whose names this node's replicas have resolved. They stay followed as long as the node has
- * replicas, and are persisted across agent restarts. As a result, a process that resolves a name only once,
- * at startup, can keep using the address.
+ * The deployments whose names this node's replicas have resolved. The node keeps following them (subscribing
+ * to their endpoints) as long as it has replicas, even across agent restarts. As a result, a process that
+ * resolves a name only once, at startup, can keep using the address.
  */
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
@@ -12,7 +12,10 @@ import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted
 
 /** Above this limit, the least recently resolved deployment is evicted. */
 const resolvedMax = 4_096;
-/** How long a negative result is cached after the last query for it. */
+/**
+ * How long after the last lookup a deployment stays followed if it does not exist, or if this node has no
+ * replicas.
+ */
 const absentMs = 30_000;
 const sweepIntervalMs = 10_000;
 
@@ -66,7 +69,8 @@ export class ResolvedDeployments {
   #scheduleSweep(): void {
     const { clock } = this.#ports;
     this.#cancel = clock.at(clock.now() + sweepIntervalMs, () => {
-      // By now, the deployments that the previous sweep dropped are no longer followed.
+      // Call `swept` before this sweep, because unfollowing is not immediate: only the previous sweep's
+      // results have taken effect.
       this.#ports.swept();
       this.#sweep();
       this.#scheduleSweep();

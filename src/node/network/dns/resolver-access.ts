@@ -1,7 +1,8 @@
 /**
  * Decides which of the resolvers in a replica's `dns` setting the node may query on its behalf. The node
- * sends the query from the host network, which can reach every replica. For a fleet address, it therefore
- * applies the rules that the packet filter applies to the replica's own packets.
+ * sends the query from the host network, which can reach every replica, so this could bypass namespace
+ * isolation. For a resolver with a fleet address, the node therefore applies the same rules as the packet
+ * filter does to the replica's own packets.
  */
 import type { Instant } from "../../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../../model/ids.ts";
@@ -16,21 +17,24 @@ export interface ResolverAccessPorts {
   /** Returns the fleet's address ranges, such as `10.208.4.0/23`. */
   readonly networks: () => readonly string[];
   readonly openNamespaces: () => readonly string[];
-  /** Returns the followed deployment that has this address. */
+  /** Returns the deployment that has this address, if this node knows its endpoints. */
   readonly ownerOf: (address: string) => Target | undefined;
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
-  /** Resolves once this node follows the deployment. */
+  /** Subscribes to the deployment's endpoints, and resolves once they are known. */
   readonly follow: (deployment: DeploymentId) => Promise<unknown>;
 }
 
 type Target = Pick<DeploymentEndpoints, "namespace" | "name" | "allow" | "private">;
 
-/** Minimum interval between listings of a namespace, which an unknown address triggers. */
+/**
+ * To find the owner of an unknown address, the node lists all deployments of a namespace. This is the minimum
+ * interval between two such searches.
+ */
 const searchPauseMs = 10_000;
 
 export class ResolverAccess {
   readonly #ports: ResolverAccessPorts;
-  /** Recent listings, by namespace. */
+  /** Recent searches, by namespace. */
   readonly #searches = new Map<string, { readonly at: Instant; readonly done: Promise<unknown> }>();
 
   constructor(ports: ResolverAccessPorts) {

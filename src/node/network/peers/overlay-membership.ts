@@ -70,12 +70,13 @@ export class OverlayMembership {
     if (block === undefined || block === this.#joined) return;
     const { clock, syncRules, overlay, promiseTable } = this.#ports;
     const { id, fleetPrefix } = this.#options;
-    // Joining activates the packet filter, so send the rules first to keep replicas' existing access.
+    // Joining activates the packet filter, so send the access rules first. Otherwise running replicas would
+    // briefly lose permitted connections.
     await syncRules();
     await overlay.join({ node: id, fleetPrefix, block: formatBlock(block) });
     this.#joined = block;
-    // Nodes route to a replica as soon as they learn its address, so delay the report until they all have a
-    // route to the block.
+    // Delay reporting the replicas' new addresses to their leaders. Other nodes send traffic to an address as
+    // soon as they learn it, so they need a route to the block first.
     this.#cancelReport();
     this.#cancelReport = clock.at(clock.now() + propagationMs, () => promiseTable.endpointsChanged());
   }

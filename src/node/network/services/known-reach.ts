@@ -1,7 +1,7 @@
 /**
  * Persists the aliases of deployments and which deployments are private. A restarted agent needs both before
- * any leader has reported: an alias cannot be looked up on demand, and private replicas that start at boot
- * must reject unauthorised clients from the start.
+ * any leader has sent its endpoints: a deployment cannot be looked up by its alias, and private replicas that
+ * start at boot must reject unauthorised clients from the start.
  */
 import * as v from "valibot";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
@@ -17,7 +17,8 @@ const recordSchema = v.array(
   v.object({ deployment: idSchema, namespace: nameSchema, name: nameSchema, ...reachEntries }),
 );
 /**
- * Time for leaders to push these deployments after startup. The remaining ones are then followed explicitly.
+ * Time for leaders to push the endpoints of the persisted deployments after startup. This node then
+ * subscribes to the remaining ones, to find out whether they still exist.
  */
 const pushWaitMs = 2_000;
 /** Debounces writes, because an application creates several deployments together. */
@@ -38,7 +39,7 @@ export class KnownReach {
   #byAlias: ReadonlyMap<string, readonly string[]> | undefined;
   /** Deployments that are known only from disk and may have been deleted. */
   readonly #unconfirmed = new Set<DeploymentId>();
-  /** The unconfirmed deployments that are being followed until a fresh report arrives. */
+  /** The unconfirmed deployments that this node has subscribed to, until their current state arrives. */
   readonly #verifying = new Set<DeploymentId>();
   #cancelVerify = (): void => {};
   /** The list of private deployments that was last sent to the overlay. */
@@ -82,8 +83,8 @@ export class KnownReach {
   }
 
   /**
-   * Records a report. A report without endpoints means that the deployment does not exist or is irrelevant to
-   * this node.
+   * Applies an endpoint update. An update without endpoints means that the deployment does not exist or is
+   * irrelevant to this node.
    */
   update({ deployment, endpoints, isFresh }: Followed): void {
     if (isFresh) {

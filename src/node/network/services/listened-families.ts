@@ -93,8 +93,8 @@ export class ListenedFamilies {
       try {
         const { fabric } = this.#ports;
         const held = await fabric.families(watched.endpoint);
-        // With a single address, the sockets are irrelevant. They can even mislead, because binding to the
-        // IPv6 wildcard succeeds without an IPv6 address.
+        // If the replica has an address in only one family, use that family and ignore its sockets. They can
+        // mislead, because binding to the IPv6 wildcard succeeds without an IPv6 address.
         const families =
           held.length === 1 ? held : familiesOf(await fabric.listeners(watched.endpoint), watched.ports);
         this.#record(promise, watched, families);

@@ -1,4 +1,7 @@
-/** Sends the list of mutually open namespaces to the overlay, once it is known and whenever it changes. */
+/**
+ * Sends the list of open namespaces, whose replicas may all reach each other, to the overlay, once it is
+ * known and whenever it changes.
+ */
 import type { Overlay } from "../../../ports/overlay.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 

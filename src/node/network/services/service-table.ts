@@ -1,6 +1,7 @@
 /**
- * Computes this node's overlay services from the endpoints that cohorts report, corrected by more current
- * local knowledge.
+ * Computes the load-balanced services of this node's overlay. Starts from the endpoints that each
+ * deployment's cohort reports, and drops the replicas that this node already knows to be dead, unreachable or
+ * not ready.
  */
 import { replicaAddress, serviceAddress } from "../../../model/network/address.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../../model/network/endpoints.ts";
@@ -61,7 +62,7 @@ export class ServiceTable {
     for (const deployment of deployments) this.#marked.add(deployment);
   }
 
-  /** Marks the deployments that have a replica on any of these nodes. */
+  /** Schedules an update for the deployments that have a replica on any of these nodes. */
   markNodes(nodes: ReadonlySet<NodeId>): void {
     if (nodes.size === 0) return;
     for (const { deployment, replicas } of this.#known.values())
@@ -86,7 +87,10 @@ export class ServiceTable {
     return this.#known.get(deployment);
   }
 
-  /** Sends pending changes to the overlay. Failed deployments stay marked, and the first error is thrown. */
+  /**
+   * Sends pending changes to the overlay. Deployments whose update fails are retried by the next call, and
+   * the first error is thrown.
+   */
   async sync(): Promise<void> {
     const marked = this.#marked.union(this.#marked.size === 0 ? this.#marked : this.#outsideBlock);
     this.#marked = new Set();
@@ -134,7 +138,10 @@ export class ServiceTable {
     };
   }
 
-  /** Skips an address outside its node's block, because it may belong to another replica by now. */
+  /**
+   * Returns a draining replica in the overlay's format. Skips it if its address is outside its node's block,
+   * because the address may belong to another replica by now.
+   */
   #drainingOf(
     deployment: DeploymentId,
     { replica, node, network }: ReplicaEndpoint,
@@ -146,8 +153,8 @@ export class ServiceTable {
   }
 
   /**
-   * Omits partitioned replicas, unless all are partitioned. Clients then wait for the link to recover instead
-   * of being refused.
+   * Omits replicas on nodes that are unreachable from this one. If that would leave none, keeps them all, so
+   * that clients wait for the link to recover instead of being refused.
    */
   #withinReach(replicas: readonly OverlayReplica[]): readonly OverlayReplica[] {
     const reached = replicas.filter(({ node }) => !this.#ports.isCutOff(node));
@@ -188,9 +195,9 @@ export class ServiceTable {
 }
 
 /**
- * Returns whether the replicas' addresses have not been reported yet. A cohort stored by the first release
- * lacks them until the nodes report again. Until a replica is reachable, the published port goes to each
- * node's local replica.
+ * Returns whether the replicas' addresses have not been reported yet. Cohort state stored by Muster's first
+ * release lacks them until the nodes report again. No service is set up during that time, so a published port
+ * still goes to each node's local replica.
  */
 function lacksAddresses(endpoints: DeploymentEndpoints | undefined, { replicas }: OverlayService): boolean {
   return replicas.length === 0 && endpoints?.replicas.some(({ network }) => network === undefined) === true;
@@ -198,8 +205,8 @@ function lacksAddresses(endpoints: DeploymentEndpoints | undefined, { replicas }
 
 /**
  * Returns whether all ports are published on every node. Clients of such ports choose a node themselves, so
- * forwarding would only add a second point of failure. A port bound to one address sends all clients to one
- * node, which must balance them.
+ * the node should use its local replica: forwarding would only add a second point of failure. A port bound to
+ * one address sends all clients to one node, which must balance them.
  */
 function areOnAllMachines(ports: OverlayService["ports"]): boolean {
   return ports.length > 0 && ports.every(({ address }) => address === undefined);
