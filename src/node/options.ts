@@ -63,7 +63,7 @@ export interface NodeOptions extends NodePolicy {
   readonly logFormat: "json" | "text";
 }
 
-/** The settings that the agent itself needs. The rest configures its ports. */
+/** The settings that the agent itself needs. The other `NodeOptions` configure its adapters. */
 export interface AgentOptions {
   readonly id: string;
   readonly name: string;
@@ -78,12 +78,12 @@ export interface AgentOptions {
   /** `host:port` of the metrics server. The node gossips it to the fleet. */
   readonly metricsListen?: Address;
   readonly capacity: { readonly cpuMillis: number; readonly memoryBytes: number };
-  /** The fleet's /32, eight hex digits (model/address.ts). */
+  /** The fleet's IPv6 /32 prefix, as eight hexadecimal digits (model/network/address.ts). */
   readonly fleetPrefix: string;
   /** The range from which the node takes its replica subnet. Undefined means the default range. */
   readonly replicaRange?: Ipv4Range;
   readonly seeds: readonly PeerAddress[];
-  /** Undefined unless the node joined during this start. */
+  /** The member that admitted this node to the fleet. Undefined unless the node joined during this start. */
   readonly admittedBy?: Admitter | undefined;
   /** Addresses at which members may be found, without known node ids. */
   readonly joinAt: readonly Address[];
@@ -98,8 +98,8 @@ export interface AgentOptions {
    */
   readonly failureTimeoutFactor?: number | undefined;
   /**
-   * Set if an API server starts after the agent and serves the sockets of programs. Replicas with `api` wait
-   * for it.
+   * Set if an API server starts after the agent and serves the API sockets of programs. Replicas with `api`
+   * in their template do not start until it has.
    */
   readonly awaitsEdge?: true;
   readonly pid: number;

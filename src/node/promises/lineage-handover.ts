@@ -1,7 +1,8 @@
 /**
  * Transfers promises between lineages. A cohort that was recovered after quorum loss inherits the promises of
- * its predecessor. During a network partition, however, the predecessor may still be alive. A node then stays
- * with the predecessor until the two cohorts merge (docs/internals/protocols/bootstrap.md).
+ * its predecessor. During a network partition, however, the predecessor may still have a leader. A node's
+ * promises then stay with the predecessor until the two cohorts merge
+ * (docs/internals/protocols/bootstrap.md).
  */
 import type { HeldInstance } from "../../model/cohort/ancestry.ts";
 import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
@@ -16,8 +17,8 @@ export interface InheritancePorts {
 }
 
 /**
- * Returns the cohort with `groupsBefore` limited to the predecessors that have promises here and no live
- * leader.
+ * Returns the cohort with `groupsBefore` (its predecessor lineages) limited to those from which it may
+ * inherit promises on this node: the ones that have promises here and no live leader.
  */
 export async function heirOf(
   { peers, promiseTable }: InheritancePorts,

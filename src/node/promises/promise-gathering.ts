@@ -11,8 +11,8 @@ import { queryMembers } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 
 /**
- * The timeout is long because a node scans its unnamed volumes before it responds, and their files are
- * protected only if it does respond.
+ * Timeout of a query for a node's promises. It is long because the node first scans its replicas for files
+ * outside named volumes, and commands can refuse to destroy those files only if it responds.
  */
 const promisesTimeoutMs = 5_000;
 const retryPauseMs = 250;

@@ -1,6 +1,7 @@
 /**
  * The driver of the supervisor. Persists the promise table, and executes the supervisor's steps through the
- * container runtime, the image store and the fabric. Of cohorts, it knows only where to send reports.
+ * container runtime, the image store and the fabric. It knows nothing about cohorts except where to send the
+ * replicas' status reports.
  */
 import type {
   PromiseTableRecord,
@@ -189,8 +190,8 @@ export class PromiseTableDriver {
   }
 
   /**
-   * Releases promises. `unknown` lists the ones that are not in the table; a delayed award for them is still
-   * refused from now on.
+   * Releases promises. `unknown` lists the ones that are not in the table. They are remembered as released
+   * too, so that a delayed award for them is refused.
    */
   release(
     promises: readonly PromiseId[],
@@ -265,8 +266,8 @@ export class PromiseTableDriver {
   }
 
   /**
-   * Waits for durability. Otherwise a sequence number could be reused after a power loss, and the second
-   * report with that number would be ignored.
+   * Returns a group's entries once they are durable. Otherwise a report's sequence number could be reused
+   * after a power loss, and the leader would ignore the second report with that number.
    */
   async #ofGroup(group: GroupId): Promise<ReturnType<SupervisorMachine["entries"]>> {
     return this.#lane.readDurable(() => this.#machine.entries().filter(({ terms }) => terms.group === group));
@@ -277,8 +278,8 @@ export class PromiseTableDriver {
   }
 
   /**
-   * Reports everything again with higher sequence numbers, because another machine has reported under this
-   * node's identity.
+   * Resends all status reports with higher sequence numbers. Called after a clone of this machine has sent
+   * reports under this node's identity, which would otherwise take precedence.
    */
   renumberReports(): void {
     this.#lane.feed({ kind: "number-anew" });
@@ -318,7 +319,10 @@ export class PromiseTableDriver {
     return this.#lane.readDurable(() => this.#machine.isHalted());
   }
 
-  /** Halts the promises that match `isHeld`, and resumes the others that the previous call halted. */
+  /**
+   * Stops the containers of the promises that match `isHeld`, as a volume move requires, and resumes those
+   * that matched only the previous call.
+   */
   hold(isHeld: (terms: PromiseTerms) => boolean): void {
     this.#lane.feed({ kind: "hold", isHeld });
   }

@@ -1,7 +1,7 @@
 /**
- * Sends this node's replica reports to the leaders of their cohorts. Delivery is best effort, because the
- * supervisor resends unacknowledged reports. Each cohort has at most one call in flight. Reports that arrive
- * meanwhile are batched, keeping only the latest for each promise.
+ * Sends the status reports of this node's replicas to the leaders of their cohorts. Delivery is best effort,
+ * because the supervisor resends unacknowledged reports. Each cohort has at most one call in flight. Reports
+ * that arrive meanwhile are batched, keeping only the latest for each promise.
  */
 import { isDeposedBy, isOtherThan, type Charter } from "../../model/cohort/charter.ts";
 import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
@@ -17,7 +17,10 @@ export interface ReporterPorts {
   readonly charterOf: (deployment: string) => Promise<Charter | undefined>;
   /** Called when the cohort has different voters or a different lineage. */
   readonly cohortChanged: (cohort: CohortRef) => void;
-  /** Called when another lineage has replaced this one. This lineage's promises transfer to it. */
+  /**
+   * Called when the lineage in the directory record `holding` has replaced `group`. The promises of `group`
+   * transfer to it.
+   */
   readonly deposed: (group: GroupId, holding: Charter) => void;
   /**
    * Called when the cohort no longer exists or no longer includes this node. All promises to it are released.
@@ -115,8 +118,8 @@ export class Reporter {
     if (charter === undefined) return;
     if (!isOtherThan(charter, cohort)) {
       if (charter.voters.join() === cohort.voters.join()) return;
-      // The directory was consulted because no leader responded, so drop `asOf` to let its voters override
-      // any earlier information.
+      // Drop `asOf`, which records how recent the known voters are, so that the directory's voters always
+      // replace them. The known voters led to no leader.
       const { asOf: _asOf, ...known } = cohort;
       this.#ports.cohortChanged({ ...known, voters: charter.voters });
     } else if (!isDeposedBy(charter, cohort)) return;

@@ -59,9 +59,12 @@ type TraceCall = Parameters<typeof query>[2];
 
 const pathsMax = 8;
 const whenDead = advise`${{ kind: "list-nodes" }} shows which nodes are up`;
-/** A probe of an unresponsive peer takes two seconds. */
+/** RPC timeout for a node's checks: twice the 2 s that a probe of an unresponsive peer takes. */
 const timeoutMs = 4_000;
-/** The first lookup of a name can take another two seconds. */
+/**
+ * RPC timeout for the sender's checks: twice the sum of a 2 s probe and a 2 s uncached lookup of the
+ * deployment.
+ */
 const leavingTimeoutMs = 8_000;
 
 export class Traces {
@@ -149,8 +152,8 @@ export class Traces {
     if (receiver.replica !== undefined) {
       const arriving = { part: "arriving", to: receiver.replica.address, ...ported } as const;
       const found = await this.#query(receiver.node, arriving);
-      // Replicas keep running without their agent, so an unresponsive agent is not a failure. The real packet
-      // decides.
+      // Replicas keep running without their agent, so an unresponsive agent is not a failure. The end-to-end
+      // packet below decides the result.
       steps.push(...found.map((step) => (step.at === "agent" ? { ...step, passes: true } : step)));
     }
     if (steps.some(({ passes }) => !passes)) return steps;
@@ -241,7 +244,10 @@ function query(
   return peers.call(node, methods.packet, request, callTimeoutMs);
 }
 
-/** Returns the running replicas as ends. Other replicas have no known location. */
+/**
+ * Returns the deployment's running replicas, or only replica `wanted`, as ends of a trace. Replicas that are
+ * not running cannot be traced.
+ */
 function endsOf(view: DeploymentView, wanted: number | undefined): Outcome<Ends, Problem> {
   const running = view.replicas.filter(
     (replica) =>

@@ -47,7 +47,7 @@ export interface Admission {
 export class Awards {
   readonly #ports: AwardPorts;
   readonly #promiseTable: AwardedTable;
-  /** Awards that are waiting for their `admission` effect, oldest first. */
+  /** Resolvers of the awards that are waiting for the supervisor's admission result, oldest first. */
   readonly #waiting: ((admitted: ReadonlySet<PromiseId>) => void)[] = [];
 
   constructor(ports: AwardPorts, promiseTable: AwardedTable) {
@@ -56,8 +56,8 @@ export class Awards {
   }
 
   /**
-   * Resolves once each promise is either durably admitted or refused with a reason. `makesRoom` allows
-   * preemption of lower-priority replicas if capacity is short.
+   * Admits the promises of an award. Resolves once each promise is either durably admitted or refused with a
+   * reason. `makesRoom` allows preemption of lower-priority replicas if capacity is short.
    */
   async take(
     promises: readonly PromiseTerms[],

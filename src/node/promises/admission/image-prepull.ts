@@ -22,7 +22,7 @@ const specErrorCodes: ReadonlySet<ImageErrorInfo["code"]> = new Set([
   "bad-manifest",
   "digest-mismatch",
 ]);
-/** Time to wait for a quick pull before responding with `pulling`. */
+/** Time to wait for a pull before responding with `pulling`, so that a quick pull needs no second request. */
 const pullWaitMs = 400;
 
 export class Preparations {

@@ -46,8 +46,8 @@ export class Offers {
     const unfit = await this.#missingMount(request);
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const summary = await this.#summary(request);
-    // Every node has `ownImage`, but builds it on the first lookup, which on a slow disk would exceed the RPC
-    // timeout.
+    // Skip the built-in image (`ownImage`). Every node has it, but builds it on the first lookup, which on a
+    // slow disk would exceed the RPC timeout.
     const pulled = request.images.filter((image) => image !== ownImage);
     const found = await Promise.all(pulled.map((image) => images.find(image)));
     return quote(
@@ -57,7 +57,10 @@ export class Offers {
     );
   }
 
-  /** Prepares this node for a replica that will replace one running here. */
+  /**
+   * Checks that this node can run a replica in place of the promise `replaces`, and starts pulling its
+   * images.
+   */
   async prepare({
     replaces,
     deployment,
@@ -78,11 +81,12 @@ export class Offers {
     const unfit = await this.#missingMount({ volumes, paths: boundPathsOf(template) });
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const needs = needsOf(template);
-    // On the host network, the old process may already hold a port that only the new version declares.
+    // Do not count the old replica's own sockets as conflicts. On the host network, it may already listen on
+    // a port that only the new version declares.
     const old = this.#ports.promiseTable.get(replaces)?.terms;
     const summary = await this.#summary({ deployment, ports: needs.ports }, old && endpointIdOf(old));
     const lines = summary.lines.filter(({ promise }) => promise !== replaces);
-    // A replica that must stay on this node is replaced in place, even if the node is cordoned.
+    // Ignore a cordon if the replaced promise is on this node, because the replica is then replaced in place.
     const isClosed = summary.isClosed === true && lines.length === summary.lines.length;
     const where = omitUndefined({ name, place });
     const result = quote({ ...summary, lines, isClosed }, { deployment, count: 1, ...needs, ...where }, true);

@@ -1,6 +1,7 @@
 /**
- * Reserves capacity for a higher-priority replica, from the start of the preemption until its admission.
- * Reservations are kept only in memory, because the leader retries for a replica that is still unscheduled.
+ * Reserves capacity for a higher-priority replica, from the start of a preemption until that replica is
+ * admitted. Reservations are kept only in memory: after an agent restart, the leader's next award creates
+ * them again.
  */
 import type { Instant } from "../../../core/machine.ts";
 import type { PromiseRow, KeptCapacity } from "../../../core/placement/promise-table.ts";
@@ -29,7 +30,10 @@ interface Reservation extends KeptCapacity {
 
 /** Maximum lifetime of a reservation, so that a replica that is slow to stop does not block scheduling. */
 const reservationMsMax = 60_000;
-/** A reservation expires after this time without a request. The leader retries every half second. */
+/**
+ * A reservation expires if the leader has not repeated its award for this long. The leader retries every half
+ * second.
+ */
 const idleTimeoutMs = 5_000;
 /** Time for traffic to move away from a preempted replica before it is stopped. */
 const drainMs = 500;
@@ -92,7 +96,8 @@ export class Reservations {
     });
     if (promises.length === 0) return true;
     for (const { deployment } of displaced) this.#preemptedBy.set(deployment, holder);
-    // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
+    // Do not reword: agents of every release match this text to hide the deployment's name from unauthorized
+    // users (server/permissions/redact.ts).
     const reason = `made room for ${holder}, which is more important`;
     withdraw(promises, reason);
     clock.at(now + drainMs, () => giveBack(promises, reason));

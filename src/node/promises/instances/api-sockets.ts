@@ -1,6 +1,7 @@
 /**
- * Decides which replicas on this node have an API socket. The edge serves the sockets. The promise table
- * determines which replicas get one, and starts a program only once its socket accepts connections.
+ * Decides which replicas on this node have a socket to the Muster API, based on the promise table. The API
+ * server, which starts after the agent, serves the sockets. A replica starts only once its socket accepts
+ * connections.
  */
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { PromiseId } from "../../../model/ids.ts";
@@ -46,8 +47,8 @@ export class ApiSockets implements ProgramsApi {
   #server: SocketServer | undefined;
 
   /**
-   * `awaitsEdge` is true if an edge will call `serveWith` after the agent has started. Without an edge, as in
-   * the simulator, replicas run without a socket.
+   * `awaitsEdge` is true if an API server will call `serveWith` after the agent has started. Without one, as
+   * in the simulator, replicas run without a socket.
    */
   constructor(ports: ApiSocketsPorts, awaitsEdge: boolean) {
     this.#ports = ports;

@@ -1,7 +1,9 @@
 /**
- * Writes new config versions into the files of running containers, and signals the containers. The promise
- * table records a version only after the last signal. If the agent dies in between, it signals again after
- * the restart, so no signal is missed.
+ * Reloads configs in running containers: writes new config versions into their files, and sends each
+ * container its reload signal. A `ConfigCopy` is the content of one version of a config.
+ *
+ * The promise table records a version only after the last signal. If the agent dies in between, it signals
+ * again after the restart, so no signal is missed.
  */
 import { ownerOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
@@ -25,14 +27,14 @@ import { resolveFile } from "../spec/config-files.ts";
 
 /** A container without probes is assumed to have installed its signal handlers after this time. */
 const unprobedStartMs = 10_000;
-/** A container that stays unready gets its second signal after this time. */
+/** A container that was signalled while not ready is signalled again once it is ready, or after this time. */
 const unreadyMsMax = 5 * 60_000;
 
 /** The reload state of one container's current run. */
 interface Run {
   readonly id: string;
   readonly startedAt: Instant;
-  /** The config copies that have been written to its files. */
+  /** The config versions that have been written to its files. */
   readonly taken: readonly ConfigCopy[];
   /** The signals that still have to be sent or repeated. */
   readonly signals: ReadonlySet<string>;
@@ -41,7 +43,7 @@ interface Run {
 }
 
 interface Replica {
-  /** Copies that are newer than those in the promise table. A restarting container gets them too. */
+  /** Config versions that are newer than those in the promise table. A restarting container gets them too. */
   copies: readonly ConfigCopy[];
   /** By container name. */
   readonly runs: Map<string, Run>;
@@ -53,7 +55,7 @@ export interface ReloadsPorts {
   readonly seal: FileSeal;
   readonly logger: Logger;
   readonly entries: () => readonly PromiseEntryView[];
-  /** Stores the copies in the promise table, and resolves once they are durable. */
+  /** Stores the config versions in the promise table, and resolves once they are durable. */
   readonly keep: (promise: PromiseId, copies: readonly ConfigCopy[]) => Promise<void>;
 }
 
@@ -71,8 +73,8 @@ export class Reloads {
   }
 
   /**
-   * Applies config copies to a group's replicas. Resolves to false if a container still needs the copies or a
-   * signal, in which case the leader sends them again.
+   * Applies new config versions to the local replicas of a cohort. Resolves to false if a container still
+   * needs a file update or a signal, in which case the leader sends them again.
    */
   take(group: GroupId, copies: readonly ConfigCopy[]): Promise<boolean> {
     return this.#serialized(async () => {
@@ -124,7 +126,10 @@ export class Reloads {
     return result;
   }
 
-  /** Returns whether all containers of the replica have the copies, and will not be signalled for them again. */
+  /**
+   * Updates and signals one replica. Returns whether all its containers have the new config versions and need
+   * no further signal.
+   */
   async #reload(view: PromiseEntryView, offered: readonly ConfigCopy[]): Promise<boolean> {
     const { runtime, keep } = this.#ports;
     const { id: promise, template } = view.terms;
@@ -150,8 +155,11 @@ export class Reloads {
   }
 
   /**
-   * A starting program may have read the old file and have no signal handler yet. The signal therefore waits for the startup probe,
-   * and is repeated once when it may have come too early. Returns whether the container needs no further signal.
+   * Updates one container's files and signals it. Returns whether it needs no further signal.
+   *
+   * A starting process may have read the old file but have no signal handler yet. The signal is therefore
+   * delayed until the startup probe has passed. If the container is still not known to be up, the signal is
+   * repeated once later.
    */
   async #reloadContainer(view: PromiseEntryView, id: string, container: ContainerTemplate): Promise<boolean> {
     const { runtime, clock, logger } = this.#ports;

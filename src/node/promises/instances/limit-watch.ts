@@ -1,7 +1,8 @@
 /**
  * Polls the resource limit counters of running containers. Polling is needed because, for example, an OOM
- * kill of a worker process does not stop the container and triggers no event. Each change costs a write to
- * the promise table and an entry in the cohort's log, so a container is skipped for a while after a report.
+ * kill of a worker process does not stop the container and triggers no event. Each reported change costs a
+ * write to the promise table and an entry in the cohort's log, so a container is reported at most once a
+ * minute.
  */
 import type { PromiseEntryView, SupervisorInput } from "../../../core/supervisor/protocol.ts";
 import type { Instant } from "../../../core/machine.ts";
@@ -52,7 +53,8 @@ export class LimitWatch {
         const known = report.containers[index];
         if (known?.phase !== "running" || this.#skipUntil.has(id) || this.#isClosed) continue;
         const counts = await runtime.limitCounts(id).catch(() => undefined);
-        // A container that has been removed meanwhile has all counters at zero.
+        // Skip unchanged counters. Also skip counters that are all zero, as they are for a container that has
+        // been removed meanwhile.
         if (
           counts === undefined ||
           areSameCounts(counts, undefined) ||

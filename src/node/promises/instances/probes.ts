@@ -42,7 +42,8 @@ export class InstanceProbes {
     const abort = new AbortController();
     const cancel = clock.at(clock.now() + target.timeoutMs, () => abort.abort());
     const timedOut = new Promise<ProbeResult>((resolve) => {
-      // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
+      // Do not reword: agents of every release match this text when they redact probe results
+      // (model/permissions/redaction.ts).
       const onTimeout = (): void =>
         resolve({ isHealthy: false, detail: `no answer in ${target.timeoutMs} ms` });
       abort.signal.addEventListener("abort", onTimeout, { once: true });
@@ -73,7 +74,8 @@ export class InstanceProbes {
       if (printed.length < detailMax) printed += decoder.decode(data, { stream: true });
     const code = await session.exitCode;
     signal.removeEventListener("abort", kill);
-    // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
+    // Do not reword: agents of every release match this text when they redact probe output
+    // (model/permissions/redaction.ts).
     const detailText =
       printed.trim() === "" ? `exited with ${code}` : `exited with ${code}: ${oneLine(printed)}`;
     return { isHealthy: code === 0, detail: detailText };

@@ -43,7 +43,8 @@ export interface InstanceStepsPorts {
   readonly sockets: Pick<ApiSockets, "open">;
   /**
    * Resolves with the DNS server address for replicas, or undefined if they should not use this node's
-   * server. Waits for the decision, because a container keeps this setting for life.
+   * server. Waits until the node has decided which, because the setting cannot change after a container is
+   * created.
    */
   readonly namesAt: () => Promise<string | undefined>;
   readonly hasEditor: (namespace: string) => boolean;
@@ -157,7 +158,8 @@ export class InstanceSteps {
     const from = terms.template.oneOff?.from;
     const counted = from === undefined ? {} : { countsAs: `${terms.namespace}/${from}` };
     const spec = { id: endpointId, owner, ipv6, ports, ...mode, ...counted };
-    // This waits until the node has its overlay addresses, if it gets any.
+    // Wait until the node has its overlay addresses, if it gets any, so that the replica's address comes from
+    // the node's block. The result is not needed.
     await this.#ports.namesAt();
     const { networkNamespace, chosenPorts, network } = await this.#ports.fabric.attach(spec);
     return { networkNamespace, chosenPorts, ...omitUndefined({ network }) };
@@ -224,7 +226,7 @@ export class InstanceSteps {
   }
 
   /**
-   * Returns the image's HEALTHCHECK as a probe. This needs `inspect`, because for most images the store keeps
+   * Returns the image's HEALTHCHECK as a probe. This needs `inspect`, because for most images `find` returns
    * only the fields needed to create a container.
    */
   async #imageProbe(run: ContainerRun): Promise<Pick<StepResult, "imageProbe">> {

@@ -1,4 +1,7 @@
-/** Finds the unnamed data (`model/storage/unnamed-data.ts`) of a replica on this node. */
+/**
+ * Finds a local replica's unnamed data: files written to volumes that its image declares but its spec does
+ * not mount. That data is lost when the replica is replaced (model/storage/unnamed-data.ts).
+ */
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import { unnamedPathsMax, type UnnamedDataHolder } from "../../../model/storage/unnamed-data.ts";
 import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
@@ -6,7 +9,8 @@ import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
 export type UnnamedDataRuntime = Pick<ContainerRuntime, "writtenVolumes">;
 
 /**
- * Skips jobs, one-off runs, init containers and finished replicas, because their files are never read again.
+ * Returns the paths at which a replica has unnamed data. Skips jobs, one-off runs, init containers and
+ * finished replicas, because their files are never read again.
  */
 export async function unnamedDataOf(
   runtime: UnnamedDataRuntime,

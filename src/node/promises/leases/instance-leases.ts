@@ -1,7 +1,7 @@
 /**
- * Renews the leases of leased instances. Requests each renewal from the cohort's leader, and passes the new
- * deadline to the guard before notifying the supervisor. Deadlines use the guard's clock, which keeps running
- * during suspend.
+ * Renews the leases of the instances of exclusive deployments. Requests each renewal from the cohort's
+ * leader, and passes the new deadline to the guard process before notifying the supervisor. Deadlines use the
+ * guard's clock, which keeps running while the machine is suspended.
  */
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { SupervisorEffect } from "../../../core/supervisor/protocol.ts";

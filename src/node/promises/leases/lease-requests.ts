@@ -6,7 +6,10 @@ import type { InstanceLeasePorts } from "./instance-leases.ts";
 
 export interface LeaseRequestPorts extends StewardRoutePorts {
   readonly peers: Peers;
-  /** Returns true if this machine may be a clone of another machine that runs the leased instances. */
+  /**
+   * Returns true if this machine may be a clone of another one. It must then renew no leases, because the
+   * original may run the same instances.
+   */
   readonly mayBeCopy: () => boolean;
 }
 

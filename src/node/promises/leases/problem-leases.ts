@@ -1,6 +1,7 @@
 /**
- * Tracks the leases of the problems that this node's replicas report. A renewal only resets a local timer.
- * The promise table, and through it the deployment's log, is written only when a list changes or expires.
+ * Tracks the problems that programs on this node report through the API. Each replica's list of problems has
+ * a lease: it expires unless it is reported again. A renewal only resets a local timer. The promise table,
+ * and through it the deployment's log, is written only when a list changes or expires.
  */
 import type { PromiseEntryView, SupervisorInput } from "../../../core/supervisor/protocol.ts";
 import type { Instant } from "../../../core/machine.ts";

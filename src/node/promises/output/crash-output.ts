@@ -35,11 +35,14 @@ const linesMax = 100;
 /** Limits in characters, for one line and for all lines of a run. */
 const lineLengthMax = 1_000;
 const lengthMax = 16_000;
-/** Limits on the number of saved containers, per version and in total. The oldest are dropped first. */
+/**
+ * Limits on the number of containers with saved output, per version of a deployment and in total. The oldest
+ * are dropped first.
+ */
 const ofVersionMax = 8;
 const keptMax = 128;
 const keptMs = 7 * 24 * 3_600_000;
-/** Timeout for reading the lines, which delays the next run. */
+/** Timeout for reading the lines. It is short because the container is not restarted until the read ends. */
 const readTimeoutMs = 2_000;
 /**
  * Interval at which the directory is polled for deleted deployments, because a node that has only crash
@@ -51,7 +54,7 @@ type Origin = Omit<StoredCrashOutput, "atMs" | "sealed">;
 
 export class CrashOutput {
   readonly #ports: CrashOutputPorts;
-  /** Oldest first. */
+  /** The saved output, oldest first. */
   readonly #kept = new Map<string, StoredCrashOutput>();
   readonly #readings = new Map<PromiseId, Promise<void>>();
   #cancelSweep: (() => void) | undefined;

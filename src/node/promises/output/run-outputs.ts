@@ -30,7 +30,7 @@ const readTimeoutMs = 10_000;
 
 export class RunOutputs {
   readonly #ports: Omit<CrashOutputPorts, "charterOf">;
-  /** Oldest first. */
+  /** The metadata of the saved outputs, oldest first. */
   readonly #kept = new Map<string, KeptOutput>();
   #onKept: (output: KeptOutput) => void = () => {};
 

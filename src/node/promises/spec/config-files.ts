@@ -1,5 +1,6 @@
 /**
- * Decrypts secret files, and resolves variables and files from configs, into the form that the runtime needs.
+ * Decrypts secret files, and resolves variables and files that come from configs, into the form that the
+ * runtime needs. A `ConfigCopy` is the content of a config, embedded in the replica's template.
  */
 import { bareLine, copyOf, kindOf, type ConfigCopy } from "../../../model/storage/config.ts";
 import { contentIn, contentOfBytes } from "../../../model/container/file-content.ts";
@@ -21,7 +22,8 @@ export function resolveContainer(
     if (typeof value === "string") return [name, value];
     const { content, binary, secret } = resolveCopy(copies, value.from, seal);
     if (binary === true) throw new Error(`${value.from} is binary, and cannot be the variable ${name}`);
-    // A secret's trailing newline was already removed when it was set, unless the user chose to keep it.
+    // Strip the trailing newline only from a plain config. A secret's was already removed when it was set,
+    // unless the user chose to keep it.
     return [name, secret === true ? content : bareLine(content)];
   });
   return {

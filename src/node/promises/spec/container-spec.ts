@@ -74,15 +74,15 @@ function networkOf(
   { networkNamespace, addresses, nameServer }: ContainerStart,
 ): Pick<ContainerSpec, "networkNamespace" | "addresses" | "names"> {
   if (networkMode === "none") return {};
-  // On the host network, the replica reaches the DNS server at the replica's own address, which lets the
-  // server identify the client.
+  // A replica on the host network uses its own IPv4 address as the DNS server. Its endpoint's namespace
+  // forwards the queries to the node's server, which can then tell which replica sent them.
   const server = networkMode === "host" ? addresses.find((address) => !address.includes(":")) : nameServer;
   return {
     ...(nameServer === undefined || server === undefined
       ? {}
       : { names: { server, domains: searchDomainsOf(namespace) } }),
-    // Omitted on the host network, because processes bind to the address of their host name, and the host
-    // does not have the replica's addresses.
+    // Omit the addresses on the host network. They would be what the host name resolves to, and a process
+    // that binds to that address would fail, because the host does not have it.
     ...(networkMode === "host" ? {} : { addresses }),
     ...(networkMode === "host" || networkNamespace === undefined ? {} : { networkNamespace }),
   };

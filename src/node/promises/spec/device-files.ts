@@ -1,7 +1,9 @@
 /**
- * By default, a container may create device nodes, and its cgroup prevents it from opening them. A user with
- * a shell on the host is outside that cgroup, and can reach the files of a process with the same UID through
- * /proc/PID/root. A user with the editor role could open the raw disk this way.
+ * Prevents containers from creating device nodes in namespaces where a user has the editor role.
+ *
+ * By default, a container may create device nodes, and only its cgroup prevents it from opening them. A user
+ * with a shell on the host is outside that cgroup, and can reach the container's files through /proc/PID/root
+ * of a process with the same UID. An editor with such a shell could open the raw disk this way.
  */
 import { machineAccessOf } from "../../../model/permissions/machine-access.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";

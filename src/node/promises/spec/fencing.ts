@@ -1,6 +1,6 @@
 /**
- * Passes the fencing token to a leased instance. Systems that the instance writes to can then reject writes
- * with an older token.
+ * Passes the fencing token to an instance of an exclusive deployment. Systems that the instance writes to can
+ * then reject writes with an older token.
  */
 import { fencingToken } from "../../../model/cohort/lease.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";

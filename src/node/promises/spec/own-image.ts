@@ -30,8 +30,9 @@ export async function renewOwnImages(
 }
 
 /**
- * Mounts the agent's files that the image needs. Throws RuntimeError if a mount or file lies inside one of
- * them, because its mount point would be created in the agent's own files.
+ * Mounts the files of the agent's installation that the built-in image needs. Throws RuntimeError if one of
+ * the container's own mounts or files lies inside one of them, because its mount point would be created in
+ * the agent's installation.
  */
 export function withMachineFiles(spec: ContainerSpec, { machineFiles = [] }: Image): ContainerSpec {
   const paths = [

@@ -1,6 +1,7 @@
 /**
- * Selects a container's image on this node. The digest that its version pinned is used, even if the tag has
- * moved since.
+ * Selects a container's image on this node. If the deployment's version has a pin, its digest is used even if
+ * the tag has moved since. A pin's `origin` says whether the image came from a registry or was loaded on a
+ * node from an archive.
  */
 import type { PromiseTableRecord } from "../../../core/supervisor/protocol.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
@@ -50,7 +51,8 @@ export async function ensurePinned(
       );
     } catch (error) {
       if (!(error instanceof ImageError) || signal.aborted) throw error;
-      // A node that cannot reach the registry runs the image that was loaded from an archive.
+      // The pull failed. Fall back to a local image with that name if it was loaded from an archive, or if
+      // the pin's origin is unknown. This lets a node run without access to the registry.
       const named = await findNamed(images, wanted);
       if (named !== undefined && (pin.origin === "unknown" || named.pin?.origin === "node")) return named;
       if (error.info.code !== "not-found") throw error;
