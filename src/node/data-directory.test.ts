@@ -33,5 +33,5 @@ test("a directory with unrelated files is rejected and left unchanged", () => {
 });
 
 test("a regular file at the path gives a readable error, not a stack trace", () => {
-  expect(() => claimDataDirectory(join(root, "precious"))).toThrow(/cannot be the data directory/);
+  expect(() => claimDataDirectory(join(root, "precious"))).toThrow(/cannot use .* as the data directory/);
 });

@@ -47,7 +47,7 @@ export function claimDataDirectory(path: string): void {
     throw new ProblemError(
       {
         code: "internal",
-        message: `${path} cannot be the data directory: ${reason}`,
+        message: `cannot use ${path} as the data directory: ${reason}`,
         next: "choose another with --data-dir",
       },
       { cause: error },

@@ -19,7 +19,7 @@ export function startProblem(
       {
         code: "invalid-request",
         message: error.message,
-        next: "correct the file that --cni-network names, or install the plugins (Debian: containernetworking-plugins)",
+        next: "correct the file given with --cni-network, or install the CNI plugins (Debian: containernetworking-plugins)",
       },
       { cause: error },
     );
@@ -57,7 +57,7 @@ export function startProblem(
     return new ProblemError(
       {
         code: "internal",
-        message: `${options.dataDirectory} holds a record that this version cannot read: ${error.message}`,
+        message: `${options.dataDirectory} contains data that this version of Muster cannot read: ${error.message}`,
         next: "start the version that wrote it, or give this version its own --data-dir",
       },
       { cause: error },

@@ -121,7 +121,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
       }),
     );
     expect(await fleet.text("n1", "net")).toContain(
-      "n3: not encrypted: it is started with --encryption off\n",
+      "n3: not encrypted: the agent runs with --encryption off\n",
     );
     const address = await addressOf(2);
     for (const replica of [0, 1])

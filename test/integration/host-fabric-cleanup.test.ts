@@ -189,7 +189,7 @@ describe.if(runsHere)("host fabric cleanup", () => {
       .catch((error: unknown) => error)
       .finally(() => (process.env["PATH"] = path));
     expect(refused).toBeInstanceOf(FabricError);
-    expect(String(refused)).toContain("install the package nftables");
+    expect(String(refused)).toContain("install the nftables package");
     expect(await rig.fabric.list()).toEqual([]);
     await waitFor("nothing remains", async () =>
       (await leftovers(rig.options.statePath)).length === 0 ? true : undefined,

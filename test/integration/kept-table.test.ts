@@ -60,7 +60,7 @@ describe.if(canRun("a kept table", networkPrograms))("a managed table", () => {
     await runNft("flush ruleset");
     afterwards = Array.from({ length: 3 }, () => "flush ruleset");
     await expect(table.change("let in", member("0a000002"))).rejects.toThrow(
-      "another process deletes table kept",
+      "cannot write the nftables table kept: another process deletes it",
     );
     await table.repair();
     expect(await listed()).toMatch(/10\.0\.0\.1, 10\.0\.0\.2[^]*ip saddr @members accept/);

@@ -89,7 +89,7 @@ describe.if(canRun("a packet's way", networkPrograms))("a packet trace", () => {
     };
     await rig.in(machine, "nft", rules);
     expect((await leaving()).slice(-1)).toEqual([expect.stringContaining("tunnel: no reply from")]);
-    expect(await heard(far, near)).toEqual(["tunnel: none of its packets arrive here"]);
+    expect(await heard(far, near)).toEqual(["tunnel: no packets from the other machine arrive here"]);
     // One process listens for 1.5 s, and on a busy machine the other may send before or after that time.
     await waitFor("the near machine receives packets from the far one", async () => {
       const steps = await heard(near, far);

@@ -134,6 +134,6 @@ export function requireRunOf(
 }
 
 export function replicaMovedProblem(nodeName: string): Problem {
-  const message = `${nodeName} no longer has that replica`;
+  const message = `the replica is no longer on ${nodeName}`;
   return { code: "conflict", message, next: "try again in a moment" };
 }

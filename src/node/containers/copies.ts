@@ -84,7 +84,7 @@ export class Copies {
       await stream.finish();
     } catch (error) {
       const problem = problemFrom(error);
-      logger.debug("copy ended", { error: problem.message });
+      logger.debug("container file copy failed", { error: problem.message });
       await stream.send({ kind: "problem", problem }).then(
         () => stream.finish(),
         () => duplex.abort(),

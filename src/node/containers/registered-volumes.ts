@@ -75,7 +75,10 @@ export class RegisteredVolumes implements VolumeStore {
   start(): void {
     this.#registerAll()
       .catch((error: unknown) => {
-        this.#ports.logger.warn("failed to scan volumes", { error: String(error) });
+        this.#ports.logger.warn(
+          "failed to register this node's volumes with the fleet; retrying in 5 minutes",
+          { error: String(error) },
+        );
       })
       .finally(() => {
         const { clock } = this.#ports;

@@ -200,14 +200,14 @@ function headingOf({ number, tries, completions }: RunView, one: Try): string | 
   if (tries <= 1 && !one.isCut) return undefined;
   const completion = completions > 1 ? `completion ${one.completion}, ` : "";
   const cut = one.isCut ? `; only its last ${runBytesMax / 1024 / 1024} MiB are kept` : "";
-  return `run ${number}, ${completion}try ${one.try} on ${one.nodeName}${cut}`;
+  return `run ${number}, ${completion}attempt ${one.try} on ${one.nodeName}${cut}`;
 }
 
 function missingOutputNote(
   run: RunView,
   { silent, isAnyKept, hasEnd }: { silent: readonly string[]; isAnyKept: boolean; hasEnd: boolean },
 ): string | undefined {
-  const end = hasEnd ? `; showing only the last ${outputBytesKept / 1024} KiB of its last try` : "";
+  const end = hasEnd ? `; showing only the last ${outputBytesKept / 1024} KiB of its last attempt` : "";
   if (silent.length > 0)
     return `no response from ${joined(silent)}, where output of run ${run.number} is stored${end}`;
   if (isAnyKept) return undefined;

@@ -70,7 +70,7 @@ export class Sessions {
     if (this.#inputOwners.has(id))
       throw new ProblemError({
         code: "conflict",
-        message: "another client supplies this run's input, and a second one would truncate it",
+        message: "another client is attached to this run's stdin, and only one can be",
         next: "read its logs instead",
       });
     const session = await runtime.attach(id, { terminal, ownsInput }).catch((error: unknown) => {
@@ -79,7 +79,7 @@ export class Sessions {
       throw isEarly
         ? new ProblemError({
             code: "conflict",
-            message: "its container has not been created yet",
+            message: "the container has not been created yet",
             next: "try again in a moment",
           })
         : error;

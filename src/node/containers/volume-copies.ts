@@ -71,7 +71,10 @@ export class VolumeCopies {
     for (const { owner, volume, move, atMs } of await copier.oldCopies()) {
       if (clock.wallMs() < atMs + oldCopyKeptMs) continue;
       await copier.removeOld(owner.deployment, volume, move);
-      logger.info("removed an old copy of a volume", { namespace: owner.namespace, volume });
+      logger.info("deleted the copy that a moved volume left on this node", {
+        namespace: owner.namespace,
+        volume,
+      });
     }
     await copier.removeLeftovers();
   }
@@ -83,10 +86,13 @@ export class VolumeCopies {
       if (!expects(from, copy)) throw new Error("this node has not agreed to receive the volume");
       // The copier closes the stream itself, after sending the error to the sender.
       await copier.receive(copy, stream).catch((error: unknown) => {
-        logger.info("volume copy aborted", { volume: copy.volume, error: String(error) });
+        logger.info("stopped receiving a volume from another node", {
+          volume: copy.volume,
+          error: String(error),
+        });
       });
     } catch (error) {
-      logger.warn("volume copy rejected", { from, error: String(error) });
+      logger.warn("refused to receive a volume from another node", { from, error: String(error) });
       stream.abort();
     }
   }

@@ -36,7 +36,7 @@ export class FailoverMetrics {
       {
         type: "gauge",
         name: "muster_deployment_last_failover_duration_seconds",
-        help: "Duration of that failover, from the last contact until the replacement replicas were ready.",
+        help: "Duration of a deployment's last completed failover, from the last contact with the failed machine until the replacement replicas were ready.",
         samples: all.map(({ labels, tookMs }) => ({ labels, value: tookMs / 1000 })),
       },
     ];

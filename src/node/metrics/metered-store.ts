@@ -51,13 +51,13 @@ export class MeteredStore implements Store {
       {
         type: "histogram",
         name: "muster_store_commit_duration_seconds",
-        help: "Time until a commit to this node's store was durable.",
+        help: "Time until a commit to this node's local database was durable.",
         samples: [this.#durations.sample({})],
       },
       single(
         "counter",
         "muster_store_commit_failures_total",
-        "Failed commits to this node's store, for example because the disk is full.",
+        "Failed commits to this node's local database, for example because the disk is full.",
         this.#failures,
       ),
     ];

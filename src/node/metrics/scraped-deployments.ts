@@ -54,7 +54,10 @@ export class ScrapedDeployments {
       this.#cached = views.filter((view) => {
         const place = scrapePlaceOf(view.spec.template);
         if (place?.ok === false && !seen.has(versionOf(view)))
-          logger.warn("deployment not scraped", { deployment: deploymentName(view), reason: place.error });
+          logger.warn("deployment has an invalid scrape label; omitting it from the Prometheus targets", {
+            deployment: deploymentName(view),
+            reason: place.error,
+          });
         return place !== undefined;
       });
     } catch (error) {

@@ -1,6 +1,6 @@
 /**
  * The target node's side of a volume move: performs its steps, and responds to the source node's requests.
- * See docs/internals/protocols/ for the protocol.
+ * See docs/internals/protocols/moving.md.
  */
 import { volumeKey, type ArrivalStep } from "../../core/moving/move-records.ts";
 import type { StepResult } from "../../core/moving/protocol.ts";

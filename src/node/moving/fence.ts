@@ -3,7 +3,7 @@
  *
  * During the last steps of a move, the volumes are "held": the supervisor stops the replicas that mount them,
  * and starts none. After the move, a "forwarding" records which node has the data, and awards that need the
- * data are refused. These are invariants M3 and M6 of the volume move protocol in docs/internals/protocols/.
+ * data are refused. See invariants M3 and M7 in docs/internals/protocols/moving.md.
  */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { slotKey, volumeKey, type Forwarding } from "../../core/moving/move-records.ts";

@@ -1,12 +1,31 @@
 /** Writes supervisor events to the node's log. */
-import type { SupervisorEvent } from "../../core/supervisor/protocol.ts";
+import type { StepName, SupervisorEvent } from "../../core/supervisor/protocol.ts";
 import type { Logger } from "../../ports/logger.ts";
+
+const stepFailures: Readonly<Record<StepName, string>> = {
+  "ensure-image": "image pull failed",
+  attach: "failed to set up a replica's network",
+  create: "failed to create a container",
+  start: "failed to start a container",
+  "pre-stop": "preStop hook failed",
+  stop: "failed to stop a container",
+  kill: "failed to kill a container",
+  remove: "failed to remove a container",
+  detach: "failed to remove a replica's network",
+};
+
+const lifecycleMessages = {
+  admitted: "replica admitted",
+  adopted: "replica adopted after agent restart",
+  forgotten: "replica removed",
+  vanished: "a container that should be running is missing or stopped",
+} as const;
 
 export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
   switch (event.name) {
     case "step-failed": {
       const { name: _, ...fields } = event;
-      logger.warn("step failed", fields);
+      logger.warn(stepFailures[event.step], fields);
       return;
     }
     case "container-ended": {
@@ -16,7 +35,7 @@ export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
     }
     case "readiness": {
       const { name: _, ...fields } = event;
-      logger.info("readiness changed", fields);
+      logger.info("replica readiness changed", fields);
       return;
     }
     case "ending": {
@@ -33,13 +52,17 @@ export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
       });
       return;
     case "releasing":
-      logger.info("releasing", { promise: event.promise, reason: event.reason });
+      logger.info("stopping replica", { promise: event.promise, reason: event.reason });
       return;
     case "sweep-failed":
-      logger.warn("sweep failed", { what: event.target.what, id: event.target.id, message: event.message });
+      logger.warn("failed to remove an orphaned container or endpoint", {
+        what: event.target.what,
+        id: event.target.id,
+        message: event.message,
+      });
       return;
     case "phase":
-      logger.info("instance changed", {
+      logger.info("replica phase changed", {
         promise: event.report.promise,
         phase: event.report.phase,
         restarts: event.report.restarts,
@@ -52,6 +75,6 @@ export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
       });
       return;
     default:
-      logger.info(event.name, { promise: event.promise });
+      logger.info(lifecycleMessages[event.name], { promise: event.promise });
   }
 }

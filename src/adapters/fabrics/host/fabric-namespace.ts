@@ -131,7 +131,7 @@ export class FabricNamespace implements FabricSide {
       namespaces.create(this.path, () => {});
       this.number += 1;
     }
-    const { routing } = defined(this.#open(), "the namespace just made");
+    const { routing } = defined(this.#open(), "the newly created fabric namespace");
     const repairs = veth.ensure(routing, this.path, mtuBytes);
     return isNew ? [] : repairs;
   }

@@ -45,7 +45,7 @@ const nftTimeoutMs = 30_000;
 /** Applies an `nft` script atomically. */
 export async function runNft(script: string): Promise<void> {
   const nft = Bun.which("nft", { PATH: process.env["PATH"] ?? "" });
-  if (nft === null) throw new Error("the program nft is not installed; install the package nftables");
+  if (nft === null) throw new Error("nft is not installed; install the nftables package");
   const end = await runProgram([nft, "-f", "-"], { input: script, timeoutMs: nftTimeoutMs });
   if (end.isKilled) throw new Error(`nft timed out after ${nftTimeoutMs / 1000} s`);
   if (end.exitCode !== 0) throw new Error(`nft: ${end.stderr.trim()}`);

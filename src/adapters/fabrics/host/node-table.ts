@@ -187,7 +187,10 @@ export class NodeTable {
     try {
       deleteConntrack(this.#ports.packetFilter);
     } catch (error) {
-      this.#ports.log.warn("could not delete conntrack entries", { endpoint: id, detail: String(error) });
+      this.#ports.log.warn(
+        "could not delete a replica's conntrack entries; existing flows may keep their old destination",
+        { endpoint: id, detail: String(error) },
+      );
     }
   }
 }

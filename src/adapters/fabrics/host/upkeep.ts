@@ -68,7 +68,8 @@ export class Upkeep {
     this.#cancel = clock.at(clock.now() + periodMs, () => {
       this.reconcile().catch((error: unknown) => {
         const detail = String(error);
-        if (detail !== this.#failure) log.error("could not repair the replica network", { detail });
+        if (detail !== this.#failure)
+          log.error("could not repair the replica network; retrying every few seconds", { detail });
         this.#failure = detail;
         this.scheduleNext();
       });

@@ -71,8 +71,8 @@ export class OwnBlock {
     if (before !== undefined)
       logger.warn(
         fits(before, context.constraints)
-          ? "another node claims the same address block; giving it up"
-          : "this node's address block overlaps a host network or is outside the configured range; giving it up",
+          ? "another node has claimed the same address block; choosing a new one"
+          : "this node's address block overlaps a host network or is outside the configured range; choosing a new one",
         { block: formatBlock(before) },
       );
     if (block === undefined) logger.error("no free address block is left for this node's replicas");

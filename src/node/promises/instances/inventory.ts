@@ -40,7 +40,11 @@ export class Inventory {
     for (const { id } of listed.filter(isUnlabelled)) {
       logger.info("removing a container without labels", { id });
       await runtime.remove(id).catch((error: unknown) => {
-        logger.warn("sweep failed", { what: "container", id, message: String(error) });
+        logger.warn("failed to remove an orphaned container or endpoint", {
+          what: "container",
+          id,
+          message: String(error),
+        });
       });
     }
     return { containers: listed.filter((one) => !isUnlabelled(one)), endpoints };

@@ -19,7 +19,7 @@ test("the agent's files are mounted read-only, and mounts inside them are reject
     ...sources,
     readOnly: true,
   });
-  expect(() => withMachineFiles(memory("/opt/muster/src/new"), image)).toThrow("cannot be mounted");
+  expect(() => withMachineFiles(memory("/opt/muster/src/new"), image)).toThrow("cannot mount");
   const files = [{ path: "/opt/muster/src/new.ts", content: "", mode: 0o644 }];
-  expect(() => withMachineFiles({ ...spec, files }, image)).toThrow("cannot be mounted");
+  expect(() => withMachineFiles({ ...spec, files }, image)).toThrow("cannot mount");
 });

@@ -41,7 +41,7 @@ export function withMachineFiles(spec: ContainerSpec, { machineFiles = [] }: Ima
   ];
   const inside = paths.find((path) => machineFiles.some(({ target }) => isWithin(path, target)));
   if (inside !== undefined) {
-    const detail = `${inside} cannot be mounted: the image has the agent's own files there`;
+    const detail = `cannot mount ${inside}: the image reserves that path for the agent's own files`;
     throw new RuntimeError(`create ${spec.id}: ${detail}`, { code: "bad-spec", id: spec.id, detail });
   }
   const mounts = machineFiles.map((file) => ({ kind: "bind", ...file, readOnly: true }) as const);

@@ -43,7 +43,7 @@ export class Ipv4Pool {
     if (block !== undefined) this.#last ??= readLast(this.#options.path);
     const last = this.#lastIn(range) ?? (block === undefined ? this.#start(range) : undefined);
     const address = pickIpv4(range, isTaken, last);
-    if (address === undefined) throw new Error("no IPv4 address is free for another replica of this node");
+    if (address === undefined) throw new Error("this node has no free IPv4 address for another replica");
     this.#last = address;
     if (block !== undefined) {
       mkdirSync(dirname(this.#options.path), { recursive: true, mode: 0o700 });

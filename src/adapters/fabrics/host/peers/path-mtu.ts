@@ -43,7 +43,7 @@ export class PeerPaths {
     // Both nodes have claimed the same IPv4 block. This is temporary, because one of them will choose
     // another.
     if (peer.block === block)
-      return { problem: `${name} has claimed the IPv4 addresses of this node, ${block}` };
+      return { problem: `${name} has claimed the same IPv4 block as this node, ${block}` };
     const bytes = addressBytes(address);
     if (bytes === undefined)
       return { problem: `${name} has the address ${address}, which is not an IP address` };

@@ -287,7 +287,7 @@ function isSame(one: OverlayPeer | undefined, other: OverlayPeer): boolean {
 }
 
 function plainReason(key: string | undefined): string {
-  if (key === undefined) return "it does not encrypt";
+  if (key === undefined) return "WireGuard is not in use";
   const port = parseAdvertisedKey(key)?.port;
   return `no reply over WireGuard yet; if this persists, check that firewalls allow UDP port ${port} in both directions`;
 }

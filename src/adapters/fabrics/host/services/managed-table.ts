@@ -141,7 +141,9 @@ export class ManagedTable {
    */
   #restoreElements(generation: number): number {
     if (this.#rules === undefined)
-      throw new Error(`another process deletes table ${this.#table} as soon as it is written`);
+      throw new Error(
+        `cannot write the nftables table ${this.#table}: another process deletes it as soon as it is written`,
+      );
     if (!this.#hasAdopted) this.#readConsistently(() => this.#elements.adopt());
     this.#hasAdopted = true;
     const { elements, transactions } = this.#elements.restore();

@@ -39,7 +39,7 @@ const routingHint = stepAdvice(
   advise`a replica gets traffic when it is ready and its machine responds: check with ${{ kind: "inspect" }} and ${{ kind: "look-at-network" }}`,
 );
 const dropped =
-  "a rule on the path drops it: in a firewall, in the replica itself, or for namespace isolation";
+  "a rule on the path drops the packet: check firewalls, rules inside the replica, and namespace isolation";
 
 /**
  * Returns the request without `from` if that replica uses host networking, because its packets start at the
@@ -107,7 +107,8 @@ export class PacketTrace {
       at: "machine",
       passes: false,
       detail: `the machine's route to ${to.ipv6} is ${link === undefined ? "missing" : `via ${link}`}; expected via ${veth.link}`,
-      advice: "the agent restores its routes within seconds: check which program on the machine removes them",
+      advice:
+        "the agent restores its routes within seconds; if this persists, check which process on the machine removes them",
     };
   }
 
@@ -202,11 +203,16 @@ export class PacketTrace {
   async #inbound({ from }: RequestPart<"tunnel">): Promise<PacketStep> {
     const { tunnel } = this.#ports;
     if (!(await tunnel.receivesFrom(from)))
-      return { at: "tunnel", passes: false, detail: "none of its packets arrive here" };
+      return { at: "tunnel", passes: false, detail: "no packets from the other machine arrive here" };
     const route = tunnel.paths().find(({ node }) => node === from);
     const advice =
       route && `allow UDP port ${route.port} on ${route.address}, and in any firewall in between`;
-    return { at: "tunnel", passes: true, detail: "its packets arrive here", ...(advice && { advice }) };
+    return {
+      at: "tunnel",
+      passes: true,
+      detail: "packets from the other machine arrive here",
+      ...(advice && { advice }),
+    };
   }
 
   async #endToEnd({ from, to, port }: RequestPart<"whole">): Promise<PacketStep> {

@@ -18,7 +18,7 @@ import { ping, inMilliseconds } from "./probes.ts";
 
 const linkInside = "eth0";
 const restartHint = stepAdvice(
-  advise`a process in the replica changed it; ${{ kind: "restart" }} with the deployment's name creates new replicas with new interfaces`,
+  advise`a process in the replica changed its network interface; ${{ kind: "restart" }} with the deployment's name creates new replicas with new interfaces`,
 );
 
 export class ReplicaChecks {
@@ -56,7 +56,8 @@ export class ReplicaChecks {
       at: "fabric",
       passes: false,
       detail: `${to.ipv6} is not routed to the replica`,
-      advice: "the agent restores its routes within seconds: check which program removes them",
+      advice:
+        "the agent restores its routes within seconds; if this persists, check which process removes them",
     };
   }
 
@@ -145,6 +146,6 @@ function isUp({ ipv4, ipv6 }: Endpoint): PacketStep {
 function othersOf(open: readonly Listener[], protocol: Protocol): string {
   const ports = [...new Set(open.map(({ port }) => port))].slice(0, 8);
   return ports.length === 0
-    ? `its programs listen on no ${protocol.toUpperCase()} port`
-    : `its programs listen on ${ports.join(", ")}`;
+    ? `the replica listens on no ${protocol.toUpperCase()} port`
+    : `the replica listens on ${ports.join(", ")}`;
 }

@@ -187,7 +187,7 @@ function explained(error: unknown, port: number): unknown {
   const reasons = new Map([
     [
       EOPNOTSUPP,
-      "this machine's kernel has no VXLAN: load the module vxlan, which some distributions have in a package of extra modules",
+      "this machine's kernel has no VXLAN support: load the vxlan module, which some distributions ship in a package of extra modules",
     ],
     [EEXIST, `another agent of this fleet uses UDP port ${port} on this machine: each needs its own port`],
     [EADDRINUSE, `another program uses UDP port ${port} on this machine`],

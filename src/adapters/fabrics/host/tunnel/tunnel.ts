@@ -273,7 +273,7 @@ export class Tunnel {
   state(): TunnelState {
     const problems = [...this.#peers.problems(), ...this.#entries.failures()];
     const key = this.#encryption?.key;
-    const reason = this.#encryption?.problem ?? "it does not encrypt";
+    const reason = this.#encryption?.problem ?? "WireGuard is not in use";
     const plain = key === undefined ? [{ reason }] : this.#peers.plain();
     const isNone = key === undefined || plain.length === this.#peers.all().length;
     const encryption = plain.length === 0 ? "wireguard" : isNone ? "none" : "partly";

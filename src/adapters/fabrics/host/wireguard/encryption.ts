@@ -73,7 +73,7 @@ export class Encryption {
   async ensure(mtuBytes: number): Promise<boolean> {
     if (this.#use === "off") {
       this.#wireguard.remove();
-      this.#reason = "it is started with --encryption off";
+      this.#reason = "the agent runs with --encryption off";
       return false;
     }
     const now = this.#clock.now();

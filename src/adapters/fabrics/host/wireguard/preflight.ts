@@ -24,7 +24,7 @@ function hasKernelWireguard(): boolean {
   const kind = attribute(linkAttribute.info, attribute(linkInfo.kind, Buffer.from("wireguard")));
   try {
     socket.change("try WireGuard", netlinkType.newLink, netlinkFlag.create, linkHeader(), name, kind);
-    socket.change("delete the link just made", netlinkType.deleteLink, 0, linkHeader(), name);
+    socket.change("delete the WireGuard test link", netlinkType.deleteLink, 0, linkHeader(), name);
     return true;
   } catch {
     return false;

@@ -36,7 +36,7 @@ test("a key is generated once and is readable only by its owner", () => {
 test("an invalid key file is rejected with its path, and invalid peer keys are ignored", () => {
   const path = join(directory, "key");
   writeFileSync(path, "");
-  expect(() => loadOrCreateWireguardKey(path)).toThrow(`${path} holds no key`);
+  expect(() => loadOrCreateWireguardKey(path)).toThrow(`${path} is not a valid WireGuard key`);
   for (const text of [
     "",
     "x",

@@ -28,7 +28,7 @@ export function loadOrCreateWireguardKey(path: string): WireguardKey {
   }
   const bytes = Buffer.from(readFileSync(path, "utf8").trim(), "base64");
   if (bytes.length !== 32)
-    throw new Error(`${path} holds no key for WireGuard: remove the file to generate a new key`);
+    throw new Error(`${path} is not a valid WireGuard key: remove the file to generate a new key`);
   const key = createPrivateKey({ key: Buffer.concat([pkcs8Header, bytes]), format: "der", type: "pkcs8" });
   return { publicKey: halfOf(createPublicKey(key), "x"), path };
 }

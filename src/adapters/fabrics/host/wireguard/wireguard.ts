@@ -155,11 +155,11 @@ export class Wireguard {
   /** Starts wireguard-go, which daemonises and exits when its device is removed. */
   async #startProgram(name: string): Promise<void> {
     if (this.#options.use !== "on")
-      throw new Error(`its kernel has no WireGuard; ${commandName("run-doctor")} says what to do`);
+      throw new Error(`the kernel lacks WireGuard; run ${commandName("run-doctor")}`);
     const program = Bun.which("wireguard-go");
     if (program === null)
       throw new Error(
-        "its kernel has no WireGuard: load the module wireguard, or install the package wireguard-go",
+        "the kernel lacks WireGuard: load the wireguard module, or install the wireguard-go package",
       );
     await this.#run("inMachine", [program, name], "");
   }
@@ -192,7 +192,6 @@ export class Wireguard {
 
 function findWg(): string {
   const program = Bun.which("wg");
-  if (program === null)
-    throw new Error("the program wg is not installed: install the package wireguard-tools");
+  if (program === null) throw new Error("wg is not installed: install the wireguard-tools package");
   return program;
 }
