@@ -30,11 +30,14 @@ export interface Backup {
   readonly deployments: readonly SavedDeployment[];
   /** `NAMESPACE/NAME` of the deployments whose spec no node could provide. */
   readonly missing: readonly string[];
-  /** Omitted if no user was ever granted access, so that version 0.1.0 can restore the backup. */
+  /**
+   * The users' access grants. Omitted if no user was ever granted access, because version 0.1.0 rejects a
+   * backup with a field that it does not know.
+   */
   readonly people?: AccessView;
-  /** Omitted if no namespace has a quota, for the same reason. */
+  /** The namespace quotas. Omitted if there are none, so that version 0.1.0 can restore the backup. */
   readonly quotas?: readonly NamedQuota[];
-  /** Omitted if there are no stores, for the same reason. */
+  /** The key-value stores. Omitted if there are none, so that version 0.1.0 can restore the backup. */
   readonly stores?: readonly SavedStore[];
 }
 
@@ -46,7 +49,10 @@ export interface BackupMember {
 const format = "muster-backup";
 /** The format version. Increment it for every change that an older release would misread. */
 const version = 1;
-/** Far larger than the specs of a real fleet, yet small enough to read into memory in one piece. */
+/**
+ * Maximum size of a backup file. This is far larger than the specs of a real fleet, yet small enough to read
+ * into memory in one piece.
+ */
 export const backupBytesMax = 32 * 1024 * 1024;
 const headerBytesMax = 4096;
 
@@ -87,7 +93,8 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
   const { fleet, members, deployments, missing, people: users, quotas, stores } = backup;
   const datagramKey = Buffer.from(fleet.datagramKey).toString("hex");
   const { rootPem, issuingKeyPem, chain } = fleet;
-  // An empty key chain is omitted so that older releases can restore the backup too.
+  // `chain` is the history of key rotations. It is omitted when empty, so that older releases, which do not
+  // know the field, can restore the backup.
   const changes = chain === undefined || chain.changes.length === 0 ? {} : { chain };
   const keys = { rootPem, issuingKeyPem, datagramKey, ...changes };
   const content = Buffer.from(
@@ -159,8 +166,8 @@ function jsonOf(bytes: Uint8Array): unknown {
 }
 
 /**
- * Each passphrase guess costs 32 MiB and about a third of a second. These parameters are part of the file
- * format.
+ * scrypt parameters: each passphrase guess costs 32 MiB and about a third of a second. They are not stored in
+ * the file, so changing them changes the file format.
  */
 const scryptCost = { N: 2 ** 15, r: 8, p: 3, maxmem: 64 * 1024 * 1024 };
 const tagBytes = 16;

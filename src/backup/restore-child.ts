@@ -1,7 +1,7 @@
 /**
- * `muster internal-restore`: makes this machine the first member of the fleet in a backup. Like bootstrapping
- * a fleet, this runs in a child process, because the file, its passphrase and the X.509 library would
- * otherwise stay in the agent's memory permanently.
+ * `muster internal-restore`: makes this machine the first member of the fleet in a backup. The agent runs it
+ * as a short-lived child process, so that the backup, its passphrase and the X.509 library do not stay in the
+ * agent's memory.
  */
 import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs";
 import * as v from "valibot";
@@ -25,8 +25,8 @@ const requestSchema = v.object({
 export type RestoreRequest = Readonly<v.InferOutput<typeof requestSchema>>;
 
 /**
- * Reads the request from standard input, which is empty if the agent has exited in the meantime. Writes any
- * problem to standard output.
+ * Runs the restore and returns the exit code. The request comes on standard input, which is empty if the
+ * parent agent has exited in the meantime. A failure is written to standard output as a JSON `Problem`.
  */
 export async function restoreMain(dial: JoinDial): Promise<number> {
   const text = await Bun.stdin.text();
@@ -74,12 +74,12 @@ function readAll(path: string): Uint8Array {
   }
 }
 
-/** Timeout for probing one machine. A lost machine uses up all of it. */
+/** Timeout for probing one member's address. Probing a machine that is powered off takes this long. */
 const probeTimeoutMs = 2_000;
 
 /**
- * Throws if a member of the fleet is still running. Two fleets with the same keys would merge, and the older
- * specs would win.
+ * Throws if a member of the backed-up fleet is still running. The restored fleet has the same keys, so the
+ * two would merge, and the older specs from the backup would replace the running ones.
  */
 async function throwIfMembersAlive(
   file: string,
@@ -90,8 +90,8 @@ async function throwIfMembersAlive(
   const isMember = (address: string): Promise<boolean> =>
     dial(address, { fingerprint, request: new Uint8Array(), timeoutMs: probeTimeoutMs }).then(
       () => true,
-      // The empty request is sent only to a peer that has proved it belongs to this fleet, so a refusal means
-      // a live member.
+      // `dial` sends the (empty, and therefore invalid) join request only after the peer has proved that it
+      // belongs to this fleet. A `refused` error thus comes from a live member.
       (error: unknown) => error instanceof Error && "code" in error && error.code === "refused",
     );
   const probes = members.flatMap(({ name, addresses }) => addresses.map((address) => ({ name, address })));

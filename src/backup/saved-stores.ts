@@ -1,11 +1,14 @@
-/** Collects a fleet's stores for a backup. */
+/** Collects the contents of a fleet's key-value stores for a backup. */
 import { ProblemError } from "../model/problems/problem.ts";
 import { storeName, storeLabelPrefix, type SavedStore } from "../model/storage/store.ts";
 import type { StoreClient } from "../client/store-client.ts";
 
 export interface SavedStores {
   readonly stores: readonly SavedStore[];
-  /** Stores saved from a member's last known copy, which may be out of date. */
+  /**
+   * Names of the stores whose leader did not respond, and which were saved from another cohort member's
+   * possibly outdated state.
+   */
   readonly stale: readonly string[];
   readonly missing: readonly string[];
 }

@@ -26,8 +26,9 @@ export async function useGrantedNamespace(
   const self = await connect(flags, context)
     .self()
     .catch((error: unknown) => {
-      // A remote failure is thrown here, because a second login would prompt for the password again.
-      // Otherwise the command itself reports the failure if it needs the agent.
+      // If a remote connection failed, fail now, because the command would log in again and prompt for the
+      // password a second time. Other failures are ignored: the command reports them itself if it needs the
+      // agent.
       if (isRemote && !args.includes("--manifest")) throw error;
       return undefined;
     });

@@ -25,7 +25,7 @@ export async function runCli(argv: readonly string[], given: CliContext): Promis
   try {
     return await runCommand(argv, context);
   } catch (error) {
-    // The reader closed the pipe, so an error message cannot be printed either.
+    // The reader of the output has closed the pipe, so exit without printing an error.
     if (error instanceof Error && "code" in error && error.code === "EPIPE") return exitCodes.brokenPipe;
     throw error;
   } finally {
@@ -76,7 +76,7 @@ async function withSpecificHint(
   program: Program | undefined,
   context: CliContext,
 ): Promise<ReportedProblem> {
-  // A hint does not justify opening a remote connection.
+  // Do not log in to a remote machine only to improve a hint.
   if (program === undefined || context.remote?.isOpen() === false) return problem;
   const client = connect(program.opts(), context);
   if (problem.code === "invalid-request" || problem.isUnknownRoute === true)
@@ -106,7 +106,7 @@ function usageOf(error: CommanderError, errorOutput: string, args: readonly stri
   const [written = error.message] = errorOutput.trim().split("\n\n");
   const message = written
     .replace(/^error: /, "")
-    // The value of a variable may be a password.
+    // Hide the value of an invalid `--env` argument, because it may be a password.
     .replace(/( '-e, --env [^']*' argument '[^=]*=).*(' is invalid)/s, "$1...$2")
     .replaceAll("\n", " ");
   const ours = migrationHintFor(error, first, topic);

@@ -1,4 +1,7 @@
-/** Evaluates a machine's facts and reports whether an agent can run there. Pure. */
+/**
+ * The checks of `muster doctor`: evaluates the facts that gather.ts has collected, and reports whether an
+ * agent can run on the machine. Does no I/O.
+ */
 import { formatBytes } from "../format/bytes.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
 import type { DiskFacts, MachineFacts } from "./machine-facts.ts";
@@ -234,12 +237,12 @@ function firewall({ blockingChains, hasUfw }: MachineFacts): Finding {
 }
 
 /**
- * Returns the commands that allow replica traffic in this chain. An accept in another table would not
- * override its drop.
+ * Returns the commands that allow replica traffic in this firewall chain. The rule must go into the chain
+ * itself, because an accept in another nftables table does not override a drop.
  */
 function howToAllow(chain: string, hasUfw: boolean): string {
   const [family, table] = chain.split(" ");
-  // firewalld accepts no foreign rules and rewrites its own table.
+  // firewalld rewrites its own table and would remove an nft rule, so use firewall-cmd.
   if (table === "firewalld")
     return "firewall-cmd --permanent --zone=trusted --add-interface=mstr-+; firewall-cmd --reload";
   const isOfIptables = /^ip6? filter FORWARD$/.test(chain);

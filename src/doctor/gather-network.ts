@@ -1,6 +1,6 @@
 /**
- * Gathers the network facts that matter to replicas. Changes nothing, because test links are created in a
- * temporary namespace.
+ * Gathers the network facts for `muster doctor`. Changes nothing on the machine, because test interfaces are
+ * created in a temporary network namespace.
  */
 import type { MachineFacts, PortUse } from "./machine-facts.ts";
 import { blockingChains } from "./inbound-firewall.ts";
@@ -47,7 +47,10 @@ ${Object.entries(filterParts)
 }
 `;
 
-/** `agent` is the local agent's report on its network, if it is running. */
+/**
+ * Gathers the network facts. `agent` is the local agent's network report, or undefined if no agent is
+ * running.
+ */
 export async function gatherNetwork(
   agentPort: number,
   agent: MachineFacts["network"],
@@ -131,8 +134,8 @@ function closedPorts(
 }
 
 /**
- * Returns the blocking chains as the agent detects them. Empty if the kernel has no nftables, which another
- * check reports.
+ * Returns the firewall chains that block forwarded replica traffic, using the agent's own detection (`find`).
+ * Returns an empty list if the kernel has no nftables, which another check reports.
  */
 function stoppingChains(find: () => readonly string[]): readonly string[] {
   try {
@@ -149,8 +152,8 @@ async function tryLink(type: string, ...options: readonly string[]): Promise<Pro
 }
 
 /**
- * Returns the foreign VXLAN devices that block the port. Devices can share a port only if their headers
- * match, and Muster's use the group policy (GBP) extension.
+ * Returns other software's VXLAN devices that prevent Muster from using the UDP port. Devices can share a
+ * port only if they use the same header format, and Muster's devices use the group policy (GBP) extension.
  */
 async function findConflictingVxlans(port: number): Promise<readonly string[]> {
   const listed = await tryProgram(["ip", "-json", "-details", "link", "show", "type", "vxlan"]);

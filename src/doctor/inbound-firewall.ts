@@ -1,10 +1,10 @@
 /**
  * Determines from the output of `nft -j list ruleset` whether the local firewall accepts incoming packets for
- * a port. Pure.
+ * a port. Does no I/O.
  *
- * A packet must pass every base chain on the prerouting and input hooks. A rule with a condition that is not
- * evaluated here, such as the source address, counts if it accepts the packet but not if it drops it, on the
- * assumption that the rule is deliberate.
+ * A packet must pass every base chain on the prerouting and input hooks. Some conditions, such as the source
+ * address, cannot be evaluated here. To avoid false warnings, a rule with such a condition is assumed to
+ * match if it accepts the packet, and not to match if it drops it.
  */
 export interface Arrival {
   readonly protocol: "tcp" | "udp";
@@ -110,8 +110,8 @@ function conditionOf(statement: Fields, rule: readonly Fields[], walk: Walk): bo
   if (xt !== undefined) {
     const { type, name } = fieldsOf(xt);
     if (type === "target") return true;
-    // Without a port match in the same rule, an iptables conntrack or state match is assumed to accept only
-    // replies.
+    // nft does not show the arguments of an iptables `conntrack` or `state` match. Unless the rule also
+    // matches a port, assume that it accepts only established connections, and so not this packet.
     const isForReplies = name === "conntrack" || name === "state";
     return isForReplies && !rule.some((one) => isPort(fieldsOf(one["match"])["left"])) ? false : undefined;
   }

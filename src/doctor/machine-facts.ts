@@ -32,7 +32,7 @@ export interface DiskFacts {
   readonly totalBytes: number;
   readonly freeFiles: number;
   readonly totalFiles: number;
-  /** The result of a test overlay mount there, or undefined if it was not attempted. */
+  /** The result of a test overlay mount in `existing`, or undefined if it was not attempted. */
   readonly overlay: ProgramResult | undefined;
 }
 
@@ -61,19 +61,22 @@ export interface MachineFacts {
    * attempted.
    */
   readonly packetFilter: ProgramResult | undefined;
-  /** The missing kernel modules that made that validation fail. Empty if the cause is something else. */
+  /**
+   * The missing kernel modules that made the `packetFilter` validation fail. Empty if the cause is something
+   * else.
+   */
   readonly filterModulesLacking: readonly string[];
   /** The result of creating a veth pair in a temporary network namespace. */
   readonly vethPair: ProgramResult | undefined;
   /** The result of creating a WireGuard device in a temporary network namespace. */
   readonly wireguard: ProgramResult | undefined;
-  /** The result of creating a VXLAN device in the same way. */
+  /** The result of creating a VXLAN device in a temporary network namespace. */
   readonly vxlan: ProgramResult | undefined;
-  /** The port of the overlay network between machines. */
+  /** The UDP port of the VXLAN tunnel between machines, and its current users. */
   readonly tunnel: {
     readonly port: number;
     readonly uses: readonly PortUse[];
-    /** Foreign interfaces that hold the port exclusively. */
+    /** VXLAN interfaces of other software that hold the port exclusively. */
     readonly conflictingInterfaces: readonly string[];
   };
   /**
@@ -85,7 +88,7 @@ export interface MachineFacts {
   readonly hasUfw: boolean;
   /** The local agent's network report, or undefined if no agent responds. */
   readonly network: NodeNetworkView | undefined;
-  /** Foreign chains that block forwarded replica traffic, as `family table chain`. */
+  /** Firewall chains of other software that block forwarded replica traffic, as `family table chain`. */
   readonly blockingChains: readonly string[];
   readonly forwarding: { readonly ipv4: boolean; readonly ipv6: boolean };
   readonly port: number;

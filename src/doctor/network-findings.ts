@@ -1,5 +1,6 @@
 /**
- * Checks for local problems that prevent this machine's replicas from reaching those on other machines. Pure.
+ * The network checks of `muster doctor`: local problems that prevent this machine's replicas from reaching
+ * those on other machines. Does no I/O.
  */
 import { formatConnectivityProblems } from "../format/connectivity.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
@@ -27,7 +28,8 @@ export function packetFilter(facts: MachineFacts): Finding {
       moduleAdvice(facts, lacking),
     );
   const cause = causeOf(facts.packetFilter);
-  // Any other error with a text position comes from nft's own parser, before the kernel saw the rules.
+  // The kernel's errors begin with "Could not process rule". Any other error with a text position comes from
+  // nft's own parser, which means that nft is too old.
   if (
     /stdin:\d+:\d+\S* Error:/.test(facts.packetFilter.stderr) &&
     !cause.startsWith("Could not process rule")
@@ -45,8 +47,8 @@ export function packetFilter(facts: MachineFacts): Finding {
 }
 
 /**
- * A missing tunnel is only a warning, because the agent still runs and connects the replicas on its own
- * machine.
+ * Checks the VXLAN tunnel between machines. A problem is only a warning, because the agent still runs and
+ * connects the replicas on its own machine.
  */
 export function tunnel(facts: MachineFacts): Finding {
   const {

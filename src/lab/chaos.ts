@@ -11,8 +11,8 @@ import { until } from "./until.ts";
 import { DeploymentObserver, type LiveContainer } from "./deployment-observer.ts";
 
 /**
- * `replica` kills a container's first process. `holder` cuts the power of a replica's node, and `steward`
- * that of the deployment's leader.
+ * The kinds of failure that run by default. `replica` kills a container's main process. `holder` cuts the
+ * power of a node that runs a replica, and `steward` cuts the power of the deployment's leader.
  */
 export const singleVictims = ["replica", "holder", "steward"] as const;
 /**
@@ -31,8 +31,8 @@ export interface ChaosRound {
   /** Time from the kill until all desired replicas run on powered machines. */
   readonly wholeAfterMs: number;
   /**
-   * The part of that time that is the configured `--recover-after` wait. Omitted if a majority of the voters
-   * survived.
+   * The part of `wholeAfterMs` that is the configured `--recover-after` wait. Omitted if a majority of the
+   * voters survived.
    */
   readonly recoverAfterMs?: number;
   /** Time from restoring power until the fleet, cohort and deployment are back in their original state. */
@@ -121,14 +121,16 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   try {
     await until(`${key.namespace}/${key.name} has recovered`, options, async () => {
       if (failure !== undefined) throw failure;
-      // Checking processes is cheap, so query the nodes only once the processes suggest recovery.
+      // Listing processes is cheaper than an API request, so query the nodes only once enough replicas are
+      // running.
       if (!injection.hasHit()) return "the victim has not died yet";
       if (witness.live().length < view.desired)
         return `${witness.live().length} of ${view.desired} replicas are running`;
       const now = await witness.deployment();
       const missing = now === undefined ? "no node responds" : witness.missing(now);
       if (missing !== undefined) return missing;
-      // A leader takes a moment to notice that it has lost its quorum.
+      // A leader that has lost its quorum takes a moment to notice, and still reports the deployment as
+      // healthy. So check that a majority of the voters has power.
       const cohort = await witness.cohort();
       return cohort !== undefined && hasMajority(cohort, (name) => lab.isOn(name))
         ? undefined
@@ -157,8 +159,8 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
 }
 
 /**
- * Longer than failure detection takes, but shorter than the grace period for a machine that lost only its
- * agent.
+ * How long a killed agent stays down. This is long enough for the other nodes to detect the failure, but
+ * shorter than the grace period after which they would replace its replicas.
  */
 const agentDownMs = 3_000;
 
@@ -207,7 +209,10 @@ async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Pro
   };
 }
 
-/** Compares by container name, which changes when a container is restarted. */
+/**
+ * Returns the containers of `some` that are not in `others`. Compares by container name, which changes when a
+ * container is restarted.
+ */
 function without(some: readonly LiveContainer[], others: readonly LiveContainer[]): readonly LiveContainer[] {
   const names = new Set(others.map(({ container }) => container));
   return some.filter(({ container }) => !names.has(container));
@@ -300,7 +305,7 @@ function votersOf({ members }: CohortView): readonly CohortMember[] {
   return members.filter(({ roles }) => roles.includes("voter"));
 }
 
-/** Returns the members that have the log: voters and learners. */
+/** Returns the members that replicate the Raft log: voters and learners. */
 function membersWithLog({ members }: CohortView): readonly CohortMember[] {
   return members.filter(({ roles }) => roles.includes("voter") || roles.includes("learner"));
 }
@@ -313,7 +318,7 @@ function hasMajority(cohort: CohortView, isUp: (machine: string) => boolean): bo
 function missingVoters(cohort: CohortView, machines: number): string | undefined {
   const voters = votersOf(cohort);
   const withLog = membersWithLog(cohort);
-  // With two machines, one is the voter and the other keeps a copy of the log.
+  // With two machines, one is the only voter and the other is a learner.
   if (voters.length < (machines < 3 ? 1 : 3)) return `${voters.length} voters`;
   if (withLog.length < Math.min(3, machines)) return `${withLog.length} machines have its log`;
   const behind = withLog.find(

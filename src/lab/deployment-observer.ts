@@ -77,7 +77,10 @@ export class DeploymentObserver {
     throw this.#unknown();
   }
 
-  /** Rejects if a node reports that the deployment does not exist. A node that cannot tell is ignored. */
+  /**
+   * Rejects if a node reports that the deployment does not exist. A node that fails with any other error is
+   * skipped.
+   */
   async mustExist(): Promise<void> {
     const isMissing = await this.#query((client) =>
       client.inspect(this.#key).then(

@@ -150,7 +150,7 @@ export class Lab {
   static async down(place: LabLocation): Promise<boolean> {
     const file = readLabFile(place.directory);
     const hasFound = await removeLeftovers(file?.name ?? place.name);
-    // A directory without the lab file may belong to someone else, so it is kept.
+    // A directory without lab.json may not belong to a lab, so it is kept.
     if (file !== undefined) rmSync(place.directory, { recursive: true, force: true });
     return hasFound || file !== undefined;
   }
@@ -391,8 +391,8 @@ export class Lab {
   }
 
   /**
-   * Resolves when every machine sees all others. An agent responds before gossip has announced it to the
-   * rest.
+   * Resolves when every machine sees all others. An agent's API already responds before the other machines
+   * have learned about the agent through gossip.
    */
   async #waitUntilAllJoined(): Promise<void> {
     const waitMs = joinTimeoutMs(this.machines.length);

@@ -1,6 +1,6 @@
 /**
- * Removes a lab using only the names of its parts, so that this also works after `lab up` was killed halfway.
- * Nothing else on the host has such names.
+ * Finds and removes a lab's processes, network namespaces and cgroups by their names, which contain the lab's
+ * name. This needs no state file, so it also works after `lab up` was killed halfway.
  */
 import { existsSync, readdirSync } from "node:fs";
 import { removeCgroups } from "./cgroups.ts";
@@ -10,8 +10,8 @@ import { findMarked, machineMark, powerOffMarked } from "./machine.ts";
 import { killProcess } from "./processes.ts";
 
 /**
- * A command started by the killed process may still be creating something, so cleanup repeats until a pass
- * finds nothing.
+ * Maximum number of cleanup rounds. A child of a killed `lab up` may still be creating resources, so cleanup
+ * repeats until a round finds nothing.
  */
 const passesMax = 20;
 const pauseMs = 20;
@@ -55,8 +55,8 @@ export async function removeLeftovers(name: string): Promise<boolean> {
 }
 
 /**
- * Kills the processes in a network namespace. A process such as a registry on the switch would otherwise keep
- * the namespace alive, unreachable and unnamed.
+ * Kills the processes in a network namespace. `ip netns del` removes only the name, so a surviving process
+ * (such as the lab's image registry) would leak the namespace.
  */
 async function killProcessesIn(namespace: string): Promise<void> {
   for (let pass = 0; pass < passesMax; pass++) {

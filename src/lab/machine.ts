@@ -10,7 +10,7 @@ import { allPids, argumentsOf, isAlive, killProcess, parentOf } from "./processe
 
 export interface MachineOptions {
   readonly name: string;
-  /** An argument of the init process that identifies it later. Contains `LAB/NAME`. */
+  /** A command-line argument of the init process by which later commands find it. Contains `LAB/NAME`. */
   readonly mark: string;
   readonly networkNamespace: string;
 }
@@ -18,8 +18,8 @@ export interface MachineOptions {
 const bootWaitMs = 10_000;
 const pollMs = 2;
 
-// PID 1 must adopt and reap daemonized processes such as conmon. A shell that waits for a child reaps them
-// all.
+// The script of the machine's init process. PID 1 must reap daemonized processes such as conmon, and a shell
+// does that while it waits for `sleep`.
 const bootScript = [
   "mount -t tmpfs -o mode=755 tmpfs /run",
   'hostname "$1"',
@@ -94,12 +94,18 @@ export async function powerOff(pid: number): Promise<void> {
     while (argumentsOf(outer)?.[0] === "unshare" && isAlive(outer)) await Bun.sleep(pollMs);
 }
 
-/** Returns the processes, except this one, that have a matching argument. */
+/**
+ * Returns the pids of the processes, except this one, that have a command-line argument for which `isMark` is
+ * true.
+ */
 export function findMarked(isMark: (argument: string) => boolean): readonly number[] {
   return allPids().filter((pid) => pid !== process.pid && argumentsOf(pid)?.some(isMark) === true);
 }
 
-/** Kills all processes with the marker, including half-booted machines. Resolves with their number. */
+/**
+ * Kills all processes that have a machine's marker argument (see `machineMark`), including half-booted
+ * machines. Resolves with their number.
+ */
 export async function powerOffMarked(isMark: (argument: string) => boolean): Promise<number> {
   const found = findMarked(isMark);
   for (const pid of found) killProcess(pid);
@@ -109,9 +115,9 @@ export async function powerOffMarked(isMark: (argument: string) => boolean): Pro
 }
 
 /**
- * Kills the nsenter processes that wait on the host for a command inside the machine. nsenter suspends itself
- * when its command is suspended. It would then never reap the command, and the machine's init process could
- * not exit.
+ * Kills the nsenter processes that wait on the host for a command inside the machine. If such a command is
+ * suspended, its nsenter suspends itself too, and would never reap the killed command. The machine's init
+ * process cannot exit until all its processes are reaped.
  */
 function killNsenters(machine: number): void {
   const entry = inMachine(machine, []);

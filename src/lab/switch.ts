@@ -17,8 +17,8 @@ export const switchAddress4 = "10.99.255.254";
 export const switchAddress6 = "fd99::fe";
 
 /**
- * The bridge needs a fixed MAC address. By default it uses the lowest address among its ports, and becomes
- * unreachable for half a minute when that port is removed.
+ * The bridge needs a fixed MAC address. By default it uses the lowest address among its ports. When that port
+ * is removed, the address changes, and the bridge is unreachable for about half a minute.
  */
 const switchHardwareAddress = hardwareAddress(0);
 
@@ -105,7 +105,8 @@ export async function setCuts(options: SwitchOptions, pairs: readonly Cut[], isC
   const changes = pairs.flatMap(([a, b]) => [element(a, b), element(b, a)]);
   if (changes.length === 0) return;
   const elements = `bridge lab cut { ${changes.join(", ")} }`;
-  // Deleting a missing element fails, so it is first added in the same transaction.
+  // Deleting an element that is not in the set fails, so a heal first adds the elements in the same
+  // transaction.
   const lines = [`add element ${elements}`, ...(isCut ? [] : [`delete element ${elements}`]), ""];
   await command(inNamespace(options.namespace, ["nft", "-f", "-"]), { input: lines.join("\n") });
 }

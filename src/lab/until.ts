@@ -8,7 +8,10 @@ export interface UntilOptions {
 
 const pollIntervalMs = 5;
 
-/** Polls until `missing` returns undefined. Throws with its last reason on timeout or abort. */
+/**
+ * Polls until `missing` returns undefined. Otherwise `missing` returns why the state is not reached yet, and
+ * the last such reason is included in the error on timeout or abort.
+ */
 export async function until(
   what: string,
   { timeoutMs, signal }: UntilOptions,

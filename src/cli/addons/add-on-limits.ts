@@ -21,14 +21,15 @@ const otherLimits: Readonly<Record<string, Limits>> = {
 };
 
 /**
- * Approximate idle usage. Without a reservation, a container would reserve its whole limit on the machine.
+ * The reservation of each container: its approximate idle usage. Without an explicit reservation, a container
+ * would reserve its whole limit on the machine.
  */
 const reserved: Limits = { cpuMillis: 10, memoryBytes: 64 * mib };
 
 /**
- * Returns the spec with a limit for each resource that the quota restricts. An add-on that already runs
- * without such a limit is left unchanged: the quota allows that, and adding a limit would replace its
- * replicas.
+ * Returns the spec with a limit for each resource that the quota restricts. If the add-on already runs
+ * (`before`) without a limit for a resource, none is added: a quota tolerates running containers without
+ * limits, and adding one would replace the replicas.
  */
 export function withLimits(
   addOn: string,

@@ -18,12 +18,15 @@ import { launchCommand, parseLaunchCommand, secretsFolder } from "./launch-comma
 import { helpHintOf } from "./parameters.ts";
 import { defaultsOf } from "./container-main.ts";
 
-/** The add-on's name is stored in a label because viewers cannot see container commands. */
+/**
+ * The label that holds the add-on's name. The name is also in the container command, but users with the
+ * viewer role cannot see commands.
+ */
 const programLabel = "muster.program";
 
 /**
- * Returns the name of the add-on that a deployment runs. The label alone is not enough: any editor can set
- * it, but only an operator can declare `api`.
+ * Returns the name of the add-on that a deployment runs, or undefined if it is not an add-on. Any editor
+ * could set the label, so the template must also have the `api` field, which only an operator can set.
  */
 export function addonNameOf({ template }: DeploymentSpec): string | undefined {
   return template.api === undefined ? undefined : template.labels[programLabel];
@@ -55,8 +58,8 @@ export interface AddonDeclaration {
 }
 
 /**
- * Builds the declaration from the parameters of `before`, overridden by `typed`. Throws if a required
- * parameter is missing or the values are invalid.
+ * Builds an add-on's declaration. Its parameters are those of the installed spec (`before`), overridden by
+ * the command line (`typed`). Throws if a required parameter is missing or a value is invalid.
  */
 export function buildAddonDeclaration(
   program: Addon,

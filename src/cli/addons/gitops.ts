@@ -63,8 +63,8 @@ export function registerGitops(program: Program, context: CliContext): void {
         const next = "muster add lists the add-ons; the subcommands of gitops are pause and resume";
         throw new CommandFailure({ code: "not-found", message: error.message, next });
       });
-      // The add-on cannot record in its store that the store has lost quorum, so this command detects that
-      // itself and prints a stale status.
+      // The add-on writes its status to its store, so it cannot report that this store has lost quorum. In
+      // that case, print the last known status and then fail with the quorum error.
       const { status, lines } = await describe(client, self, false).catch(async (error: unknown) => {
         if (!(error instanceof ProblemError)) throw error;
         if (error.problem.code === "forbidden")
@@ -86,8 +86,8 @@ export function registerGitops(program: Program, context: CliContext): void {
 }
 
 /**
- * Returns the status and its lines of text. The pause state is read from its own key, because the copy in the
- * status lags behind and a stopped add-on does not update it.
+ * Returns the GitOps status and its lines of text. The pause state is read from the store's pause key, not
+ * from the status: the add-on updates the status with a delay, and not at all while it is stopped.
  */
 async function describe(client: MusterClient, self: Instance, stale: boolean) {
   const { pauseVersion: _copy, ...status } = (await readStatus(client, self, stale)).status;
@@ -132,7 +132,7 @@ async function instancesIn(client: MusterClient, namespace: string): Promise<rea
 
 /**
  * Resolves once the add-on has confirmed the pause or has no replica. A replica that starts later reads the
- * pause before it applies anything.
+ * pause key before it applies anything.
  */
 async function waitUntilPaused(client: MusterClient, self: Instance, options: WaitOptions): Promise<void> {
   const name = deploymentName(self);

@@ -1,6 +1,6 @@
 /**
- * The container command of an add-on. It passes the parameters of `muster add` to the replica, and is parsed
- * to read them back from the declaration.
+ * Builds and parses the container command of an add-on. The command carries the parameters of `muster add` to
+ * the replica. A later `muster add` parses it from the stored spec to recover those parameters.
  */
 import type { Instance, Values } from "../../addons/addon.ts";
 

@@ -1,7 +1,9 @@
 /**
- * Protects an add-on from a store that exists before it is added. Editors can write a store that no add-on
- * owns, and the add-on would act on their values with its own permissions. `muster remove` therefore writes a
- * marker as the last value, under a key that only operators can write.
+ * Protects a new add-on from values that are already in its key-value store. Editors can write to a store
+ * while no add-on owns it, and the add-on would then act on their values with its own, greater permissions.
+ *
+ * `muster remove` therefore writes a removal marker under a key that only operators can write. If the marker
+ * is still the newest value at the next `muster add`, the store was not changed in between.
  */
 import { ProblemError } from "../../model/problems/problem.ts";
 import { hasRoleIn } from "../../model/permissions/caller.ts";
@@ -20,11 +22,14 @@ export async function unmarkRemoval(client: MusterClient, store: StoreKey): Prom
   if (marker !== undefined) await client.stores.remove(store, removalMarkerKey).catch(ignoreRefusal);
 }
 
-/** Throws when the store has values that an editor may have written. */
+/**
+ * Throws if the store has values that an editor may have written: its newest value is not the removal marker,
+ * and the namespace has an editor.
+ */
 export async function refuseForeignStore(client: MusterClient, store: StoreKey): Promise<void> {
   const newest = (await valuesOf(client, store)).toSorted((a, b) => b.version - a.version)[0];
   if (newest === undefined || newest.key === removalMarkerKey) return;
-  // The agent will reject the declaration anyway if the caller is not an operator.
+  // Only an operator can install an add-on. For other callers, let the agent report that error instead.
   if ((await client.self()).role !== "operator") return;
   const { access } = await client.access();
   if (!access.some((grant) => grant.role === "editor" && hasRoleIn(grant, "editor", store.namespace))) return;

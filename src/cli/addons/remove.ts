@@ -43,7 +43,8 @@ export function registerRemove(program: Program, context: CliContext): void {
       allKnown(await readAll(named), "it is not known whether it is an add-on");
       const added = await listInstalledAddons(client, namespace);
       const exact = added.filter(({ name }) => name === target.name);
-      // `muster add ingress` creates a deployment named `entrance`. An add-on that is itself named `ingress` takes precedence.
+      // `muster add ingress` creates a deployment named `entrance`, so `muster remove ingress` falls back to
+      // that name. An add-on deployment that is really named `ingress` takes precedence.
       const found =
         exact.length > 0
           ? exact

@@ -196,7 +196,7 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
 }
 
 /**
- * Parses `NAME` or `NAMESPACE/NAME`. The error does not quote the text, because the user may have typed
+ * Parses `NAME` or `NAMESPACE/NAME`. The error does not quote the argument, because the user may have typed
  * `NAME=password`.
  */
 function targetOf(text: string, namespace: string): DeploymentKey {
@@ -212,8 +212,8 @@ function targetOf(text: string, namespace: string): DeploymentKey {
 const declinedHint = "set a working value, or retry this value with --again";
 
 /**
- * Waits until one deployment runs with the version, and returns the line to print. Throws if the deployment
- * stays on another version.
+ * Waits until one deployment that uses the config or secret runs with `version`, and returns the lines to
+ * print. Throws if the deployment rolls back to an earlier version of the value.
  */
 async function waitForConsumer(
   client: MusterClient,
@@ -263,7 +263,8 @@ async function waitForConsumer(
     options,
   ).catch(async (error: unknown) => {
     if (!(error instanceof CommandFailure) || error.problem.code !== "failed") throw error;
-    // The default hint suggests changing the declaration, which would not help here.
+    // If the rollout failed because of the new value, replace the default hint, which suggests changing the
+    // manifest.
     const seen = await client.inspect(own).catch(() => undefined);
     const isDeclined = copyOf(seen?.spec.template.configs, key.name)?.declined?.version === version;
     throw isDeclined ? new CommandFailure({ ...error.problem, next: declinedHint }) : error;

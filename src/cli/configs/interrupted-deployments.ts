@@ -7,7 +7,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 
 /**
  * Returns the names of the updated deployments whose only replica stops before its replacement starts. The
- * value is already set, so failed queries are ignored.
+ * result is only used for a warning after the value has been set, so failed queries are ignored.
  */
 export async function interruptedDeployments(
   client: MusterClient,

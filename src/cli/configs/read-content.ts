@@ -19,8 +19,8 @@ interface ContentRequest {
 }
 
 /**
- * Returns the content as text, or as bytes if it is not UTF-8. Prints a note if it keeps something that the
- * user may not have intended.
+ * Returns the content as text, or as bytes if it is not UTF-8. Prints a note if the content has something
+ * that the user may not have intended, such as white space around a password.
  */
 export async function readContent(
   console: Console,
@@ -63,8 +63,8 @@ export async function readContent(
     return bytes;
   }
   const line = kind === "secret" ? onlyLineOf(text) : undefined;
-  // An earlier command in the pipeline that fails prints nothing, and the empty value would roll out to every
-  // deployment that uses it.
+  // Reject empty input. It usually means that an earlier command in the pipeline failed, and the empty value
+  // would roll out to every deployment that uses it.
   if (text === "")
     throw usageFailure(`${source} is empty; nothing was changed`, `--exact sets an empty ${kind}`);
   if (line === "")
@@ -86,12 +86,15 @@ export function onlyLineOf(text: string): string | undefined {
   return lines.length > 1 ? undefined : (lines[0] ?? "");
 }
 
-/** Longest pause within one paste. Terminals and ssh deliver a long paste in several chunks. */
+/**
+ * Longest expected pause between two chunks of one paste. Terminals and ssh deliver a long paste in several
+ * chunks.
+ */
 const pasteGapMs = 150;
 
 /**
- * Prompts for one line without echo. A multi-line paste is read completely, so that the rest of a private key
- * does not go to the shell.
+ * Prompts for one line without echo. If the user pastes several lines, all of them are read. Otherwise the
+ * remaining lines, such as the rest of a private key, would be run by the shell.
  */
 async function* promptWithoutEcho(
   console: Console,

@@ -13,8 +13,8 @@ import type { CliContext } from "../terminal/console.ts";
 export type NoteGitops = (writes: readonly Pick<Write, "key" | "response">[]) => Promise<void>;
 
 /**
- * Returns the function that prints the notes. Call this before the change, because a deletion or a manual
- * apply removes the `application` field that identifies the GitOps add-on.
+ * Returns the function that prints the notes. Call this before the change: a deployment's `application` field
+ * identifies the GitOps add-on that manages it, and a deletion or a manual apply removes that field.
  */
 export async function prepareGitopsNotes(
   context: CliContext,
@@ -36,7 +36,8 @@ export async function prepareGitopsNotes(
     const changed = writes.filter(({ response }) => response.changed).map(({ key }) => deploymentName(key));
     for (const name of changed) {
       const { manager, note } = notes.get(name) ?? {};
-      // `stop --all` and `delete --all` also stop the add-on, so nothing will revert the change.
+      // Skip the note if the command also changed the GitOps add-on itself, as `stop --all` and `delete
+      // --all` do. A stopped add-on reverts nothing.
       if (manager !== undefined && !changed.includes(manager))
         await context.console.writeError(`note: ${name}: ${note}\n`);
     }

@@ -69,8 +69,9 @@ export function registerRestart(program: Program, context: CliContext): void {
 }
 
 /**
- * Warns if the restart would discard data in unnamed volumes. On a terminal it asks for confirmation. In a
- * script it prints a note and continues, because replacing the replicas is the purpose of the command.
+ * Warns if the restart would discard files in unnamed volumes (an image's `VOLUME` paths that have no mount).
+ * On a terminal it prompts for confirmation. In a script it prints a note and continues, because the script
+ * has explicitly requested new replicas.
  */
 async function warnOfUnnamedData(
   { console }: CliContext,
@@ -80,7 +81,8 @@ async function warnOfUnnamedData(
 ): Promise<void> {
   if (discardUnnamed === true) return;
   const names = new Set(keys.map(deploymentName));
-  // A program that may only restart itself is not allowed to list promises.
+  // A program that may only restart its own deployment is not allowed to list promises, so skip the check if
+  // the request is rejected.
   const { promises, unreachable } = await client.promises("fleet").catch((error: unknown) => {
     if (error instanceof ProblemError) return { promises: [], unreachable: [] };
     throw error;

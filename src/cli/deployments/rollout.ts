@@ -117,7 +117,10 @@ export function registerRollout(program: Program, context: CliContext): void {
     .action((name, _options, command) => changeRollout(name, command.optsWithGlobals(), { kind: "resume" }));
 }
 
-/** Returns a note for each secret or config whose newest version the deployment has declined. */
+/**
+ * Returns a note for each secret or config for which the rollback restored an older value instead of the
+ * newest one.
+ */
 function returnedValueNotes(view: DeploymentView | undefined): readonly string[] {
   return (view?.spec.template.configs ?? []).flatMap(({ declined, ...copy }) =>
     declined === undefined
@@ -128,8 +131,8 @@ function returnedValueNotes(view: DeploymentView | undefined): readonly string[]
 }
 
 /**
- * Returns whether the restored template is still declared and has since been updated automatically to newer
- * secrets or configs.
+ * Returns whether a rollback was followed only by an automatic update to newer secrets or configs. In that
+ * case the restored template is still the declared one, and the rollback counts as successful.
  */
 function hasNewerValues(
   { status, templateHash, spec, rollout }: DeploymentView,
@@ -156,7 +159,8 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
   const nowMs = Date.now();
   const fresh = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
   const run = fresh.filter(isReadyOrDone).length;
-  // Problems of single replicas are omitted, because replicas have their own lines.
+  // Omit problems that concern a single replica, because `monitoringLines` prints a line for each new replica
+  // that is not ready.
   const problems = problemsOf(view, { nowMs }).filter(
     (one) => (one.needs !== "time" || one.kind === "held") && !("replica" in one),
   );
@@ -177,8 +181,8 @@ const watchMsDefault = 10_000;
 const namedMax = 10;
 
 /**
- * Returns a line for each new replica that is not ready, and a count of the ready replicas that are still in
- * their watch period.
+ * Returns a line for each new replica that is not ready, and a line that counts the ready replicas that have
+ * not yet run for the `update.watch` duration.
  */
 function watched(view: DeploymentView, fresh: readonly ReplicaView[], nowMs: number): readonly string[] {
   const waiting = fresh.filter(({ ready, phase }) => !ready && phase !== "completed");
@@ -223,8 +227,8 @@ function formatHistory(
           : "in progress",
     ...(isFailed ? { cause: failure.cause } : {}),
   };
-  // Former versions can be out of order: a cancelled update is added to them before the version that it was
-  // going to replace.
+  // `former` is not always sorted by version: if update 3 is cancelled, it is added to the list before
+  // version 2, which is still running then.
   const formerVersions = former.map((one) => ({ ...one, images: one.contents ?? one.images }));
   const all = [...formerVersions.toSorted((a, b) => a.version - b.version), current];
   return formatTable(
@@ -238,7 +242,10 @@ function formatHistory(
   );
 }
 
-/** Formats the short digests of the tags that point to a different image in another version. */
+/**
+ * Formats the short digests of this version's images, but only for tags that resolved to a different digest
+ * in another version.
+ */
 function formatDigests(own: readonly Pin[], versions: readonly { readonly pins?: readonly Pin[] }[]): string {
   const moved = own.filter(({ image, digest }) =>
     versions.some(({ pins }) => (pinFor(pins, image)?.digest ?? digest) !== digest),

@@ -49,8 +49,8 @@ export function registerStop(program: Program, context: CliContext): void {
 }
 
 /**
- * Returns the replica count that starts the deployment again. An idle job has no desired replicas although it
- * is enabled, so its count comes from the spec.
+ * Returns the replica count to suggest for starting the deployment again. For a job this is the count in the
+ * spec, because `desired` is 0 between runs.
  */
 function replicasOf({ spec, desired }: DeploymentView): number {
   return spec.job === undefined ? desired : spec.replicas;

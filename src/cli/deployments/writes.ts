@@ -1,4 +1,7 @@
-/** Shared output and `--wait` handling for commands that change deployments. */
+/**
+ * Shared output and `--wait` handling for commands that change deployments. A `Write` is one accepted change
+ * of one deployment.
+ */
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import { kindOf } from "../../applying/kinds.ts";
@@ -24,8 +27,9 @@ export interface WriteFlags {
 }
 
 /**
- * With `--wait`, waits for all writes concurrently. Then prints the writes, with notes on standard error.
- * Throws the failures, including `refusals`, only after the successful writes are printed.
+ * Prints the result of each change, with notes on standard error. With `--wait`, first waits for all changes
+ * concurrently. Failures, including the rejected changes in `refusals`, are thrown only after the successful
+ * changes are printed.
  */
 export async function showWrites(
   context: CliContext,

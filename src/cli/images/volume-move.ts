@@ -1,4 +1,7 @@
-/** `muster volume move`, and the data moves of a node drain. */
+/**
+ * `muster volume move`, and the data moves of `muster node drain --move-data`. A move copies a volume in
+ * several passes while its replicas run, and stops them only for the last pass.
+ */
 import { joined } from "../../format/counting.ts";
 import { formatElapsed, formatPassTime } from "../../format/duration.ts";
 import type { MoveRequest, MoveView } from "../../model/storage/volume-move.ts";
@@ -114,8 +117,8 @@ async function deploymentUnlessShared(
 type DataLocation = NonNullable<DeploymentView["homes"]>[number];
 
 /**
- * Selects the replicas whose data should move. If no node has data, the request is still sent so that the
- * agent can explain why.
+ * Selects the replicas whose data should move. If no node has data for them, returns one request anyway, so
+ * that the user gets the agent's error message.
  */
 function selectReplicas(
   view: DeploymentView,
@@ -152,8 +155,8 @@ export class Mover {
   }
 
   /**
-   * Moves all current data off a machine, except the private volumes of deleted deployments. A move that
-   * fails does not block the others: the command fails at the end and lists all data that stayed.
+   * Moves all volumes off a machine, except old copies and the private volumes of deleted deployments. A
+   * failed move does not block the others: the command fails at the end and lists all data that remains.
    */
   async moveAllOf({ node, name: nodeName }: { readonly node: string; readonly name: string }): Promise<void> {
     const stayed: { readonly message: string }[] = [];
@@ -165,7 +168,8 @@ export class Mover {
           (error instanceof ProblemError && affectsOnlyOneMove(error.problem))
         )
           stayed.push(error.problem);
-        // Ignore not-found: the deployment was deleted in the meantime, or this machine's copy was abandoned.
+        // Ignore not-found: the deployment was deleted in the meantime, or its data on this machine was
+        // abandoned with `muster volume forget`.
         else if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
       });
     const listed = await readAll(() => this.#client.deployments(undefined));
@@ -263,7 +267,9 @@ export class Mover {
   }
 }
 
-/** Returns whether the problem affects only one move, so that the next may still succeed. */
+/**
+ * Returns whether the problem affects only one volume move, so that the remaining moves may still succeed.
+ */
 function affectsOnlyOneMove({ code }: Problem): boolean {
   return code === "unplaceable" || code === "conflict" || code === "no-steward";
 }

@@ -21,7 +21,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { requestRenewal } from "./renew.ts";
 
-/** Registers `muster ingress`. `ingress` is a hidden alias, because scripts use that name. */
+/** Registers `muster ingress`. `entrance` is a hidden alias, because existing scripts use that name. */
 export const ingressParent = (program: Program) =>
   program.command("ingress").alias("entrance").helpCommand(false);
 
@@ -80,7 +80,7 @@ async function pairOfInput(host: string, { console }: CliContext): Promise<ReadP
     throw usageFailure("pass the key and the certificate chain on standard input", usage);
   const bytes = await readAtMost(console.input(), inputBytesMax, console.interrupted);
   if (bytes === undefined) throw usageFailure("the input is larger than 1 MiB", usage);
-  // PEM is ASCII, so removing the NUL bytes converts a UTF-16 file.
+  // PEM is ASCII, so removing the NUL bytes is enough to read a file that was saved as UTF-16.
   const pair = readPair(bytes.toString("latin1").replaceAll("\0", ""), host, Date.now());
   if (!("fault" in pair)) return pair;
   throw new ProblemError({

@@ -1,6 +1,6 @@
 /**
- * `muster ingress release`: ends the grace period in which a namespace keeps a host name that it no longer
- * declares.
+ * `muster ingress release`. After a namespace stops declaring a host name, the name stays reserved for it
+ * during a grace period. This command ends the reservation early.
  */
 import { claimsOfSpec } from "../../model/ingress/claims.ts";
 import { wildcardOver, type Owners } from "../../model/ingress/owners.ts";
@@ -62,8 +62,8 @@ function formerOwner(host: string, owners: Owners, views: readonly ListedDeploym
         ? `a wildcard covers it: ${releaseCommand(wildcardOver(host))}`
         : "muster ingress lists the host names",
     });
-  // The hosts of a deployment without a leader are not known for certain, so its stored paths count as still
-  // declared.
+  // If a deployment's leader does not respond, its current hosts are unknown. Assume that it still declares
+  // the host if the ownership record lists it for one of the host's paths.
   const user = views.find(
     (view) =>
       view.namespace === owner.namespace &&

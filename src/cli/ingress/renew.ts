@@ -1,6 +1,6 @@
 /**
- * `muster ingress certificate HOST --renew`: marks a certificate as due for renewal in the store. The old
- * certificate is served until the new one is issued.
+ * `muster ingress certificate HOST --renew`: marks a certificate as due for renewal in the ingress's store.
+ * The old certificate is served until the new one is issued.
  */
 import { ingressKey } from "../../model/ingress/status.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -10,7 +10,7 @@ import type { StoreClient } from "../../client/store-client.ts";
 
 export interface Renewal {
   readonly host: string;
-  /** False if the renewal was already due and no backoff delayed it. */
+  /** False if nothing had to change, because the renewal was already due and no backoff delayed it. */
   readonly changed: boolean;
 }
 
@@ -34,7 +34,7 @@ export async function requestRenewal(stores: StoreClient, host: string, nowMs: n
   if (!isKnown) throw await nothingToRenew(stores, host);
   const changes = [
     await update(stores, "attempt", host, (one) => (one.failures > 0 ? { ...one, failures: 0 } : undefined)),
-    // Zero is in the past on every machine's clock.
+    // A renewal time of zero is in the past on every machine, regardless of clock skew.
     await update(stores, "ordered", host, (one) =>
       one.renewAtMs > nowMs ? { ...one, renewAtMs: 0 } : undefined,
     ),
@@ -68,7 +68,10 @@ async function read<K extends Kind>(stores: StoreClient, kind: K, host?: string)
   return { version: found.version, value: JSON.parse(Buffer.from(found.bytes).toString()) as Stored[K] };
 }
 
-/** Changes a value by compare-and-set, because the ingress writes it too. Returns whether there was something to change. */
+/**
+ * Changes a value in the ingress's store by compare-and-set, because the ingress controllers write it too.
+ * Returns whether there was something to change.
+ */
 async function update<K extends Kind>(
   stores: StoreClient,
   kind: K,

@@ -1,4 +1,8 @@
-/** Starts the guard process for `muster lock`, and passes it signals and lease renewals. */
+/**
+ * Runs the user's command for `muster lock`. The command is the child of a guard process (lock-guard.ts),
+ * which kills it before the lock's lease expires. This class starts the guard, and sends it signals and lease
+ * renewals.
+ */
 import { constants } from "node:os";
 import { Descendants, isInForeground } from "../../linux/descendants.ts";
 import { dieBy } from "../../linux/inheritance.ts";
@@ -26,7 +30,8 @@ export class GuardedCommand {
     const descendants = new Descendants();
     const pass = (signal: NodeJS.Signals): void => {
       if (isIgnored(signal)) return;
-      // In the foreground, the terminal has already sent SIGINT and SIGQUIT to the command.
+      // In the foreground, the terminal has already sent SIGINT and SIGQUIT to the command, so forwarding
+      // them would deliver them twice.
       if (!((signal === "SIGINT" || signal === "SIGQUIT") && isInForeground())) this.#send({ signal });
       else if (signal === "SIGINT") this.#sawControlC = true;
     };
@@ -46,8 +51,8 @@ export class GuardedCommand {
     for (const signal of others) process.on(signal, pass);
     held.signal.addEventListener("abort", () => this.#send("end"));
     let code = await guard.exited;
-    // The guard ignores these signals before it starts the command. If one killed the guard, the command has
-    // not run yet, so a retry is safe.
+    // A signal that the caller ignores can kill the guard only during its startup, before it ignores that
+    // signal too. The command has not started by then, so it is safe to start the guard again.
     while (typeof guard.signalCode === "string" && isIgnored(guard.signalCode) && !held.signal.aborted) {
       guard = startGuard();
       code = await guard.exited;
@@ -60,8 +65,8 @@ export class GuardedCommand {
   }
 
   /**
-   * If Ctrl-C stopped the command, kills this process with SIGINT too. A shell aborts its script only in that
-   * case.
+   * If Ctrl-C stopped the command, kills this process with SIGINT too. A shell aborts its script only if the
+   * child died from SIGINT, not if it exited with code 130.
    */
   exitIfInterrupted(code: number): void {
     if (this.#sawControlC && code === 128 + constants.signals.SIGINT) dieBy("SIGINT");
@@ -71,7 +76,7 @@ export class GuardedCommand {
     try {
       this.#guard?.send(send);
     } catch {
-      // The guard has exited, and `run` will notice that next.
+      // The guard has already exited. `run` is waiting for that exit and handles it.
     }
   }
 }

@@ -18,23 +18,27 @@ import { lockGraceMs } from "../../client/locks/with-lock.ts";
 export type GuardMessage = { readonly until: number } | { readonly signal: NodeJS.Signals } | "end";
 
 export const passedSignals = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"] as const;
-/** EX_TEMPFAIL from sysexits.h. */
+/** Exit code when the lock is lost: EX_TEMPFAIL from sysexits.h. */
 export const lostExitCode = 75;
 const pollIntervalMs = 100;
-/** Time between SIGKILL and the lease expiry. */
+/** The command gets SIGKILL at least this long before the lease expires. */
 const marginMs = 300;
-/** Once the exit code is known, the command is reaped like any other descendant. */
+/**
+ * Passed to `Descendants.signal` instead of the command's pid once its exit code is known, so that the
+ * command is reaped like any other descendant.
+ */
 const noProcess = 0;
 
 /**
- * Runs the guard. The arguments are the first lease expiry, the caller's `Inheritance` as JSON, and the
- * command.
+ * Runs the guard. The arguments are the initial lease expiry, the signals and file descriptors inherited from
+ * the user's shell (`Inheritance`, as JSON), and the command.
  */
 export async function lockGuardMain([first = "", json = "", ...command]: readonly string[]): Promise<number> {
   // Rename the process so that killing `muster` by name does not kill the guard.
   writeFileSync("/proc/self/comm", "lock-guard");
   const { ignored, fds } = JSON.parse(json) as Inheritance;
-  // The command receives terminal signals directly, and all others through a `GuardMessage`.
+  // The guard must survive these signals, and does not forward them. The command gets terminal signals from
+  // the terminal, and `muster lock` forwards the others in a `GuardMessage`.
   for (const signal of [...passedSignals, "SIGTSTP", "SIGTTIN", "SIGTTOU"] as const)
     if (!ignored.includes(constants.signals[signal])) process.on(signal, () => {});
   ignoreSignals(ignored);

@@ -19,7 +19,7 @@ export function isLockCommand([word = "", ...rest]: readonly string[]): boolean 
 export function lockMain(argv: readonly string[]): Promise<number> {
   const inherited = readInheritance();
   const console = processConsole();
-  // The console has installed handlers for SIGINT and SIGTERM.
+  // `processConsole` has installed handlers for SIGINT and SIGTERM, so ignore the inherited signals again.
   ignoreSignals(inherited.ignored);
   return runCli(argv, { console, env: process.env, exitCode: 0, inherited });
 }

@@ -81,8 +81,8 @@ export function registerLock(program: Program, context: CliContext): void {
 }
 
 /**
- * Parses a lock name. A bare name refers to the calling deployment's own store, or to `defaultStore` if the
- * caller is a user.
+ * Parses `LOCK`, `STORE/LOCK` or `NAMESPACE/STORE/LOCK`. Without a store, a command that runs inside a
+ * replica uses the store named after its deployment, and a user gets `defaultStore`.
  */
 async function lockTarget(text: string, given: string, client: MusterClient) {
   const [lock = "", store, namespace = given, ...more] = text.split("/").toReversed();

@@ -91,7 +91,8 @@ function parseRole(text: string): Outcome<Role, string> {
 }
 
 /**
- * Throws if MUSTER_NAMESPACE is set, because the user then expects commands to stay within that namespace.
+ * Throws if MUSTER_NAMESPACE is set. Without `-n`, a grant covers all namespaces, but a user who has set the
+ * variable would expect it to cover only that one.
  */
 function refuseInherited({ env }: CliContext): void {
   const inherited = env["MUSTER_NAMESPACE"] ?? "";

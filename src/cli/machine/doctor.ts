@@ -25,8 +25,8 @@ interface DoctorFlags extends AgentFlags {
 }
 
 /**
- * Timeout for a request to the local agent. The agent itself spends up to two seconds querying other nodes
- * about its connections to them.
+ * Timeout for a request to the local agent. For its network report, the agent itself waits up to two seconds
+ * for other nodes.
  */
 const agentTimeoutMs = 3_000;
 

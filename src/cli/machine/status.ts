@@ -28,8 +28,8 @@ export function registerStatus(program: Program, context: CliContext): void {
 }
 
 /**
- * Returns a line naming the fleet that the node just joined, because an invite does not show that. Returns an
- * empty string for any other node.
+ * Returns a line that names the fleet that the node has just joined, because the user cannot tell that from
+ * the invite token. Returns an empty string if the node has not just joined.
  */
 export function joinedLine({ fleet, admittedBy }: StatusView): string {
   if (admittedBy === undefined) return "";

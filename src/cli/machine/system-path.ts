@@ -3,7 +3,9 @@
  * them from PATH.
  */
 const directories = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"] as const;
-/** The required directories. The others are often symlinks to these, or empty. */
+/**
+ * The directories that PATH must contain. The others in `directories` are often symlinks to these, or empty.
+ */
 const needed = ["/usr/sbin", "/usr/bin"] as const;
 
 /** Returns PATH with the missing directories appended, or undefined if it is already sufficient. */
@@ -24,6 +26,6 @@ export function ensureSystemPath(command: readonly string[], env: NodeJS.Process
   try {
     process.execve?.(program, command, { ...env, PATH: path });
   } catch {
-    // A missing program is reported later, when it is needed.
+    // Continue with the original PATH. A missing program is reported later, when it is needed.
   }
 }

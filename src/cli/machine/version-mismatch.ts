@@ -21,8 +21,8 @@ export async function withVersionMismatchHint(
       "restart the agent with systemctl restart muster, or with muster down --keep and muster up";
     return withNext(problem, `the agent is ${builds}: ${restart}`);
   }
-  // A remote agent often runs another build, which may be unrelated to the problem, so the original hint is
-  // kept.
+  // A remote agent often runs a different build than the CLI, and that may be unrelated to the problem, so
+  // the original hint is kept too.
   const own = problem.code !== "invalid-request" || problem.next === undefined ? "" : `${problem.next}; or `;
   return withNext(problem, `${own}use the same release on both: the agent on ${host} is ${builds}`);
 }

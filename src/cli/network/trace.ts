@@ -27,7 +27,10 @@ export function parsePacketPort(text: string): PacketPort {
   return { number, protocol: protocol === "udp" ? "udp" : "tcp" };
 }
 
-/** Shows all steps of the first path and of every failing path. The other paths get one line each. */
+/**
+ * Formats one network path per target replica. The first path and every failing path are shown step by step,
+ * and the others as one line each.
+ */
 function formatTrace({ from, paths, others }: TraceView): string {
   const [first] = paths;
   const isShort = (path: Path): boolean => path.passes && path !== first;

@@ -1,6 +1,6 @@
 /**
- * The contexts file. Users edit it and keep it with their dotfiles, so changes preserve its comments and
- * follow a symlink.
+ * Reads and writes contexts.yaml, which maps context names to remote machines. Users edit it and keep it with
+ * their dotfiles, so changes preserve its comments and follow a symlink.
  */
 import { randomUUID } from "node:crypto";
 import {
@@ -69,7 +69,7 @@ function targetOf(name: string): string {
 
 export class ContextsFile {
   readonly path: string | undefined;
-  /** The value in the file, which may not match any context. */
+  /** The name of the current context as written in the file. It may not match any context. */
   readonly current: string | undefined;
   readonly contexts = new Map<string, readonly AnyHost[]>();
   readonly #document: Document;
@@ -111,8 +111,8 @@ export class ContextsFile {
 
   use(name: string): void {
     if (name === (this.current ?? localContext)) return;
-    // Keep the key even for `local`, because deleting it would drop its comments, which are often the file's
-    // header.
+    // Write `current: local` instead of deleting the key. Deleting it would drop the comments above it, which
+    // are often the file's header.
     this.#document.set("current", name);
     this.#save();
   }
@@ -153,7 +153,7 @@ export class ContextsFile {
     throw this.#validationError(node, `expected ${what}`);
   }
 
-  /** `at` is a YAML node or an offset in the text. */
+  /** Returns an error with the file position of `at`, which is a YAML node or an offset in the text. */
   #validationError(at: unknown, message: string): CommandFailure {
     const { line, col } = this.#lines.linePos(
       typeof at === "number" ? at : isNode(at) ? (at.range?.[0] ?? 0) : 0,
@@ -186,7 +186,7 @@ function isEmptyNode(node: unknown): boolean {
 }
 
 function textIn(path: string): string {
-  // This also covers an inaccessible file in another user's home, such as after su.
+  // `existsSync` is also false for an inaccessible file in another user's home, such as after su.
   if (!existsSync(path)) return "";
   const unusable = (why: string): Error =>
     usageFailure(`the contexts file ${path} ${why}`, "correct it, or remove it");

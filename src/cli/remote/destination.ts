@@ -20,7 +20,7 @@ export interface Destination {
   readonly hosts: readonly AnyHost[];
   /** The setting that selected the hosts, such as `--host` or `the current context prod`. */
   readonly source: string;
-  /** The flag as typed, including its value. */
+  /** The `--host` or `--context` flag as typed, including its value. */
   readonly typed?: string;
   readonly context?: string;
   /** Set if the hosts come from the current context, not from a flag or variable. */

@@ -1,13 +1,13 @@
 /**
- * A cache of recently failed machines, so that the next command does not wait for them again. Without it,
- * commands are only slower.
+ * A cache of the remote machines to which a connection recently failed, so that the next command tries them
+ * last. Losing the cache only makes commands slower.
  */
 import { readFileSync } from "node:fs";
 import * as v from "valibot";
 import type { CliContext } from "../terminal/console.ts";
 import { replaceFile, userFile } from "./contexts-file.ts";
 
-/** After this time, a failed machine returns to its normal position in the context. */
+/** After this time, a failed machine is tried in its normal position in the context's list again. */
 export const failureKeptMs = 3_600_000;
 
 const fileSchema = v.record(v.string(), v.number());

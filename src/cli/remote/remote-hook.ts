@@ -8,7 +8,8 @@ import { commandScopeOf } from "../../client/connection/command-scope.ts";
 import { remoteFor } from "./remote.ts";
 
 /**
- * These commands print user-written text, such as a container's command, so only their hint lines are
+ * With `--host` or `--context`, that flag is added to every `muster ...` command that the output suggests.
+ * These commands also print user-written text, such as a container's command, so only their hint lines are
  * rewritten.
  */
 const quoting: ReadonlySet<string> = new Set(["inspect", "plan", "manifest", "--manifest"]);
@@ -30,7 +31,10 @@ export function prepareRemote(program: Program, context: CliContext): void {
   );
 }
 
-/** Returns the command's path of names, followed by its own boolean flags that are set. */
+/**
+ * Returns the names of the command and its parents, followed by its boolean flags that are set, such as
+ * `["inspect", "--manifest"]`.
+ */
 function commandPathOf(command: CommandUnknownOpts): readonly string[] {
   const names: string[] = [];
   for (let one = command; one.parent !== null; one = one.parent) names.unshift(one.name());
@@ -39,8 +43,8 @@ function commandPathOf(command: CommandUnknownOpts): readonly string[] {
 }
 
 /**
- * Returns a copy of the context whose notes on standard error add the typed `--host` or `--context` to
- * suggested commands.
+ * Returns a copy of the CLI context that rewrites hints on standard error: the user's `--host` or `--context`
+ * flag is added to each suggested command.
  */
 export function withAimedNotes(given: CliContext): CliContext {
   const { console } = given;

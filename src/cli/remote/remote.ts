@@ -51,7 +51,8 @@ export function remoteFor(
       `${command} applies to one machine, but the context ${destination.context} has ${hosts.length}; nothing was changed`,
       `select the machine${typed === undefined ? "" : " instead of using --context"}: ${hosts.map(({ url }) => `--host ${url}`).join(", or ")}`,
     );
-  // A script that restarts its own agent must not accidentally remove a remote machine from its fleet.
+  // `muster down` ignores no context, but refuses the implicit one: a script that means to stop the local
+  // agent must not remove a remote machine from its fleet by accident.
   if (command === "down" && destination.isCurrent === true)
     throw usageFailure(
       `muster down stops an agent, and ${destination.source} implicitly selects a remote machine; nothing was changed`,
@@ -76,9 +77,12 @@ function localOnlyError(command: string, host: AnyHost, { source, hosts }: Desti
 
 interface RemoteOptions {
   readonly mayPrompt: boolean;
-  /** Suppresses notes, because a program reads standard error. */
+  /** Whether to suppress notes, because the output is for a script (`--json` or shell completion). */
   readonly isQuiet: boolean;
-  /** Whether the command applies to the specific machine that responds. */
+  /**
+   * Whether the command affects only the machine that it reaches, as `image ls` does, instead of the whole
+   * fleet.
+   */
   readonly isOfOne: boolean;
 }
 
@@ -131,7 +135,8 @@ function sshRemote(
         const forwarding = await connector.open();
         return runRemoteMuster(forwarding, forwarding.far, command);
       }
-      // With a single host there is nothing to choose, so its agent does not need to be running.
+      // With a single host, there is no need to find a machine whose agent responds. Log in without
+      // forwarding the socket, so that this also works while the agent is down.
       const login = await logIn(only, options);
       return runRemoteMuster(login, only, command).finally(() => login.close());
     },

@@ -121,8 +121,8 @@ async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFla
 }
 
 /**
- * Formats a log line. `deployment` is the deployment to prefix it with, if the command does not identify a single
- * replica.
+ * Formats a log line. If `deployment` is given, the line is prefixed with `NAME/REPLICA |`; callers pass it
+ * when lines of several replicas are mixed.
  */
 function textOf(
   { atMs, replica, text }: ReplicaLogLine,

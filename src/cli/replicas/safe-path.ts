@@ -1,9 +1,10 @@
 /**
- * Safely resolves the local paths of a copy, which may contain files from a container.
+ * Safely resolves the local paths of `muster cp`. These paths may contain symlinks that an earlier copy
+ * brought from an untrusted container.
  *
- * A symlink that stays within its own directory is followed, because a copy could have written to its target
- * anyway. A symlink that points outside could give a container access to the machine's files, so it is
- * rejected, and the error names its target.
+ * A symlink whose target is inside the link's own directory is followed, because a copy into that directory
+ * could write to the target anyway. A symlink that points outside could let a container overwrite or read
+ * other files of this computer, so it is rejected.
  */
 import { closeSync, constants, lstatSync, openSync, realpathSync } from "node:fs";
 import { dirname, join } from "node:path";

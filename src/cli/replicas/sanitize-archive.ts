@@ -12,7 +12,10 @@ export interface SanitizeReport {
   readonly setIdCleared: string[];
 }
 
-/** The setuid and setgid bits. On a directory, setgid only sets the group of new files. */
+/**
+ * The setuid and setgid bits. They are cleared only on files: on a directory, setgid merely sets the group of
+ * new files.
+ */
 const setIdBits = 0o6000;
 
 /** Returns the sanitized archive. `report` is filled in as the archive is read. */
@@ -54,7 +57,10 @@ class Filter implements TarSink {
     this.#report = report;
   }
 
-  /** Returns the output since the last call as one chunk, because headers are small. */
+  /**
+   * Returns all output since the last call as one chunk, which avoids a separate write for each small tar
+   * header.
+   */
   take(): Uint8Array {
     return Buffer.concat(this.#chunks.splice(0));
   }

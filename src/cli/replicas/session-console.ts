@@ -101,7 +101,7 @@ export async function* beforeKeys(
         found();
         return;
       }
-      // The partial match was ordinary input for the process.
+      // The bytes that matched so far were not the detach sequence after all, so pass them on to the process.
       passed.push(...keys.slice(0, matched));
       matched = byte === first ? 1 : 0;
       if (matched === 0) passed.push(byte);

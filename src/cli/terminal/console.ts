@@ -45,8 +45,8 @@ export interface CliContext {
   /** Set before the command runs if it connects to a remote machine. */
   remote?: Remote;
   /**
-   * Set if the user gave `--host` or `--context`. Adds that flag to the commands that output and hints
-   * suggest.
+   * Set if the user gave `--host` or `--context`. These functions add that flag to each `muster ...` command
+   * that is suggested in normal output (`output`) or in a hint (`advice`).
    */
   aim?: { readonly output: (text: string) => string; readonly advice: (text: string) => string };
 }

@@ -33,7 +33,7 @@ export const exitCodes = {
   brokenPipe: 141,
 } as const;
 
-/** The failures of a command that continued after each of them. */
+/** Several errors of one command, which continued with its remaining work after each of them. */
 export class SeveralFailures extends Error {
   override readonly name = "SeveralFailures";
   readonly failures: readonly unknown[];
@@ -44,8 +44,8 @@ export class SeveralFailures extends Error {
 }
 
 /**
- * A failure of `run --rm` itself, or a broken stream. It has its own exit code, so that it is not mistaken
- * for the program's.
+ * A failure of `run --rm` itself, or a broken stream of `exec`, `attach` or `cp`. It exits with 125, so that
+ * it is not mistaken for the exit code of the container's process.
  */
 export class RunFailure extends Error {
   override readonly name = "RunFailure";
@@ -76,8 +76,8 @@ export function exitCodeOf(reports: readonly FailureReport[]): number {
 }
 
 /**
- * Converts an open question to an error that names the flag that answers it, because the CLI does not prompt
- * here.
+ * Converts an `OpenQuestion` (a decision that `apply` needs from the user) to an error that names the flag to
+ * add. The CLI does not prompt for these decisions.
  */
 function errorForQuestion({ question, message }: OpenQuestion): Error {
   switch (question.kind) {

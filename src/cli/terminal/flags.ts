@@ -165,8 +165,8 @@ export function parseEncryption(text: string): Outcome<EncryptionUse, string> {
 }
 
 /**
- * Returns milliseconds, or undefined for `never`. The minimum is one second, because with less a restarting
- * machine would be considered lost.
+ * Parses `--recover-after`. Returns milliseconds, or undefined for `never`. The minimum is one second,
+ * because with less a restarting machine would be considered lost.
  */
 export function parseRecoverAfter(text: string): Outcome<number | undefined, string> {
   if (text === "never") return { ok: true, value: undefined };

@@ -6,9 +6,10 @@ const retryMs = 10;
 
 /**
  * Returns a function that writes to the terminal in order and without blocking. A normal write to a stalled
- * terminal blocks the whole process, including its signal handlers. The terminal is reopened because standard
- * output shares its file flags with the shell. Returns undefined if reopening is not permitted, for example
- * after `su`.
+ * terminal blocks the whole process, including its signal handlers.
+ *
+ * The terminal is reopened, because setting O_NONBLOCK on standard output would also affect the shell.
+ * Returns undefined if reopening is not permitted, for example after `su`.
  */
 export function nonBlockingWriter(): Console["write"] | undefined {
   let descriptor: number;

@@ -52,8 +52,8 @@ function processTerminal(): ConsoleTerminal {
     }),
     raw() {
       process.stdin.setRawMode(true);
-      // Raw mode leaves output processing on, so each newline of a full-screen program would also return the
-      // cursor to the first column.
+      // Raw mode leaves output processing on, which turns each newline into CR LF and breaks the layout of
+      // full-screen programs. Turn it off.
       if (Bun.which("stty") !== null) Bun.spawnSync(["stty", "-opost"], { stdin: "inherit" });
       return () => process.stdin.setRawMode(false);
     },

@@ -125,7 +125,8 @@ complete -o filenames -F _muster muster
 }
 
 function zshScript(tree: readonly CompletionCommand[]): string {
-  // `_describe` treats the first colon as the end of the word.
+  // zsh's `_describe` splits an entry at its first colon, so entries use a tab here, and the script escapes
+  // colons.
   const item = (name: string, about: string): string =>
     about === "" ? name : `${name}\t${about.replace(/\s+/g, " ")}`;
   return `#compdef muster

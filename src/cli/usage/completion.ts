@@ -27,7 +27,8 @@ export function registerCompletion(program: Program, context: CliContext): void 
             views.map(({ namespace, name }) =>
               namespace === flags.namespace ? name : `${namespace}/${name}`,
             ),
-          // An error message would disturb the shell's prompt during completion.
+          // Print nothing if the agent is unreachable, because an error message would disturb the shell's
+          // prompt during completion.
           (error: unknown) => {
             if (error instanceof AgentUnreachable) return [];
             throw error;

@@ -1,6 +1,6 @@
 /**
- * The headings of `muster --help`. Each begins with `Commands:`, like the heading in a subcommand's help,
- * because scripts that parse the help look for that word.
+ * The headings under which `muster --help` groups the commands. Each begins with `Commands:`, like the
+ * heading in a subcommand's help, because scripts that parse the help look for that word.
  */
 export const groups = {
   everyday: "Commands: common",

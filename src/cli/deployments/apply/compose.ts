@@ -1,6 +1,6 @@
 /**
- * `muster compose config`, the only `docker compose` subcommand without another equivalent in Muster. The
- * other subcommands fail with a hint that names the equivalent.
+ * `muster compose config`, the equivalent of `docker compose config`. Every other `compose` subcommand fails
+ * with a hint that names the Muster command to use instead.
  */
 import { deploymentsIn } from "../../../model/deployment/declaration.ts";
 import { imagesOf, mainContainer, pidsDefault } from "../../../model/deployment/template.ts";
@@ -47,8 +47,8 @@ export function registerCompose(program: Program, context: CliContext): void {
           [...new Set(specs.flatMap(({ template }) => imagesOf(template)))],
           linesOf,
         );
-      // This note applies to nearly every Compose file, so it is printed only here and not by `plan` and
-      // `apply`.
+      // The note about the default process limit applies to nearly every Compose file, so it is printed only
+      // here and not by `plan` and `apply`.
       if (
         flags.json !== true &&
         specs.some(({ template }) => mainContainer(template).resources.pids === pidsDefault)

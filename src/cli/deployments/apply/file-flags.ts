@@ -133,8 +133,8 @@ export async function readChosen(
 }
 
 /**
- * Returns the CPU architecture of the connected machine, so that files are interpreted as if they were read
- * there.
+ * Returns the CPU architecture of the remote machine, so that the files are interpreted for that machine and
+ * not for this computer.
  */
 async function architectureOf(client: MusterClient): Promise<string> {
   return (await client.nodes()).find(({ self }) => self)?.architecture ?? "";

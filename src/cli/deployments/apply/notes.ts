@@ -52,8 +52,8 @@ function onMachineWith(volumes: readonly string[]): string {
 }
 
 /**
- * Prints a note to standard error for each deployment that is no longer in the files. With `prune`, these
- * were kept because another deployment failed.
+ * Prints a note to standard error for each deployment that is no longer in the files but still exists. With
+ * `--prune`, such a deployment remains only if another deployment was rejected or did not start.
  */
 export async function printOrphanNotes(
   { console }: CliContext,
@@ -70,7 +70,10 @@ export async function printOrphanNotes(
   }
 }
 
-/** Returns the note for a deployment that was updated successfully by an apply that failed overall. */
+/**
+ * Returns the note for a deployment that was updated although another part of the same apply failed. The note
+ * says that the update is not rolled back.
+ */
 export function formatKeptUpdate({ key, update }: Write): string {
   const name = deploymentName(key);
   const version = update?.undoTo;

@@ -1,11 +1,11 @@
-/** Copies the output of a one-off from its log, for runs that ended before the client could attach. */
+/** Prints the output of a one-off run from its log, for runs that ended before the CLI could attach. */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Console } from "../../terminal/console.ts";
 
 /**
- * Copies log lines until `ended` resolves. A followed log does not signal its end, so the log is read once
- * more for the remaining lines.
+ * Copies log lines to the console until `ended` resolves. A followed log stream never ends by itself, so it
+ * is aborted then, and the log is read once more for the lines that were not yet printed.
  */
 export async function copyLogs<End>(
   client: MusterClient,

@@ -1,4 +1,7 @@
-/** Determines the progress and the result of a one-off for its caller. */
+/**
+ * Determines the progress and the exit code of a one-off run (`muster run --rm`) from the state of its
+ * deployment.
+ */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -51,8 +54,8 @@ export async function progressOf(
 }
 
 /**
- * Throws if the replica's node is dead or has left. The deployment does not show this, because a one-off
- * keeps its promise when its node is lost.
+ * Throws if the replica's node is dead or has left. This needs the node list: a one-off is never rescheduled,
+ * so its deployment still shows the replica on the lost node.
  */
 async function throwIfNodeLost(
   client: MusterClient,

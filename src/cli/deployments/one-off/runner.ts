@@ -1,4 +1,7 @@
-/** Runs a one-off from its declaration to its deletion, attached to the caller's console. */
+/**
+ * Runs a one-off (`muster run --rm`): declares its deployment, attaches the user's console to the container,
+ * waits for the exit, and deletes the deployment.
+ */
 import type { ExecSession } from "../../../model/container/exec.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -53,7 +56,7 @@ class OneOffRunner {
   /** Aborted when the caller cancels the run. */
   readonly #cancelled = new AbortController();
   #session: ExecSession | undefined;
-  /** The stream that is incomplete because a connection broke. */
+  /** Set after a broken connection: whether the container's input or its output is incomplete. */
   #loss: "input" | "output" | undefined;
   /** Whether an attach attempt lost its connection. The attempt may have started the program. */
   #mayHaveStarted = false;
@@ -69,8 +72,8 @@ class OneOffRunner {
   }
 
   /**
-   * Forwards the first signal to the program. A second signal kills the program, and so does a first signal
-   * when there is no session to forward it to.
+   * Forwards the first signal to the container's process. A second signal cancels the run and kills the
+   * process. If the CLI is not attached yet, the first signal already cancels the run.
    */
   interrupt(signal: "SIGINT" | "SIGTERM"): void {
     const isFirst = !this.#hasSignalled && this.#session !== undefined;
@@ -91,10 +94,10 @@ class OneOffRunner {
       return exitCode;
     } catch (error) {
       if (this.#cancelled.signal.aborted) return exitCodes.interrupted;
-      // The program may be running normally, so it is not killed just because this client lost its connection
-      // to the fleet.
+      // If only the CLI's connection to the fleet was lost, the container may still be running normally, so
+      // it is neither killed nor deleted.
       isOver = !(error instanceof CommandFailure && error.problem.code === "unreachable");
-      // Kill the program, because its output has no reader or is already lost.
+      // Kill the container's process, because its output has no reader or is already incomplete.
       if (isOver) this.#session?.signal?.(signalNumbers.SIGKILL);
       throw error;
     } finally {
@@ -156,9 +159,11 @@ class OneOffRunner {
   }
 
   /**
-   * Returns the replica once it has completed. The result comes from the cohort's log, because a session
-   * cannot distinguish a failed start from an exit. If the connection breaks, the program keeps running
-   * unless its input was incomplete.
+   * Connects the console to the session, and returns the replica once it has completed. The exit code comes
+   * from the deployment's state, because a session cannot distinguish a failed start from an exit.
+   *
+   * If the connection breaks, this attaches again. The process is killed only if it had not yet received all
+   * of its input.
    */
   async #follow(first: ExecSession): Promise<ReplicaView> {
     const passesInput = mainContainer(this.#spec.template).stdin === true;
@@ -189,7 +194,8 @@ class OneOffRunner {
       const { replica, state } = await this.#pollProgress(true);
       if (this.#session === undefined && replica?.phase !== "completed") {
         this.#session = await this.#attach();
-        // The agent on the program's node has already killed it, unless that agent runs 0.2.0.
+        // An agent kills the process itself when its input breaks off. An agent of version 0.2.0 does not, so
+        // send SIGKILL here too.
         if (!input.isComplete) this.#session?.signal?.(signalNumbers.SIGKILL);
         if (this.#session !== undefined) joined = join(this.#session, false);
       }
@@ -210,7 +216,8 @@ class OneOffRunner {
   }
 
   /**
-   * Deletes the one-off. A failure here is only a note, so the command still exits with the program's code.
+   * Deletes the one-off's deployment. A failure is only printed as a note, so the command still exits with
+   * the container's exit code.
    */
   async #delete(): Promise<void> {
     try {

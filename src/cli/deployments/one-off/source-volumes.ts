@@ -1,6 +1,6 @@
 /**
- * Makes `run --from` wait for a new replica of the source deployment, because that replica determines which
- * node has the volumes.
+ * Makes `muster run --from SOURCE` wait while a replica of SOURCE is starting. The one-off mounts that
+ * replica's volumes, and their node is not known until the replica has started.
  */
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { keepsData } from "../../../model/deployment/template.ts";
@@ -9,7 +9,10 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { formatSymptom } from "../../../format/deployment-status.ts";
 import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";
 
-/** Resolves once the source's replica has started a container, or is not about to start one. */
+/**
+ * Resolves once the source deployment's replica has started a container. Resolves immediately if that replica
+ * is not being started, or if the one-off needs no volumes.
+ */
 export async function waitForSourceVolumes(
   client: MusterClient,
   { namespace, template }: DeploymentSpec,

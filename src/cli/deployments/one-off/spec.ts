@@ -107,7 +107,8 @@ async function derived(line: FromLine, client: MusterClient, signal: AbortSignal
     ports: [],
     probes: {},
     mounts: chosen.mounts.filter(({ target }) => !taken.has(target)),
-    // The content of a secret file is omitted, because the agent encrypts it again for the one-off.
+    // Omit the content of secret files. The agent copies it from the source deployment and encrypts it for
+    // the one-off.
     files: chosen.files
       .filter(({ path }) => !taken.has(path))
       .map(({ content, ...file }) =>
@@ -137,7 +138,7 @@ async function derived(line: FromLine, client: MusterClient, signal: AbortSignal
     { ...overlaid({ ...top, ...writtenContainer(container) }, flags), name },
     key.namespace,
   );
-  // The container keeps its name, because secret files are looked up by container name.
+  // Keep the source container's name, because the agent finds the source's secret files by container name.
   const named = spec.template.containers.map((one) => ({ ...one, name: chosen.name }));
   const shouldPull = flags["pull"] === "always";
   return {
@@ -147,8 +148,9 @@ async function derived(line: FromLine, client: MusterClient, signal: AbortSignal
 }
 
 /**
- * Returns the placement of the one-off. If it has volumes, their location determines the node. Otherwise it
- * prefers a node that runs the source deployment, because that node has the image.
+ * Returns the placement rules of the one-off. With volumes (`hasHome`), it runs on the node that has them.
+ * With `node`, it runs there. Otherwise it prefers a node that runs the source deployment, because that node
+ * has the image.
  */
 function placeOf(
   source: DeploymentView,

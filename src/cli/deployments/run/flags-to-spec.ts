@@ -52,7 +52,8 @@ export async function manifestOf(line: RunLine, signal: AbortSignal): Promise<Wr
   const [restart, restartLimit] = typed(ownFlags.restart).flatMap((text) => text.split(":"));
   return {
     ...fields,
-    // With the autoscaling flags, `replicas` can only be the default of `--replicas`, so it is dropped.
+    // `--replicas` conflicts with the autoscaling flags, so with those flags `replicas` holds only its
+    // default value. Drop it.
     ...(fields["scale"] === undefined ? {} : { replicas: undefined }),
     name: fields["name"] ?? nameOfImage(image),
     image,
@@ -66,8 +67,8 @@ export async function manifestOf(line: RunLine, signal: AbortSignal): Promise<Wr
 }
 
 /**
- * Returns the value of a manifest field, or undefined if none of its flags was given. Several flags for one
- * list are concatenated in the row's order.
+ * Returns the value of a manifest field, or undefined if none of its flags was given. If several flags fill
+ * one list, their values are concatenated in the order in which the field table lists the flags.
  */
 function fieldOf({ flags }: Row, typed: Typed): Written | undefined {
   const given = flags.filter((one) => typed(one).length > 0);
@@ -130,8 +131,8 @@ export function nameOfImage(image: string): string {
 }
 
 /**
- * Adds the `--env-from` variables, which override plain variables of the same name. The result is a map,
- * because the list form cannot reference a config.
+ * Adds the `--env-from` variables, which override plain variables of the same name. The result is then a map,
+ * because the manifest's list form (`NAME=value`) cannot reference a config or secret.
  */
 function withNamed(lines: readonly string[], typed: Typed): Written {
   const named = typed(ownFlags.envFrom).map(flag(parseVariableFrom));

@@ -25,8 +25,8 @@ const helpOrder =
   );
 
 /**
- * Flags that the field tables cannot express, because they read the caller's environment or files, or set two
- * fields.
+ * Flags that cannot be generated from the manifest's field tables, because they read the user's environment
+ * or files, or set two fields.
  */
 export const ownFlags = {
   env: {
@@ -122,7 +122,10 @@ function optionOf({
   return option;
 }
 
-/** Returns the values given for a flag, in order. A boolean flag has the value `"true"`. */
+/**
+ * Returns the raw values that the command line gives for a flag, in order. A boolean flag has the value
+ * `"true"`.
+ */
 export type Typed = (flag: Flag) => readonly string[];
 
 export function typedIn(command: { getOptionValue(name: string): unknown }): Typed {

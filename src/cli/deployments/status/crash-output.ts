@@ -55,8 +55,8 @@ export async function printRunCrashOutput(
 }
 
 /**
- * Returns the number of the active run if its last attempt failed. Without an active run, returns the number
- * of the last run unless it succeeded.
+ * Returns the number of the job run whose crash output should be shown: the active run if its last attempt
+ * failed, or, without an active run, the last run if it did not succeed.
  */
 function failedRun({ working, last }: JobView): number | undefined {
   if (working !== undefined) return working.reason === undefined ? undefined : working.number;

@@ -119,11 +119,13 @@ async function showAll(
       else if (one.kind !== "node") await console.writeError(withoutControlChars(`${formatGap(one)}\n`));
       else if (timeline !== undefined) continue;
       else if (!isJson) await console.write(formatNodeEvent(one.event));
-      // Existing consumers of the JSON expect every line to be a deployment event, so node events are opt-in.
+      // Scripts that read the JSON expect every line to be a deployment event, so node events are printed
+      // only with `--nodes`.
       else if (wantsNodes) await console.write(jsonLine(one.event));
     }
   } catch (error) {
-    // The list is printed only once it is complete, so the fallback cannot print an event twice.
+    // If the agent rejects the watch because it has too many, fall back to querying each deployment. Without
+    // `--follow`, nothing has been printed at this point, so no event is printed twice.
     const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
     if (!isFull) throw error;
     if (wantsNodes) await console.writeError("machine events are omitted: the agent has too many watchers\n");
@@ -141,8 +143,8 @@ async function showAll(
 const reconnectTimeoutMs = 60_000;
 
 /**
- * Returns the retry policy. An agent that has responded once is retried. If it has never responded, the
- * command fails immediately, like every other command.
+ * Returns the reconnect policy of `--follow`. A broken connection is retried only if the agent has responded
+ * before. If the first connection fails, the command fails immediately, like every other command.
  */
 function retryPolicy(console: CliContext["console"]): Resuming {
   let hasConnected = false;
@@ -177,8 +179,8 @@ function jsonLine(event: HistoryEvent | NodeEvent | Incident): string {
 }
 
 /**
- * Prints the deployment's current problems, because the history does not show which past problems still
- * apply.
+ * Prints the deployment's current problems after its events, because the events do not show which past
+ * problems still exist.
  */
 async function printProblems(
   { console }: CliContext,

@@ -45,7 +45,6 @@ export function registerInspect(program: Program, context: CliContext): void {
       if (options.manifest === true) {
         if (hasWithheld(view.spec))
           await context.console.writeError(`note: ${withheldNote}; this manifest cannot be applied\n`);
-        // The YAML library is needed only for `--manifest`.
         await show(context, flags, shortManifest(view.spec), manifestText);
         return;
       }

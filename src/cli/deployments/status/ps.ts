@@ -90,8 +90,8 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
 }
 
 /**
- * Formats the STATUS cell. If it already reports a failed version, a declined config shows only the version
- * in use, without the cause.
+ * Formats the STATUS cell, including a note for each config or secret whose newest version was rolled back.
+ * If the cell already reports the failed rollout, those notes omit the cause, which would be a repetition.
  */
 function statusCell(view: DiagnosedDeployment): string {
   const isFailureShown = view.troubles.some(({ kind }) => kind === "version-failed");

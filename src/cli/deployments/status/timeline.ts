@@ -12,7 +12,10 @@ export function timelineOf(events: readonly HistoryEvent[], names: NodeNames): r
   return histories.length === 1 ? incidents : incidents.toSorted((a, b) => a.atMs - b.atMs);
 }
 
-/** Formats one incident. A single step is omitted, because it would repeat the headline. */
+/**
+ * Formats one incident: a headline, and one line per step. If there is only one step, it is omitted, because
+ * it would repeat the headline.
+ */
 export function formatIncident(
   { atMs, deployment, isBad, headline, tookMs, steps }: Incident,
   isNamed: boolean,

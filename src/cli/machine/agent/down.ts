@@ -52,7 +52,8 @@ export function registerDown(program: Program, context: CliContext): void {
       }
       const [{ name, id }, nodes] = responses;
       if (isToForget) await checkKeys(directory, { name, id });
-      // If another machine is up, the agent itself transfers its votes or refuses to leave.
+      // If another machine is up, the agent itself hands over its votes in the stores' Raft groups, or
+      // refuses to leave. If none is up, the CLI checks which stores depend on this machine.
       const isAlone = !kept && nodes.every(({ self, status }) => self || status !== "alive");
       const stores = isAlone ? await storesNeeding(client, name) : [];
       if (stores.length > 0 && isToForget && options.force !== true) throw lastCopyError(name, stores);

@@ -243,8 +243,8 @@ function isSettingName(name: string): name is SettingName {
 export type FlagTexts = Readonly<Record<string, string | readonly string[]>>;
 
 /**
- * Validates the flags as a whole. Each value was already checked during parsing, so remaining errors are
- * reported by setting name.
+ * Validates the flags together. Each value was already checked during parsing, so an error here is a conflict
+ * between settings, and is reported by setting name.
  */
 export function flagsConfig(given: FlagTexts): Outcome<UpConfig, Problem> {
   const config = checkDocument(configSchema, {
@@ -278,7 +278,8 @@ export function variableOf(name: SettingName): string {
 
 /**
  * Returns the settings from the environment. Lists are comma-separated, and an empty variable is ignored. An
- * unknown `MUSTER_` variable is an error, because the user believes that it has an effect.
+ * unknown `MUSTER_` variable is an error, because it is probably a misspelled setting that would silently
+ * have no effect.
  */
 export function environmentConfig(
   env: Readonly<Record<string, string | undefined>>,

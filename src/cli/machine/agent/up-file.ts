@@ -1,7 +1,4 @@
-/**
- * Parses the settings file of `muster up`. This module is loaded only if a file exists, because its parser is
- * larger than all other settings code.
- */
+/** Parses the settings file of `muster up`. */
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { checkDocument } from "../../../manifest/validation/errors.ts";

@@ -276,7 +276,8 @@ async function serve(
 
 /** Returns the config without the settings that this start does not need. */
 function startConfig(config: UpConfig, isMember: boolean, restored: RestoredFleet | undefined): UpConfig {
-  // A member does not need its invite, and the file may have been deleted.
+  // A machine that is already a member needs no invite, so do not read the invite file, which may have been
+  // deleted.
   const { inviteFile: _used, ...membersConfig } = config;
   if (restored === undefined) return isMember ? membersConfig : config;
   // The first member of a restored fleet has no node to join, regardless of the machine's settings.

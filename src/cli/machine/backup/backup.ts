@@ -45,7 +45,10 @@ export interface BackupResult {
   /** The number of users with access. Omitted if no user was ever granted access. */
   readonly people?: number;
   readonly encrypted: boolean;
-  /** Deployments and stores saved from a member's last known copy. */
+  /**
+   * Names of the deployments and stores whose leader did not respond, and which were saved from another
+   * cohort member's possibly outdated state.
+   */
   readonly stale: readonly string[];
   readonly missing: readonly string[];
 }
@@ -154,8 +157,8 @@ async function keysOf(client: MusterClient, dataDirectory: string): Promise<Flee
 }
 
 /**
- * Extracts the keys from a backup that `muster` takes on the remote machine. The passphrase and the output
- * file stay on this computer.
+ * Runs `muster backup` on the remote machine over ssh, and extracts only the keys from its output. The user's
+ * passphrase and the backup file stay on this computer.
  */
 async function remoteKeysOf(remote: Remote): Promise<FleetKeys> {
   // Connect first, so that the keys come from the same agent as the rest of the backup.
@@ -225,8 +228,8 @@ function lastRunOf(job: JobView | undefined): Pick<SavedDeployment, "lastRun"> {
 }
 
 /**
- * Returns the access list, including revoked users, because a machine with an older disk may join the
- * restored fleet.
+ * Returns the access list, including revocations. A machine with an outdated access list may join the
+ * restored fleet, and without the revocations it would bring revoked users back.
  */
 async function usersOf(client: MusterClient): Promise<AccessView | undefined> {
   const users = await client.access();

@@ -1,4 +1,7 @@
-/** The `muster node drain` check for files that the drain would destroy. */
+/**
+ * The check with which `muster node drain` refuses to destroy files in unnamed volumes: `VOLUME` paths of an
+ * image that have no mount, and are lost when their replica moves.
+ */
 import { isSameName } from "../../../model/fleet/member.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -8,8 +11,9 @@ import { unresponsiveNodes } from "../../../client/queries/unresponsive-nodes.ts
 import { dataReason, heldOn } from "../../../client/waiting/drained.ts";
 
 /**
- * Rejects if a replica that would leave the machine has files in an unmounted image `VOLUME`, or if the
- * machine is alive but does not respond. `wanted` is the machine's name or an id prefix.
+ * Rejects if a replica that would leave the machine has files in an unnamed volume. Also rejects if that
+ * cannot be checked, because the machine is alive but does not respond. `wanted` is the machine's name or an
+ * id prefix.
  */
 export async function refuseUnnamedData(
   client: MusterClient,

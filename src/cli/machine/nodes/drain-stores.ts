@@ -1,4 +1,7 @@
-/** How long a drain waits for store votes to move. They move quickly if another machine can take them. */
+/**
+ * How long a drain waits for other machines to replace the drained one as a voter of its key-value stores.
+ * This is quick if another machine is available.
+ */
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { storesNeeding, formatStores } from "../../../client/queries/store-quorum.ts";
 import type { CliContext } from "../../terminal/console.ts";

@@ -8,7 +8,10 @@ import { formatMissing, formatShare, intervalMsDefault } from "../../replicas/st
 import { formatTable } from "../../terminal/table.ts";
 import { byReplica, type Rates } from "../../../model/usage/usage-rates.ts";
 
-/** Lines for the two headings, the gap between the tables, and the cursor. */
+/**
+ * Number of terminal lines that are not table rows: the two headings, the gap between the tables, and the
+ * cursor.
+ */
 const otherLines = 4;
 
 export function registerTop(program: Program, context: CliContext): void {

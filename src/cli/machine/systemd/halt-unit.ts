@@ -27,7 +27,8 @@ export async function registerHaltUnit(options: HaltUnitOptions): Promise<void> 
   const service = serviceIn(readFileSync("/proc/self/cgroup", "utf8"));
   if (service === undefined) return;
   if ((await run("systemctl", "show", "--property=MainPID", "--value", service)) !== `${process.pid}`) return;
-  // A unit left by the previous agent may name another program or socket. Usually none exists.
+  // Stop a halt unit that the previous agent may have left, because it may name another binary or socket.
+  // Usually none exists.
   await run("systemctl", "stop", haltUnitOf(service)).catch(() => undefined);
   await run(...haltUnitCommand(service, options));
 }
@@ -48,15 +49,17 @@ export function haltUnitCommand(
   service: string,
   { command, socketPath }: HaltUnitOptions,
 ): readonly string[] {
-  // The unit also stops whenever the service does, so `--at-shutdown` checks for a shutdown. A shell test
-  // cannot do that, because systemd 252 corrupts a `$` in a transient unit on reload.
+  // systemd runs this command whenever the agent's service stops, not only at shutdown, so `--at-shutdown`
+  // makes it do nothing in the other cases. The check cannot be a shell expression, because systemd 252
+  // corrupts a `$` in a transient unit on reload.
   const stop = [...command, "down", "--halt", "--at-shutdown", "--socket", socketPath];
   const properties = [
     // Units stop in reverse order, so this unit stops while the agent and the network are still up.
     ...[`After=${service}`, `BindsTo=${service}`, "RemainAfterExit=yes"],
-    // systemd does not expand % specifiers in properties.
+    // systemd does not expand % specifiers in the properties of a transient unit, so undo the escaping of
+    // `quoted`.
     `ExecStop=${stop.map(quoted).join(" ").replaceAll("%%", "%")}`,
-    // The agent limits the duration by the containers' stop timeouts.
+    // No timeout is needed here, because the agent kills each container after its stop timeout.
     "TimeoutStopSec=infinity",
   ];
   return [

@@ -154,8 +154,8 @@ async function install(unit: string, path: string, isToStart: boolean): Promise<
       note: "systemd is not running on this machine, so nothing was started; start an agent with muster up --detach",
     };
   await systemctl("daemon-reload");
-  // A running agent keeps its containers across a restart. An agent that was started manually must be stopped
-  // first.
+  // `--now` starts the service only if it is not running. An agent that was started manually must be stopped
+  // first; its containers keep running in the meantime.
   await systemctl("enable", "--now", nameOf(path));
   return { unit: path, changed, started: true };
 }
