@@ -96,7 +96,7 @@ describe("a backup file", () => {
       withContent((content) => ({ ...content, deployments: [{ epoch: 0 }] })),
       withContent(() => []),
     ];
-    for (const bytes of wrong) expect(refusal(bytes)).toContain("does not know");
+    for (const bytes of wrong) expect(refusal(bytes)).toContain("does not support");
   });
 
   test("is not written if it would exceed the size limit for reading", () => {

@@ -144,7 +144,7 @@ export function readBackup(file: Uint8Array, name: string, passphrase: string | 
   if (!checked.ok)
     throw new ProblemError({
       code: "invalid-request",
-      message: `${name} contains data that this version of Muster does not know`,
+      message: `${name} contains fields that this version of Muster does not support`,
       places: checked.error,
       next: newer,
     });

@@ -33,7 +33,7 @@ export async function savedStores(client: StoreClient, isPartial: boolean): Prom
       if (!(error instanceof ProblemError) || !["no-quorum", "no-steward"].includes(error.problem.code))
         throw error;
       const message = `no backup was written: ${error.problem.message}`;
-      const next = "bring its voters back online, or use --partial to back up the available data";
+      const next = "bring the store's voters back online, or use --partial to back up the available data";
       if (!isPartial) throw new ProblemError({ code: error.problem.code, message, next });
       result.missing.push(label);
     }

@@ -178,7 +178,9 @@ describe("exit codes and failures", () => {
     const help = await muster(["--help"]);
     expect(help.code).toBe(0);
     expect(help.out).toContain("cohort");
-    expect((await muster(["logs", "--help"])).out).toContain("--socket <path>");
+    expect(help.out).toContain("--socket <path>");
+    expect(help.out).not.toContain("listed by muster --help");
+    expect((await muster(["logs", "--help"])).out).toEndWith("are listed by muster --help.\n");
     expect((await muster(["--version", "--json"])).code).toBe(0);
   });
 });
@@ -501,8 +503,8 @@ describe("read-only commands", () => {
 
   test("output shows node names instead of IDs", async () => {
     await muster(["run", "nginx"]);
-    expect((await muster(["inspect", "nginx"])).out).toMatch(/steward: +n1\n/);
-    expect((await muster(["cohort", "show", "nginx"])).out).toMatch(/known from: steward n1 at index/);
+    expect((await muster(["inspect", "nginx"])).out).toMatch(/^steward: +n1 \(leader\)$/m);
+    expect((await muster(["cohort", "show", "nginx"])).out).toMatch(/source: +leader n1, log index \d/);
     expect((await muster(["events", "nginx"])).out).toContain("on n1: elected in term 1");
   });
 

@@ -4,7 +4,7 @@
  */
 import { createRoot, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
-import { formatExamples, rootHelp } from "./usage/examples.ts";
+import { formatExamples, globalOptionsHint, rootHelp } from "./usage/examples.ts";
 import { groups } from "./usage/groups.ts";
 import { registerChaos } from "../lab/chaos-cli.ts";
 import { registerLab } from "../lab/cli.ts";
@@ -398,10 +398,11 @@ export function createProgram(
       .at(-1)
       ?.description(description)
       .helpGroup(group)
-      .addHelpText("after", () => formatExamples(name));
+      .addHelpText("after", ({ command }) => formatExamples(name, command.args[0]));
   }
   return program
     .commandsGroup(groups.others)
     .helpCommand("help [command]", "show the options and examples of a command")
-    .addHelpText("after", rootHelp);
+    .addHelpText("after", rootHelp)
+    .addHelpText("afterAll", ({ command }) => (command.parent === null ? "" : globalOptionsHint));
 }

@@ -47,7 +47,6 @@ export function createRoot(env: CliContext["env"]) {
       namespaceOf(env),
     )
     .configureHelp({
-      showGlobalOptions: true,
       optionDescription: formatOptionHelp,
       minWidthToWrap: 24,
       subcommandTerm: (command) => withoutAlias(new Help().subcommandTerm(command)),

@@ -108,6 +108,10 @@ function usageOf(error: CommanderError, errorOutput: string, args: readonly stri
     .replace(/^error: /, "")
     // Hide the value of an invalid `--env` argument, because it may be a password.
     .replace(/( '-e, --env [^']*' argument '[^=]*=).*(' is invalid)/s, "$1...$2")
+    .replace(
+      /^command-argument value ('.*') is invalid for argument '([^']*)'\. It (.*)\.$/s,
+      "invalid <$2>: $1 $3",
+    )
     .replaceAll("\n", " ");
   const ours = migrationHintFor(error, first, topic);
   return ours === undefined
@@ -134,6 +138,9 @@ function migrationHintFor(
   if (code === "commander.unknownCommand") {
     // Take the subcommand from the error message, because options may come between it and the command.
     const [, unknown = topic] = /unknown command '([^']*)'/.exec(message) ?? [];
+    // `cohort` has only one subcommand, so a word that is no typo of it is probably a deployment name.
+    if (command === "cohort" && !message.includes("Did you mean"))
+      return `did you mean muster cohort show ${unknown}?`;
     const fullCommand = `${command} ${isCommand(command) ? unknown : topic}`;
     const theirs = isCommand(command) || otherCommands.has(fullCommand) ? fullCommand : command;
     const ours = otherCommands.get(theirs);

@@ -85,7 +85,7 @@ function namespaces(facts: MachineFacts): Finding {
 }
 
 function userNamespaces({ userNamespacesMax: max }: MachineFacts): Finding {
-  if (max !== undefined && max > 0) return ok("user-namespaces", `at most ${max}`);
+  if (max !== undefined && max > 0) return ok("user-namespaces", `enabled, up to ${max} namespaces`);
   return warning(
     "user-namespaces",
     max === undefined ? "not supported by the kernel" : "disabled",
@@ -94,7 +94,7 @@ function userNamespaces({ userNamespacesMax: max }: MachineFacts): Finding {
 }
 
 function seccomp({ hasSeccomp }: MachineFacts): Finding {
-  if (hasSeccomp) return ok("seccomp", "in the kernel");
+  if (hasSeccomp) return ok("seccomp", "supported by the kernel");
   return warning(
     "seccomp",
     "the kernel cannot filter system calls; containers are less confined",
@@ -118,7 +118,7 @@ function overlay({ hasOverlay, disk }: MachineFacts): Finding {
     return failed(
       "overlayfs",
       "the kernel has no overlay file system and no module for it",
-      "modprobe overlay, or a kernel with CONFIG_OVERLAY_FS",
+      "run modprobe overlay, or use a kernel with CONFIG_OVERLAY_FS",
     );
   if (disk.overlay === undefined)
     return warning("overlayfs", "available, but not tested", "run doctor as root");
@@ -189,7 +189,7 @@ function vethPair(facts: MachineFacts): Finding {
   return failed(
     "interfaces",
     `cannot create a veth pair: ${causeOf(facts.vethPair)}`,
-    "modprobe veth, or a kernel with CONFIG_VETH",
+    "run modprobe veth, or use a kernel with CONFIG_VETH",
   );
 }
 
@@ -224,14 +224,14 @@ function ipv6({ hasIpv6 }: MachineFacts): Finding {
 function forwarding({ forwarding: { ipv4, ipv6: v6 } }: MachineFacts): Finding {
   const off = [...(ipv4 ? [] : ["net.ipv4.ip_forward"]), ...(v6 ? [] : ["net.ipv6.conf.all.forwarding"])];
   if (off.length === 0) return ok("forwarding", "on");
-  return ok("forwarding", `off; the agent sets ${off.join(" and ")} with its first replica`);
+  return ok("forwarding", `off; the agent sets ${off.join(" and ")} when it starts its first replica`);
 }
 
 function firewall({ blockingChains, hasUfw }: MachineFacts): Finding {
   if (blockingChains.length === 0) return ok("firewall", "no firewall blocks forwarded replica traffic");
   return warning(
     "firewall",
-    `drops or rejects forwarded packets unless a rule allows them: ${blockingChains.join(", ")}`,
+    `these chains drop or reject forwarded packets unless a rule allows them: ${blockingChains.join(", ")}`,
     `allow interfaces mstr-*: ${[...new Set(blockingChains.map((chain) => howToAllow(chain, hasUfw)))].join("; ")}`,
   );
 }
@@ -303,7 +303,8 @@ function diskSpace({ existing, freeBytes, totalBytes, freeFiles, totalFiles }: D
   const space = `${formatBytes(freeBytes)} of ${formatBytes(totalBytes)} free at ${existing}`;
   const advice = "free up disk space, or choose a --data-dir on another disk";
   if (freeBytes < freeFailedBytes) return failed("disk", space, advice);
-  if (freeBytes < freeWarningBytes) return warning("disk", `${space}: few images fit`, advice);
+  if (freeBytes < freeWarningBytes)
+    return warning("disk", `${space}, which is enough for only a few images`, advice);
   // Some file systems, such as btrfs, report no inode count.
   if (totalFiles > 0 && freeFiles < freeFilesWarning)
     return warning("disk", `${space}, but only ${freeFiles} free inodes`, advice);
@@ -325,7 +326,7 @@ function openFiles({ openFilesMax }: MachineFacts): Finding {
   if (openFilesMax >= openFilesMin) return ok("open-files", `at most ${openFilesMax}`);
   return warning(
     "open-files",
-    `at most ${openFilesMax} for a program started here`,
-    `ulimit -n ${openFilesMin}, or LimitNOFILE= in the agent's service`,
+    `at most ${openFilesMax} per process, which may be too few for an agent`,
+    `run ulimit -n ${openFilesMin}, or set LimitNOFILE= in the agent's service`,
   );
 }

@@ -42,7 +42,7 @@ export function packetFilter(facts: MachineFacts): Finding {
   return failed(
     "nftables",
     `the kernel refuses rules for published ports: ${cause}`,
-    "modprobe nf_tables nft_nat nft_masq nft_fib_inet, or a kernel with these",
+    "run modprobe -a nf_tables nft_nat nft_masq nft_fib_inet, or use a kernel with these modules",
   );
 }
 

@@ -26,19 +26,26 @@ interface Summary {
   readonly recoverAfterMs?: number;
 }
 
+/** Creates `--kill`. Help and errors list `leader`, and existing scripts may still pass `steward`. */
+function killOption() {
+  const option = new Option(
+    "--kill <kind...>",
+    "what to kill: a replica's process (replica) or an agent (agent); or whose power to cut: a node that runs a replica (holder), the leader's node (leader), or most nodes",
+  )
+    .choices(victims.map((kind) => (kind === "steward" ? "leader" : kind)))
+    .default(singleVictims, "replica, holder and leader in turn");
+  const parseChoice = option.parseArg;
+  option.parseArg = (kind, previous) =>
+    parseChoice?.(kind === "steward" ? "leader" : kind, previous) ?? previous;
+  return option;
+}
+
 export function registerChaos(program: Program, context: CliContext): void {
   program
     .command("chaos")
     .argument("<name>", "deployment in the lab: NAME or NAMESPACE/NAME")
     .option("--rounds <number>", "number of rounds for each kind of failure", flag(parseCount), 1)
-    .addOption(
-      new Option(
-        "--kill <kind...>",
-        "what to kill: a replica's process, an agent, or (by a power cut) a replica's node (holder), the leader's node or most nodes; steward is the same as leader",
-      )
-        .choices([...victims, "leader"] as const)
-        .default(singleVictims, "replica, holder and leader in turn"),
-    )
+    .addOption(killOption())
     .option(
       "--timeout <duration>",
       "how long to wait for the deployment to recover",
@@ -82,6 +89,14 @@ export function registerChaos(program: Program, context: CliContext): void {
     });
 }
 
+const victimLabels = {
+  holder: "runs a replica",
+  steward: "leader",
+  agent: "agent",
+  majority: "a majority of the voters",
+  "all-but-one": "all machines but one",
+} as const;
+
 function describe(round: ChaosRound): string {
   if (round.agent !== undefined) {
     const { awayMs, containers } = round.agent;
@@ -91,7 +106,7 @@ function describe(round: ChaosRound): string {
   const what =
     round.killed === "replica"
       ? `a replica on ${round.machine} killed`
-      : `${round.killed === "steward" ? "leader" : round.killed} ${round.machines.join(", ")} without power`;
+      : `${round.machines.join(", ")} (${victimLabels[round.killed]}) lost power`;
   const wait = round.recoverAfterMs;
   const waited = wait === undefined ? "" : `, including the configured wait of ${wait} ms (--recover-after)`;
   return `${what}: recovered after ${Math.round(round.wholeAfterMs)} ms${waited}`;
@@ -127,7 +142,7 @@ function formatSummary(rounds: readonly ChaosRound[]): string {
   return `\n${formatTable(
     ["KILLED", "ROUNDS", "MEDIAN", "WORST", "SET WAIT"],
     summaries(rounds).map((one) => [
-      one.killed,
+      one.killed === "steward" ? "leader" : one.killed,
       String(one.rounds),
       `${one.medianMs} ms`,
       `${one.worstMs} ms`,

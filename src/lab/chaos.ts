@@ -109,7 +109,7 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
     throw new LabError(
       `${key.name} is exclusive: without a majority of its voters, it waits until they are back`,
       { code: "unsuitable", what: victim },
-      { next: "in a lab of three or more machines, --kill holder powers off only one" },
+      { next: "in a lab of three or more machines, --kill holder powers off only one machine" },
     );
   const startedAt = performance.now();
   // The kill is not awaited here, because cleaning up after a machine takes as long as the failover that is
@@ -269,7 +269,11 @@ function chooseInjection(
 /** Cuts the power of all the named machines simultaneously. */
 function powerCut(lab: Lab, names: readonly string[]): Injection {
   const [first, ...rest] = names;
-  if (first === undefined) throw new LabError("no machine to kill", { code: "unsuitable", what: "victim" });
+  if (first === undefined)
+    throw new LabError("the lab has no machine to kill for this kind of failure", {
+      code: "unsuitable",
+      what: "victim",
+    });
   const each = async (act: (name: string) => Promise<void>): Promise<void> => {
     await Promise.all(names.map(act));
   };
@@ -296,7 +300,10 @@ function sample(from: readonly string[], count: number, rng: () => number): read
 function pick<T>(from: readonly T[], rng: () => number): T {
   const chosen = from[Math.floor(rng() * from.length)];
   if (chosen !== undefined) return chosen;
-  throw new LabError("there is nothing of that kind to kill", { code: "unsuitable", what: "victim" });
+  throw new LabError("the deployment has no replica or node to kill for this kind of failure", {
+    code: "unsuitable",
+    what: "victim",
+  });
 }
 
 type CohortMember = CohortView["members"][number];
@@ -319,12 +326,13 @@ function missingVoters(cohort: CohortView, machines: number): string | undefined
   const voters = votersOf(cohort);
   const withLog = membersWithLog(cohort);
   // With two machines, one is the only voter and the other is a learner.
-  if (voters.length < (machines < 3 ? 1 : 3)) return `${voters.length} voters`;
-  if (withLog.length < Math.min(3, machines)) return `${withLog.length} machines have its log`;
+  if (voters.length < (machines < 3 ? 1 : 3)) return `the cohort has only ${voters.length} of its voters`;
+  if (withLog.length < Math.min(3, machines))
+    return `the Raft log is on only ${withLog.length} of the machines`;
   const behind = withLog.find(
     ({ status, match }) => status !== "alive" || (match !== undefined && match < cohort.commitIndex),
   );
   return behind === undefined
     ? undefined
-    : `${behind.name}, which has its log, is ${behind.status} or behind`;
+    : `the cohort member ${behind.name} is ${behind.status === "alive" ? "behind the leader's log" : behind.status}`;
 }

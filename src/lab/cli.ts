@@ -138,14 +138,17 @@ export function registerLab(program: Program, context: CliContext): void {
       const isGone = await Lab.down(place);
       removeEmpty(labsDirectory);
       await show(context, given, { name: place.name, removed: isGone }, ({ removed }) =>
-        removed ? "the lab is gone\n" : "there was no lab\n",
+        removed ? "the lab was removed\n" : "there was no lab\n",
       );
     });
   });
 
   command("exec", "run a command on a machine of the lab")
     .argument("<machine>", `such as n1, or ${switchName} for the network between the machines`)
-    .argument("<command...>", "the command to run; put -- before it. muster runs the machine's own binary")
+    .argument(
+      "<command...>",
+      'the command to run; put -- before it. The command "muster" runs the machine\'s own binary',
+    )
     .action(async (machine, argv, _options, self) => {
       const given = self.optsWithGlobals();
       await reportLabErrors(async () => {

@@ -53,7 +53,7 @@ export class DeploymentObserver {
    */
   missing(view: DeploymentView): string | undefined {
     if (view.freshness.source !== "steward")
-      return `no leader responds; the only source is a ${view.freshness.source}`;
+      return "no leader responds, so the deployment's state may be out of date";
     const running = view.replicas.filter((replica) => replica.phase === "running");
     if (running.length < view.desired)
       return `${running.length} of ${view.desired} replicas are reported as running`;

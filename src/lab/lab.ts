@@ -175,7 +175,7 @@ export class Lab {
     throw new LabError(
       `the lab has no machine ${name}`,
       { code: "no-machine", machine: name },
-      { next: `it has ${this.machines.map((one) => one.name).join(", ")}` },
+      { next: `its machines are ${this.machines.map((one) => one.name).join(", ")}` },
     );
   }
 
@@ -266,7 +266,7 @@ export class Lab {
     const one = this.machine(name);
     if (this.#pidOf(one) !== undefined) {
       throw new LabError(
-        `machine ${one.name} is on`,
+        `machine ${one.name} is already on`,
         { code: "machine-state", machine: one.name, isOn: true },
         { next: `muster lab start-agent ${one.name} starts only its agent` },
       );
@@ -356,7 +356,7 @@ export class Lab {
     const others = from === undefined ? this.machines : [this.machine(from)];
     if (name === from)
       throw new LabError(
-        `${name} can always reach itself`,
+        `cannot partition ${name} from itself`,
         { code: "unsuitable", what: "pair" },
         { next: "specify another machine, or omit it to mean all others" },
       );

@@ -23,7 +23,7 @@ test("an add-on can be added, changed, listed and removed", async () => {
     out: "tasks/tasks: running, 1 replica\n",
   });
   const changed = await node.muster("add tasks max-tasks=5");
-  expect(changed.errors).toContain("kept as before: port, token");
+  expect(changed.errors).toContain("keep their values: port, token");
   const { out } = await node.muster("inspect tasks/tasks --manifest");
   for (const part of ["image: muster\n", "port=8001", "max-tasks=5", "/run/secrets/token"])
     expect(out).toContain(part);
@@ -47,10 +47,10 @@ test("remove deletes an add-on's store only with --data", async () => {
   const store = { namespace: "tasks", name: "tasks" };
   await node.muster("add tasks");
   await stores.put(store, "seen", "1");
-  expect((await node.muster("remove tasks")).out).toContain("its store is kept");
+  expect((await node.muster("remove tasks")).out).toContain("the add-on's store is kept");
   expect(await stores.get(store, "seen")).toBeDefined();
   await node.muster("add tasks");
-  expect((await node.muster("remove tasks --data")).out).toContain("its store was deleted");
+  expect((await node.muster("remove tasks --data")).out).toContain("the add-on's store was deleted");
   expect(await stores.get(store, "seen")).toBeUndefined();
   await node.muster("add tasks --name other");
   expect((await node.muster("remove other --data")).out).toBe("tasks/other: gone\n");

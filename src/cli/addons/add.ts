@@ -70,11 +70,17 @@ export function registerAdd(program: Program, context: CliContext): void {
       const printNote = async (line: string): Promise<void> => {
         if (flags.json !== true) await context.console.writeError(withoutControlChars(`${line}\n`));
       };
-      if (kept.length > 0)
-        await printNote(`note: kept as before: ${kept.join(", ")}; KEY= unsets a parameter`);
-      if (options.manifest === true) return writeManifests(context, flags, declarations);
+      const noteKept = async (): Promise<void> => {
+        if (kept.length > 0)
+          await printNote(`note: these parameters keep their values: ${kept.join(", ")}; KEY= unsets one`);
+      };
+      if (options.manifest === true) {
+        await noteKept();
+        return writeManifests(context, flags, declarations);
+      }
       if (before === undefined && options.keepData !== true) await refuseForeignStore(client, self);
       const { writes, left: _left, ...rest } = await apply(client, { declarations });
+      if (writes.length > 0) await noteKept();
       if (before === undefined && writes.length > 0) await unmarkRemoval(client, self);
       await showWrites(context, client, writes, { ...flags, ...(wait ? { wait } : {}) }, rest);
       if (addon.hint !== undefined) await printNote(await addon.hint(declaring, client));

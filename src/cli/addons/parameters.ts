@@ -59,7 +59,7 @@ function parameterOf(program: Addon, name: string): Parameter {
 }
 
 function validationErrorOf({ fault }: Parameter, value: string): string | undefined {
-  if (Buffer.byteLength(value) > valueBytesMax) return "longer than 64 KiB";
+  if (Buffer.byteLength(value) > valueBytesMax) return "the value is longer than 64 KiB";
   return value.includes("\0") ? "expected text, but the value contains a NUL byte" : fault?.(value);
 }
 
@@ -71,7 +71,7 @@ async function valueOf({ name }: Parameter, text: string, console: Console): Pro
     text === "-"
       ? await readAtMost(console.input(), valueBytesMax, console.interrupted)
       : await readSetting(text.slice(1), { what: `the file of ${name}`, next }, console.interrupted);
-  if (bytes === undefined) throw usageFailure(`${name}: longer than 64 KiB`);
+  if (bytes === undefined) throw usageFailure(`${name}: the value is longer than 64 KiB`);
   const all = decodeUtf8(bytes)?.replaceAll(/\r\n?/g, "\n");
   if (all === undefined) throw usageFailure(`${name}: expected UTF-8 text`);
   const line = onlyLineOf(all);

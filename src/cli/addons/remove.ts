@@ -19,8 +19,8 @@ import { listInstalledAddons, addonNameOf } from "./declaration.ts";
 import { markRemoval } from "./leftover-store.ts";
 
 const storeLines = {
-  deleted: "its store was deleted\n",
-  kept: "its store is kept, and is used again if you reinstall the add-on\n",
+  deleted: "the add-on's store was deleted\n",
+  kept: "the add-on's store is kept, and is used again if you reinstall the add-on\n",
   none: "",
 } as const;
 

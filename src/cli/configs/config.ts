@@ -154,7 +154,7 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     )
     .option(
       "--again",
-      "create a version even if the content is unchanged, so that deployments that rolled it back retry it",
+      "create a version even if the content is unchanged, to retry it in deployments that rolled it back",
     )
     .option(...discardOption)
     .option("--wait", waitHelp)
@@ -229,7 +229,7 @@ async function waitForConsumer(
   const aim = {
     name,
     lacks: `has not received version ${version} yet`,
-    next: "it gets the version when its leader responds again",
+    next: "the deployment gets the version when its leader responds again",
   };
   const view = await poll(aim, options, async () => {
     const seen = await client.inspect(own);
@@ -276,7 +276,7 @@ const effectMessages: Readonly<Record<NotifiedUser["effect"], string | undefined
   update: "its replicas are replaced",
   reload: "its files are rewritten and its containers are signalled",
   "next-run": "uses it from its next run",
-  untold: "its leader did not respond; if it uses this name, it gets the version later",
+  untold: "its leader did not respond; if the deployment uses this value, it gets the new version later",
   none: undefined,
 };
 

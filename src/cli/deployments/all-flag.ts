@@ -38,7 +38,7 @@ export async function allOf(client: MusterClient, namespace: string): Promise<re
     throw new ProblemError({
       code: "no-quorum",
       message: `this node knows no deployment in the namespace ${namespace}, and ${away} of ${members.length} machines are unreachable`,
-      next: "muster nodes shows them; run the command again when they are reachable",
+      next: "muster nodes shows which machines are down; run the command again when they are reachable",
     });
   throw new ProblemError({
     code: "not-found",

@@ -29,7 +29,7 @@ export function registerDelete(program: Program, context: CliContext): void {
         const all = await allOf(client, flags.namespace);
         if (options.yes !== true)
           throw usageFailure(
-            `this permanently deletes ${all.length === 1 ? "1 deployment" : `${all.length} deployments`}: ${all.map(deploymentName).join(", ")}`,
+            `this would permanently delete ${all.length === 1 ? "1 deployment" : `${all.length} deployments`}: ${all.map(deploymentName).join(", ")}`,
             "add --yes to confirm; their volumes are kept, and muster volume ls lists them",
           );
         const noteGitops = await prepareGitopsNotes(context, flags, client, all);

@@ -115,7 +115,7 @@ async function unresponsiveHosts(
 }
 
 function containerWithoutReplicaError(): Error {
-  return usageFailure("--container needs a replica", "specify one as NAME/REPLICA");
+  return usageFailure("--container requires a single replica", "specify the replica as NAME/REPLICA");
 }
 
 async function restartNamespace(

@@ -27,7 +27,7 @@ test("versions are numbered by declaration, and undo returns to a version that r
   // The rollout may complete at any time from here on.
   expect(plain(history)).toMatch(/^VERSION DECLARED IMAGE OUTCOME\n1 ago web ran\n3 ago web .+\n$/);
   expect(plain((await muster("rollout status web")).out)).toMatch(
-    /version: 3, web, declared ago\nstatus: (in progress|complete), 2 of 2 replicas run it\n/,
+    /version: 3, web, declared ago\nstatus: (in progress|complete), 2 of 2 replicas up to date and ready\n/,
   );
   expect((await muster("rollout undo web --wait")).out).toBe("default/web: running, 2 replicas\n");
   expect((await muster("inspect web --manifest")).out).toContain('VERSION: "1"');
@@ -54,10 +54,12 @@ test("while updates are paused, no replica is replaced and apply and ps report t
 
 test("the first version is in progress until one of its replicas has started", async () => {
   await muster("apply -f -", "{name: web, image: web, after: {db: ready}}");
-  expect((await muster("rollout status web")).out).toContain("in progress, 0 of 1 replicas run it");
+  expect((await muster("rollout status web")).out).toContain(
+    "in progress, 0 of 1 replica up to date and ready",
+  );
   expect(plain((await muster("rollout history web")).out)).toContain("web in progress");
   await muster("apply -f - --wait", "{name: db, image: web}");
-  expect((await muster("rollout status db")).out).toContain("complete, 1 of 1 replicas run it");
+  expect((await muster("rollout status db")).out).toContain("complete, 1 of 1 replica up to date and ready");
 });
 
 const release = (name: string, more = ""): string =>
@@ -145,8 +147,8 @@ test("plan reports that applying the running template clears the failure of a la
   await muster("apply -f - --wait", manifest(1).replace("{", "{entrypoint: [exit, 3], "));
   const planned = () => muster("plan -f -", manifest(1));
   await waitFor("the rollback", async () => ((await planned()).code === 0 ? true : undefined));
-  expect((await planned()).out).toContain("apply clears the problem");
+  expect((await planned()).out).toContain("apply clears the failure");
   await muster("apply -f - --wait", manifest(1));
-  expect((await planned()).out).not.toContain("apply clears the problem");
+  expect((await planned()).out).not.toContain("apply clears the failure");
   expect((await muster("ps")).out).not.toContain("failed");
 });

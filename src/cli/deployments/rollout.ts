@@ -149,7 +149,7 @@ function unknownRollout(view: DeploymentView): Error {
   return new CommandFailure({
     code: "no-steward",
     message: `no cohort member of ${deploymentName(view)} reports its version history`,
-    next: "muster cohort shows the members",
+    next: "muster cohort show NAME shows which members are reachable",
   });
 }
 
@@ -159,7 +159,7 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
   const nowMs = Date.now();
   const fresh = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
   const run = fresh.filter(isReadyOrDone).length;
-  // Omit problems that concern a single replica, because `monitoringLines` prints a line for each new replica
+  // Omit problems that concern a single replica, because `watched` prints a line for each new replica
   // that is not ready.
   const problems = problemsOf(view, { nowMs }).filter(
     (one) => (one.needs !== "time" || one.kind === "held") && !("replica" in one),
@@ -170,8 +170,11 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
       "version",
       `${version}, ${versionContents(view.spec.template)}, declared ${formatAge(nowMs - declaredMs)} ago`,
     ],
-    ["status", `${statusLabels[status] ?? status}, ${run} of ${view.desired} replicas run it`],
-    ...(status === "done" ? [] : watched(view, fresh, nowMs)).map((text) => ["watched", text] as const),
+    [
+      "status",
+      `${statusLabels[status] ?? status}, ${run} of ${view.desired} ${view.desired === 1 ? "replica" : "replicas"} up to date and ready`,
+    ],
+    ...(status === "done" ? [] : watched(view, fresh, nowMs)).map((text) => ["monitoring", text] as const),
     ...problemFacts(view, problems),
   ]);
 }

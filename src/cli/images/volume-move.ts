@@ -37,7 +37,7 @@ export interface MoveOptions extends DiscardOption {
 }
 
 export const withinHelp =
-  "abort without stopping the replicas if the last live copy pass took longer than this";
+  "abort without stopping the replicas if the latest incremental copy took longer than this";
 const readyTimeoutMs = 5 * 60_000;
 
 export function parseWithin(text: string): Outcome<number, string> {
@@ -53,7 +53,7 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("move")
     .description(
-      "move volume data to another machine; replicas keep running during the copy and stop only for the final pass",
+      "move volume data to another machine; replicas keep running during the copy, and stop only while the last changes are copied",
     )
     .argument("<name>", "a deployment, DEPLOYMENT/REPLICA, or a shared volume of the namespace")
     .option("--to <node>", "target machine (default: any machine that fits)", flag(parseMachine))

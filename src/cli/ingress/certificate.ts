@@ -44,7 +44,9 @@ export function registerCertificate(ingress: ReturnType<typeof ingressParent>, c
       if (options.renew === true) {
         if (options.remove === true) throw usageFailure("--renew and --remove cannot be used together");
         const renewal = await requestRenewal(connect(flags, context).stores, host, Date.now());
-        const what = renewal.changed ? "a new certificate is requested" : "a new certificate is already due";
+        const what = renewal.changed
+          ? "a new certificate is requested"
+          : "a new certificate was already requested";
         return show(context, flags, renewal, () => `${host}: ${what}. muster ingress shows the result.\n`);
       }
       if (options.remove === true) {

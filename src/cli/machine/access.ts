@@ -133,7 +133,7 @@ function formatTokenChange({ grant, before, token }: AccessChange): string {
 async function noteUnreached(context: CliContext, { unreachable, withinMs }: AccessChange): Promise<void> {
   if (unreachable.length === 0) return;
   await context.console.writeError(
-    `note: not reached: ${unreachable.join(", ")}. The previous access may still apply there until ${formatDuration(withinMs)} after the machine is back\n`,
+    `note: could not notify ${unreachable.join(", ")}. The previous access may still apply there until ${formatDuration(withinMs)} after the machine is back\n`,
   );
 }
 

@@ -41,20 +41,30 @@ export function registerDoctor(program: Program, context: CliContext): void {
     )
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
-      const examination = await (context.remote?.run(remoteDoctor(flags)) ?? examineHere(flags, context));
-      await show(context, flags, examination, formatExamination);
+      const { examination, isAgentRunning } =
+        context.remote === undefined
+          ? await examineHere(flags, context)
+          : {
+              examination: await context.remote.run(remoteDoctor(flags)),
+              isAgentRunning: context.remote.isOpen(),
+            };
+      await show(context, flags, examination, () => formatExamination(examination, isAgentRunning));
       if (!examination.ok) context.exitCode = exitCodes.refused;
     });
 }
 
-async function examineHere(flags: DoctorFlags, context: CliContext): Promise<Examination> {
+async function examineHere(
+  flags: DoctorFlags,
+  context: CliContext,
+): Promise<{ examination: Examination; isAgentRunning: boolean }> {
   const facts = await gatherFacts({
     dataDirectory: dataDirectoryOf(flags, context),
     port: await portOf(flags, context),
     ...(await queryAgent(socketOf(flags, context))),
   });
   const findings = examine(facts);
-  return { ok: findings.every(({ status }) => status !== "failed"), findings };
+  const ok = findings.every(({ status }) => status !== "failed");
+  return { examination: { ok, findings }, isAgentRunning: facts.agentPid !== undefined };
 }
 
 const examinationSchema = v.pipe(
@@ -109,7 +119,7 @@ async function queryAgent(socketPath: string): Promise<Pick<MachineFacts, "agent
 
 const statusLabels = { ok: "ok", warning: "WARNING", failed: "FAILED" } as const;
 
-function formatExamination({ findings }: Examination): string {
+export function formatExamination({ findings }: Examination, isAgentRunning: boolean): string {
   const table = formatTable(
     ["", "CHECK", "FOUND"],
     findings.map(({ check, status, detail }) => [statusLabels[status], check, detail]),
@@ -117,9 +127,12 @@ function formatExamination({ findings }: Examination): string {
   const advised = findings.filter(({ advice }) => advice !== undefined);
   const advice = advised.map(({ check, advice: text }) => `  ${check}: ${text}\n`).join("");
   const count = findings.filter(({ status }) => status === "failed").length;
+  const success = isAgentRunning
+    ? "This machine's agent is running.\n"
+    : "This machine can run an agent: muster up --detach\n";
   const verdict =
     count === 0
-      ? "This machine can run an agent: muster up --detach\n"
+      ? success
       : `This machine cannot run an agent yet: ${count} ${count === 1 ? "check" : "checks"} failed.\n`;
   return `${table}\n${advice === "" ? "" : `What to do:\n${advice}\n`}${verdict}`;
 }

@@ -13,7 +13,7 @@ test("invites are listed until they expire, and a revoked invite is invalid on e
     expect(rows).toEqual([
       ["INVITE", "MADE BY", "AGE", "ENDS IN", "LETS IN"],
       ["00010000", "n1", expect.any(String), expect.any(String), "any number"],
-      ["00020000", "n1", expect.any(String), expect.any(String), "one, at n1"],
+      ["00020000", "n1", expect.any(String), expect.any(String), "one machine, through n1"],
       [""],
     ]);
     expect((await muster("invite rm 0001")).out).toBe("00010000: revoked\n");

@@ -72,7 +72,7 @@ function formatInvites(invites: InvitesView["invites"]): string {
       nodeName,
       formatAge(Date.now() - madeAtMs),
       formatAge(expiresAtMs - Date.now()),
-      once ? `one, at ${nodeName}` : "any number",
+      once ? `one machine, through ${nodeName}` : "any number",
     ]),
   );
 }

@@ -12,7 +12,7 @@ export function registerWhoami(program: Program, context: CliContext): void {
       ({ caller: name, deployment, replica = 0, api, node, ...right }) => {
         const program =
           deployment === undefined || api === undefined ? {} : { program: { deployment, replica, api } };
-        return `${formatCaller({ name, ...right, ...program })}, at ${node}\n`;
+        return `${formatCaller({ name, ...right, ...program })} (connected to ${node})\n`;
       },
     );
   });

@@ -22,7 +22,7 @@ export function registerNamespace(program: Program, context: CliContext): void {
   namespace
     .command("close")
     .description(
-      "isolate a namespace: others can reach only the ports it publishes and the deployments that allow them",
+      "isolate a namespace: other namespaces can reach only its published ports, and the deployments whose allow field lists them",
     )
     .argument("<name>", "the namespace", flag(parseNameArgument))
     .action(async (name, _options, command) => {
@@ -31,7 +31,7 @@ export function registerNamespace(program: Program, context: CliContext): void {
       await show(context, flags, change, formatChange);
       if (change.alike !== undefined)
         await context.console.writeError(
-          `note: ${change.alike.join(", ")} can still connect: packets of the two namespaces are indistinguishable, so move one of them to a namespace with another name\n`,
+          `note: ${change.alike.join(", ")} can still connect, because the names of the two namespaces hash to the same packet tag; move the deployments of one to a namespace with another name\n`,
         );
     });
   namespace

@@ -49,7 +49,7 @@ test("net prints one line per problem", async () => {
     expect.stringMatching(/^no route to n3 from n1: its UDP port 7441 is blocked for inbound packets/),
     "n1: the fleet has no free address block left",
     "n1: port 8080/tcp is not forwarded to shop/web: it is in use by a program of this machine",
-    "not answering: n2",
+    "not responding: n2",
     "",
   ]);
 });
@@ -85,9 +85,9 @@ test("resolve shows the DNS answer, the deployment and the source of the data", 
 test("trace reaches one replica, all replicas of a deployment, or a machine", async () => {
   const one = await node.muster("net trace n1 shop/web/1 --port 80");
   expect(one).toMatchObject({ code: 0, errors: "" });
-  expect(one.out).toMatch(/^n1 to shop\/web\/1 on n\d: gets through\nNODE +AT +FOUND\n/);
+  expect(one.out).toMatch(/^n1 to shop\/web\/1 on n\d: reachable\nNODE +AT +FOUND\n/);
   expect((await node.muster("net trace web/1 web -n shop")).out).toMatch(
-    /^shop\/web\/1 to shop\/web\/0 on n\d: gets through\n[^]*\nshop\/web\/1 to shop\/web\/1 on n\d: gets through\n$/,
+    /^shop\/web\/1 to shop\/web\/0 on n\d: reachable\n[^]*\nshop\/web\/1 to shop\/web\/1 on n\d: reachable\n$/,
   );
   const view = JSON.parse((await node.muster("net trace n1 n2 --json")).out);
   expect(view).toMatchObject({ from: "n1", to: "n2", others: 0, paths: [{ to: "n2", passes: true }] });
@@ -109,10 +109,10 @@ test("trace reports where a packet is dropped, with a hint and a non-zero exit c
   tracing.mockRestore();
   expect(code).toBe(1);
   expect(out.split("\n")).toEqual([
-    "n1 to shop/web/1 on n2: does not get through",
+    "n1 to shop/web/1 on n2: blocked",
     "NODE  AT       FOUND",
     "n2    program  STOPS: nothing listens on port 81/tcp",
-    "What to do: its programs listen on 80",
+    "next: its programs listen on 80",
     "3 more replicas were not traced",
     "",
   ]);
@@ -161,7 +161,9 @@ test("resolve lists all deployments that share an alias", async () => {
 test("the allowed callers depend on the querying namespace", async () => {
   const letIn = async (): Promise<string | undefined> =>
     /^allows: +(.*)$/m.exec((await node.muster("resolve web.shop")).out)?.[1];
-  expect(await letIn()).toBe("nobody from that namespace; add `allow: [default/*]` to shop/web to allow it");
+  expect(await letIn()).toBe(
+    "nothing from the namespace default; add `allow: [default/*]` to shop/web to allow it",
+  );
   await node.muster("run nginx --name db");
   expect((await node.muster("namespace ls")).out).toMatch(/^default +closed +1\nshop +closed +1\n/m);
   expect((await node.muster("namespace open shop")).out).toMatch(/^shop: open, .* within 10s\n$/);

@@ -156,18 +156,18 @@ function usageNotes({ name, quota = {}, use }: Bounded): readonly string[] {
   );
   return [
     above.length > 0 &&
-      `${name} is above its quota of ${above.map((one) => resourceNames[one]).join(" and ")}: everything keeps running, and only growth is refused`,
+      `${name} is above its quota of ${above.map((one) => resourceNames[one]).join(" and ")}: everything keeps running, but changes that need more are rejected`,
     unlimited.length > 0 &&
-      `containers without a limit may use more than is counted, and cannot be scaled up: ${unlimited.map((one) => one.name).join(", ")}`,
+      `these deployments have containers without a limit, so they may use more than is counted and cannot be scaled up: ${unlimited.map((one) => one.name).join(", ")}`,
     use.unreachable !== undefined &&
-      `usage may be higher than shown, and growth is refused, while ${use.unreachable.join(", ")} cannot be reached`,
+      `usage may be higher than shown, and changes that need more are rejected, while ${use.unreachable.join(", ")} cannot be reached`,
   ].filter((note) => note !== false);
 }
 
 function unreachableNotes({ unreachable = [], withinMs }: NamespaceChange): readonly string[] {
   if (unreachable.length === 0) return [];
   return [
-    `not reached: ${unreachable.join(", ")}; a machine applies the change within ${formatDuration(withinMs)} after it is back`,
+    `could not notify ${unreachable.join(", ")}; a machine applies the change within ${formatDuration(withinMs)} after it is back`,
   ];
 }
 

@@ -35,7 +35,7 @@ function formatName(view: NameView): string {
 
 function formatCallers({ from, namespace, name }: NameView, callers: readonly Caller[]): string {
   if (callers.length > 0) return `only ${callers.join(", ")} from that namespace`;
-  return `nobody from that namespace; add \`allow: [${from}/*]\` to ${namespace}/${name} to allow it`;
+  return `nothing from the namespace ${from}; add \`allow: [${from}/*]\` to ${namespace}/${name} to allow it`;
 }
 
 function sourceOf({ group, index, isFresh }: NameView): string {

@@ -37,8 +37,9 @@ function formatTrace({ from, paths, others }: TraceView): string {
   const detailed = paths.filter((path) => !isShort(path)).map((path) => formatPath(from, path));
   const short = paths
     .filter(isShort)
-    .map(({ to, nodeName }) => `${from} to ${to} on ${nodeName}: gets through\n`);
-  const rest = others === 0 ? "" : `${others} more replicas were not traced\n`;
+    .map(({ to, nodeName }) => `${from} to ${to} on ${nodeName}: reachable\n`);
+  const rest =
+    others === 0 ? "" : `${others} more ${others === 1 ? "replica was" : "replicas were"} not traced\n`;
   return [detailed.join("\n"), ...short, rest].join("");
 }
 
@@ -46,8 +47,8 @@ function formatPath(from: string, { to, nodeName, passes, steps }: Path): string
   const rows = steps.map((step) => [step.nodeName, step.at, `${step.passes ? "" : "STOPS: "}${step.detail}`]);
   const advice = steps.flatMap((step) => (step.passes || step.advice === undefined ? [] : [step.advice]));
   return [
-    `${from} to ${to === nodeName ? to : `${to} on ${nodeName}`}: ${passes ? "gets through" : "does not get through"}\n`,
+    `${from} to ${to === nodeName ? to : `${to} on ${nodeName}`}: ${passes ? "reachable" : "blocked"}\n`,
     formatTable(["NODE", "AT", "FOUND"], rows),
-    ...advice.map((text) => `What to do: ${text}\n`),
+    ...advice.map((text) => `next: ${text}\n`),
   ].join("");
 }

@@ -93,7 +93,7 @@ function destinationOfContext(context: string, source: string, file: () => Conte
 
 function conflictError(one: string, other: string): Error {
   return usageFailure(
-    `${one} and ${other} name different agents`,
+    `${one} and ${other} select different agents`,
     one.startsWith("$")
       ? "unset one of them, or override both with --host, --context or --socket"
       : "remove one of them; to use a socket on a remote machine, add its path to the host: ssh://ann@n1/PATH",

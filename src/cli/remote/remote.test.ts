@@ -128,7 +128,7 @@ test.each([
   [{ host: "ssh://f", context: "local" }, {}],
   [{}, { MUSTER_HOST: "ssh://e", MUSTER_SOCKET: "/s" }],
 ])("flags %j with environment %j are rejected", (flags, env) => {
-  expect(() => destinationOf(flags, env)).toThrow("name different agents");
+  expect(() => destinationOf(flags, env)).toThrow("select different agents");
 });
 
 test.each(["down", "down --keep", "image rm a", "image prune", "volume rm a/b"])(
@@ -144,7 +144,7 @@ test.each(["up --show-config", "install --dry-run", "down --forget", "lab status
   async (line) => {
     expect(await muster(`--host ssh://n1 ${line}`)).toEqual([
       2,
-      expect.stringContaining("the computer that runs it"),
+      expect.stringContaining("only on the local computer"),
     ]);
   },
 );

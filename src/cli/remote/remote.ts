@@ -33,10 +33,7 @@ export function remoteFor(
   if (reach === "nobody") {
     const isOfLab = command === "lab" || command === "chaos";
     if (isOfLab && (flags.host !== undefined || (flags.context ?? localContext) !== localContext))
-      throw usageFailure(
-        `muster ${command} works on the computer that runs it`,
-        "remove --host and --context",
-      );
+      throw usageFailure(`muster ${command} works only on the local computer`, "remove --host and --context");
     return {};
   }
   const destination = destinationOf(flags, context.env);
@@ -70,7 +67,7 @@ export function remoteFor(
 function localOnlyError(command: string, host: AnyHost, { source, hosts }: Destination): Error {
   const ssh = hosts.length === 1 && !isHttps(host) ? formatSshCommand(host) : "ssh MACHINE";
   return usageFailure(
-    `muster ${command} works on the computer that runs it, but ${source} selects another one; nothing was changed`,
+    `muster ${command} works only on the local computer, but ${source} selects a remote machine; nothing was changed`,
     `run it there: ${ssh} sudo muster ${command}; or here, with --context ${localContext}`,
   );
 }

@@ -29,7 +29,7 @@ export function registerAttach(program: Program, context: CliContext): void {
       if (container === undefined)
         throw usageFailure(
           `${key.name} has no container ${options.container}`,
-          `it has ${template.containers.map((one) => one.name).join(", ")}`,
+          `its containers are ${template.containers.map((one) => one.name).join(", ")}`,
         );
       const terminal = container.terminal === true ? context.console.terminal : undefined;
       const session = await client.attach(

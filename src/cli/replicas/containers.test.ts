@@ -430,7 +430,9 @@ describe("cp", () => {
       expect(code).toBe(2);
       expect(errors).toContain(word);
     }
-    expect((await muster(["cp", "/no/such/file", "web:/tmp"])).errors).toContain("there is no /no/such/file");
+    expect((await muster(["cp", "/no/such/file", "web:/tmp"])).errors).toContain(
+      "/no/such/file does not exist",
+    );
     expect((await muster(["cp", "web:/none", directory])).errors).toContain("there is no /none");
     await shelve("/x", { x: "x" });
     expect((await muster(["cp", "web:/x", join(directory, "none/")])).errors).toContain(
@@ -461,8 +463,8 @@ describe("stats and top", () => {
   test("list unresponsive nodes", async () => {
     const seen = await node.agent.containers.usage("fleet");
     spyOn(node.agent.containers, "usage").mockImplementation(async () => ({ ...seen, unreachable: ["n2"] }));
-    expect((await muster(["stats"])).out).toEndWith("\nnot answering: n2\n");
-    expect((await muster(["top"])).out).toContain("\nnot answering: n2\n\nNAMESPACE ");
+    expect((await muster(["stats"])).out).toEndWith("\nnot responding: n2\n");
+    expect((await muster(["top"])).out).toContain("\nnot responding: n2\n\nNAMESPACE ");
   });
 
   test("repeat until interrupted, with one JSON value per line", async () => {

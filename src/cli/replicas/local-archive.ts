@@ -21,7 +21,7 @@ import { inDirectory, resolveParentLinks } from "./safe-path.ts";
  */
 export function packLocal(path: string): ReadableStream<Uint8Array> {
   const isContents = path === "." || path.endsWith("/.");
-  if (!existsSync(path)) throw failure(`there is no ${path}`);
+  if (!existsSync(path)) throw failure(`${path} does not exist`);
   const absolute = resolve(resolveParentLinks(path));
   const [directory, name] = isContents ? [absolute, "."] : [dirname(absolute), basename(absolute)];
   const child = Bun.spawn(

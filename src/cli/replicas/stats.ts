@@ -40,6 +40,8 @@ export function registerStats(program: Program, context: CliContext): void {
         const wanted = { ...reading, containers: reading.containers.filter(isWanted) };
         const text = given.json === true ? `${JSON.stringify(wanted.containers)}\n` : formatStats(wanted);
         await context.console.write(isLive ? redraw(text, terminal.size()) : text);
+        if (!follow && given.json !== true && wanted.containers.length + wanted.unreachable.length === 0)
+          await context.console.writeError("note: no matching container is running\n");
       }
     });
 }
@@ -90,5 +92,5 @@ export function formatShare(cpuMillis: number): string {
 }
 
 export function formatMissing(unreachable: readonly string[]): string {
-  return unreachable.length === 0 ? "" : `not answering: ${unreachable.join(", ")}\n`;
+  return unreachable.length === 0 ? "" : `not responding: ${unreachable.join(", ")}\n`;
 }

@@ -80,7 +80,9 @@ test("a secret is printed to a terminal only with --reveal, and too many writes 
     return out;
   };
   for (const flag of ["", " --json"])
-    expect(await onTerminal(`store get web pass${flag}`)).toContain("is secret, and this is a terminal");
+    expect(await onTerminal(`store get web pass${flag}`)).toContain(
+      "is secret, and is not printed to a terminal",
+    );
   expect(await onTerminal("store get web pass --reveal")).toBe("hunter2\n");
 
   const admits = spyOn(WriteRate.prototype, "admits").mockReturnValueOnce(false);

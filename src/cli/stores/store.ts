@@ -27,7 +27,7 @@ const storeCommand = (program: Program) => program.command("store").helpCommand(
 type StoreCommand = ReturnType<typeof storeCommand>;
 
 const storeHelp = "NAME or NAMESPACE/NAME";
-const staleHelp = "if the store has no quorum, read a member's last known copy";
+const staleHelp = "if the store has no quorum, read the last known state of one of its members";
 const versionHelp = "only if the value currently has this version";
 
 export function registerStore(program: Program, context: CliContext): void {
@@ -56,7 +56,7 @@ export function registerStore(program: Program, context: CliContext): void {
     .argument("<store>", storeHelp)
     .option(
       "--lost-are-off",
-      "confirm that the lost voters are off; one that is still running would continue with its own values",
+      "confirm that the lost voters are powered off; a voter that is still running would keep serving its own, diverging values",
     )
     .option("--even-empty", "recover even if no running machine has a copy, which loses all values")
     .action(async (name, options, command) => {
@@ -120,7 +120,7 @@ function registerReads(store: StoreCommand, context: CliContext): void {
       const isSeen = console.isOutputTerminal ?? console.terminal !== undefined;
       if (isSeen && value.secret && reveal !== true)
         throw usageFailure(
-          `${what} is secret, and this is a terminal`,
+          `${what} is secret, and is not printed to a terminal by default`,
           "pipe the output to another command, or print it with --reveal",
         );
       if (value.isStale) await console.writeError(staleNote);
@@ -135,7 +135,7 @@ function registerReads(store: StoreCommand, context: CliContext): void {
       if (!isSeen) return console.write(bytes);
       if (!isUtf8(bytes))
         throw usageFailure(
-          `${what} is not text, and this is a terminal`,
+          `${what} is binary and cannot be printed to a terminal`,
           "pipe the output to another command or to a file",
         );
       await console.write(withoutControlChars(Buffer.from(bytes).toString().replace(/\n?$/, "\n")));
@@ -213,7 +213,7 @@ function storeTarget(text: string, namespace: string): StoreKey {
 }
 
 function parseVersion(text: string): Outcome<number, string> {
-  return /^\d{1,15}$/.test(text) ? ok(Number(text)) : refused("expected a version, such as 51");
+  return /^\d{1,15}$/.test(text) ? ok(Number(text)) : refused("is not a version number such as 51");
 }
 
 function conditionsOf({ ifVersion, ifAbsent }: ValueConditions): ValueConditions {

@@ -11,7 +11,7 @@ export function registerCompletion(program: Program, context: CliContext): void 
     .addArgument(
       new Argument(
         "<shell>",
-        "the shell to print the script for; names prints the deployment names that the scripts use",
+        'the shell to print the script for; "names" instead prints the deployment names, which the scripts use',
       ).choices([...shells, "names"] as const),
     )
     .action(async (shell, _options, command) => {

@@ -1,3 +1,5 @@
+import { findAddOn } from "../addons/add-on-names.ts";
+
 /**
  * The example command lines at the end of each command's help. A test checks each example against the
  * command's flags.
@@ -197,8 +199,15 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   chaos: ["muster chaos web", "muster chaos web --kill majority --rounds 3"],
 };
 
-export function formatExamples(command: string): string {
-  const lines = examples[command] ?? [];
+export const globalOptionsHint =
+  "Global options, such as --json, -n and --host, are listed by muster --help.";
+
+/** Formats a command's examples. `muster add ADD-ON --help` shows only the examples of that add-on. */
+export function formatExamples(command: string, firstArgument?: string): string {
+  const addOn = command === "add" ? findAddOn(firstArgument) : undefined;
+  const lines = (examples[command] ?? []).filter(
+    (line) => addOn === undefined || findAddOn(line.split(" ")[2]) === addOn,
+  );
   return lines.length === 0 ? "" : `\nExamples:\n${lines.map((line) => `  ${line}\n`).join("")}`;
 }
 

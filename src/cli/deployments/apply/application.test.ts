@@ -153,7 +153,9 @@ test("restart, stop and delete with --all act on the whole namespace", async () 
   );
   expect(await node.muster("delete --all -n shop")).toMatchObject({
     code: 2,
-    errors: expect.stringContaining("this permanently deletes 3 deployments: shop/mine, shop/old, shop/web"),
+    errors: expect.stringContaining(
+      "this would permanently delete 3 deployments: shop/mine, shop/old, shop/web",
+    ),
   });
   expect(await names()).toHaveLength(3);
   expect(await node.muster("delete --all -n shop --yes --wait")).toMatchObject({

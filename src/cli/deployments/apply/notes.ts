@@ -21,7 +21,7 @@ export function formatNote(key: Key, note: Note): string {
     case "stops-first":
       return stopsFirstWarning;
     case "ends-failure":
-      return "apply clears the problem of the version that failed and was rolled back";
+      return "this apply clears the failure of the version that was rolled back";
     case "host-taken": {
       const { cause, next } = formatBlock(note.host, note);
       return `${note.name} is not routed: ${cause}; ${next}`;

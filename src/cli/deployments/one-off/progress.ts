@@ -66,8 +66,8 @@ async function throwIfNodeLost(
   if (status !== "dead" && status !== "left") return;
   throw new ProblemError({
     code: "conflict",
-    message: `${nodeName} was lost while it ran ${name}: the program may have run partially, and will not be restarted`,
-    next: "check what the program has done before you run it again",
+    message: `${nodeName} was lost while it ran ${name}: the command may have run partially, and will not be restarted`,
+    next: "check what the command has done before you run it again",
   });
 }
 

@@ -243,7 +243,7 @@ function lossFailure(name: string, loss: "input" | "output", exitCode: number): 
   return new ProblemError({
     code: "unreachable",
     message: `the connection to ${name} broke${loss === "input" ? "" : ","} ${result}; the program exited with ${exitCode}`,
-    next: "check what the program has done, then run it again",
+    next: "check what the command has done, then run it again",
   });
 }
 

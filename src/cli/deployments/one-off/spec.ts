@@ -41,7 +41,7 @@ export async function oneOffOf(
   if (line.typed(ownFlags.restart).some((policy) => policy !== "never"))
     throw usageFailure(
       "--restart cannot be used here: a one-off runs once",
-      "omit --restart, or declare a job with tries",
+      "omit --restart, or declare a job and set its tries field",
     );
   const run =
     "from" in line ? await derived(line, client(), signal) : { spec: await plain(line, signal), pins: [] };
@@ -82,7 +82,7 @@ async function derived(line: FromLine, client: MusterClient, signal: AbortSignal
   if (chosen === undefined)
     throw usageFailure(
       `${key.name} has no container ${line.container}`,
-      `it has ${all.map(({ name }) => name).join(", ")}`,
+      `its containers are ${all.map(({ name }) => name).join(", ")}`,
     );
   const slot = replica ?? 0;
   const holder = view.replicas.find((one) => one.replica === slot);

@@ -8,7 +8,7 @@ import { parseConfigName } from "../../../manifest/schemas/variable-schema.ts";
 export function parseVariableFrom(text: string): Outcome<readonly [string, Written], string> {
   const [, variable = "", from = ""] = /^([^=]*)=(.*)$/s.exec(text) ?? [];
   if (!variableNames.pattern.test(variable))
-    return refused("expected VARIABLE=NAME, such as DB_PASSWORD=db-password");
+    return refused("is not of the form VARIABLE=NAME, such as DB_PASSWORD=db-password");
   const name = parseConfigName(from);
   return name.ok ? ok([variable, { from }]) : name;
 }

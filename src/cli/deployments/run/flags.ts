@@ -41,13 +41,13 @@ export const ownFlags = {
     repeats: "items",
   },
   file: {
-    usage: "--file <place>",
+    usage: "--file <source:target>",
     help: "copy a local file into the spec, as SOURCE:TARGET[:MODE[:OWNER]]",
     repeats: "items",
     check: parseFilePlace,
   },
   secret: {
-    usage: "--secret <place>",
+    usage: "--secret <source:target>",
     help: "like --file, but for a password or key; the content is never shown",
     repeats: "items",
     check: parseFilePlace,
@@ -59,7 +59,7 @@ export const ownFlags = {
     check: parseVariableFrom,
   },
   fileFrom: {
-    usage: "--file-from <place>",
+    usage: "--file-from <name:target>",
     help: "create a file from a config or secret of the namespace, as NAME:TARGET[:MODE[:OWNER]][,reload=SIGNAL]",
     repeats: "items",
     check: parseFileFrom,

@@ -74,8 +74,5 @@ function imageOf(typed: string | undefined): string {
   if (typed === undefined) throw usageFailure("missing required argument 'image'", help);
   const image = parseImage(typed);
   if (image.ok) return image.value;
-  throw usageFailure(
-    `command-argument value '${typed}' is invalid for argument 'image'. It ${image.error}.`,
-    help,
-  );
+  throw usageFailure(`invalid <image>: '${typed}' ${image.error}`, help);
 }

@@ -1,6 +1,7 @@
 import { shortId } from "../../../model/ids.ts";
 import type { CohortView } from "../../../model/views.ts";
 import type { CliContext } from "../../terminal/console.ts";
+import { formatSource } from "./state-source.ts";
 import { connect, show, type Program } from "../../root.ts";
 import { formatFacts, formatTable } from "../../terminal/table.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
@@ -18,15 +19,22 @@ export function registerCohort(program: Program, context: CliContext): void {
     });
 }
 
+export function formatTolerance({ tolerates, members }: Pick<CohortView, "tolerates" | "members">): string {
+  if (tolerates > 0) return `the loss of ${tolerates} ${tolerates === 1 ? "voter" : "voters"}`;
+  const voters = members.filter(({ roles }) => roles.includes("voter"));
+  const lost = voters.filter(({ status }) => status === "dead" || status === "left");
+  return 2 * lost.length >= voters.length ? "nothing: the cohort has no quorum" : "no loss of a voter";
+}
+
 function formatCohort(view: CohortView): string {
   const { freshness } = view;
   const source = view.members.find(({ node }) => node === freshness.node)?.name ?? shortId(freshness.node);
   const facts: [string, string][] = [
     ["deployment", `${view.namespace}/${view.name}`],
-    ["group", view.group],
-    ["term", `${view.term}, committed up to ${view.commitIndex}`],
-    ["tolerates", view.tolerates === 1 ? "the loss of 1 voter" : `the loss of ${view.tolerates} voters`],
-    ["known from", `${freshness.source} ${source} at index ${freshness.index}`],
+    ["Raft group", view.group],
+    ["term", `${view.term}, committed up to log index ${view.commitIndex}`],
+    ["tolerates", formatTolerance(view)],
+    ["source", formatSource(freshness, source)],
   ];
   for (const note of [view.note, freshness.note]) if (note !== undefined) facts.push(["note", note]);
   const table = formatTable(

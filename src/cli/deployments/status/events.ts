@@ -168,10 +168,10 @@ function retryPolicy(console: CliContext["console"]): Resuming {
 
 function formatGap(gap: Extract<FleetEvent, { readonly kind: "missed" | "unsure" }>): string {
   if (gap.kind === "missed")
-    return `some events of ${gap.deployment} were missed: its cohort no longer retains them`;
+    return `some events of ${gap.deployment} were missed, because they are older than its retained history`;
   const [first, ...others] = gap.deployments;
   const who = others.length === 0 ? first : `${first} and ${others.length} more`;
-  return `no leader responds for ${who}: the events will follow when a leader is available`;
+  return `no leader responds for ${who}: those events are printed when a leader is available`;
 }
 
 function jsonLine(event: HistoryEvent | NodeEvent | Incident): string {
@@ -191,14 +191,18 @@ async function printProblems(
   // error.
   const view = await client.find(key).then(withPlaceholders, () => undefined);
   if (view === undefined) return;
-  const problems = problemsOf(view, { nowMs: Date.now() }).filter(({ needs }) => needs !== "time");
+  const problems = problemsOf(view, { nowMs: Date.now() })
+    .filter(({ needs }) => needs !== "time")
+    // Do not suggest the command that the user has just run.
+    .map((problem) => ({ ...problem, helps: problem.helps.filter(({ kind }) => kind !== "read-events") }));
   for (const [name, text] of problemFacts(view, problems))
     await console.writeError(`${name}: ${text.replace(controlCharPattern, " ")}\n`);
 }
 
 /** Parses a log index, either as `EPOCH.INDEX` (as the list prints it) or as `INDEX`. */
 function parseIndex(text: string): Outcome<number, string> {
-  return parseCount(text.replace(/^\d+\./, ""));
+  const index = parseCount(text.replace(/^\d+\./, ""));
+  return index.ok ? index : { ok: false, error: "is not a log index such as 12 or 1.12" };
 }
 
 function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): string {

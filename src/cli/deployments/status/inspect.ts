@@ -13,6 +13,7 @@ import { writtenPort } from "../../../manifest/values/fields.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { formatFailedVersionOutput } from "./crash-output.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";
+import { formatSource } from "./state-source.ts";
 import { connect, show, type Program } from "../../root.ts";
 import { circumstancesOf } from "../../../client/queries/diagnosis-context.ts";
 import { problemFacts } from "../../../format/deployment-status.ts";
@@ -74,11 +75,12 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
       "restart",
       template.restartLimit === undefined
         ? template.restart
-        : `${template.restart}, ${template.restartLimit} times at most`,
+        : `${template.restart}, at most ${template.restartLimit} times`,
     ],
-    ["steward", view.steward === undefined ? "none" : names(view.steward)],
+    // Scripts parse this line, so its label and the position of the node's name must not change.
+    ["steward", view.steward === undefined ? "none" : `${names(view.steward)} (leader)`],
     ["epoch", `${view.epoch}`],
-    ["known from", `${view.freshness.source} ${names(view.freshness.node)} at index ${view.freshness.index}`],
+    ["source", formatSource(view.freshness, names(view.freshness.node))],
   ];
   const { entrypoint, command } = mainContainer(template);
   if (entrypoint !== undefined) facts.splice(4, 0, ["entrypoint", JSON.stringify(entrypoint)]);
@@ -111,7 +113,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
 }
 
 function formatLoad({ scale, spec, desired }: DeploymentView): string {
-  if (desired === 0) return "none: it is stopped";
+  if (desired === 0) return "none: the deployment is stopped";
   if (reservedCpuOf(spec.template) === 0)
     return "unknown: this version reserves no CPU, so the replica count does not change";
   return scale?.loadPercent === undefined

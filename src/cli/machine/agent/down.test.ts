@@ -69,7 +69,7 @@ test("down --forget removes the keys of a stopped agent, unless containers remai
     rmSync(left, { recursive: true });
     expect(await forget()).toMatchObject({
       code: 0,
-      out: expect.stringContaining("the fleet's keys are gone"),
+      out: expect.stringContaining("the fleet's keys were removed"),
     });
     expect(readdirSync(directory).toSorted()).toEqual(["containers", "volumes"]);
     expect((await forget()).code).toBe(3);

@@ -27,12 +27,12 @@ export function registerDown(program: Program, context: CliContext): void {
       const isToForget = options.forget === true;
       if (kept && isToForget)
         throw usageFailure(
-          "--keep and --forget cannot be used together: a machine without keys is not a member",
+          "--keep and --forget cannot be used together: --keep stays in the fleet, and --forget leaves it",
         );
       if (options.halt === true) {
         if (kept || isToForget || options.force === true)
           throw usageFailure(
-            "--halt neither keeps the containers nor leaves the fleet",
+            "--halt cannot be used with --keep, --force or --forget: it stops the containers, and the machine stays in the fleet",
             "remove --keep, --force and --forget",
           );
         if (options.atShutdown !== true || (await isShuttingDown())) await halt(context, flags);
@@ -110,7 +110,7 @@ function isNoPeerAlive(nodes: readonly NodeView[]): boolean {
 }
 
 function forgottenText(directory: string): string {
-  return `the fleet's keys are gone from ${directory}; volumes, images and logs were kept\n`;
+  return `the fleet's keys were removed from ${directory}; volumes, images and logs were kept\n`;
 }
 
 /** Throws unless the data directory belongs to the agent on the socket. */

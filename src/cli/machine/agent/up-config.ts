@@ -140,7 +140,7 @@ const entries = {
     help: "never run replicas of this namespace on this machine; may be repeated",
   }),
   refuseAccess: several("privileged, paths or api", parseAccessWord, {
-    flag: "--refuse-access <word>",
+    flag: "--refuse-access <kind>",
     help: "deny replicas this access on this machine: privileged (extra privileges), paths (host paths) or api (a socket to the agent); may be repeated",
   }),
   cpu: one("an amount of CPU such as 2", parseCpu, {
@@ -170,8 +170,8 @@ const entries = {
     help: "CNI configuration list that gives each replica an additional network interface",
   }),
   encryption: one("auto, on or off", parseEncryption, {
-    flag: "--encryption <use>",
-    help: "encrypt replica traffic between machines: auto where the kernel supports WireGuard, on also with wireguard-go (default: auto)",
+    flag: "--encryption <mode>",
+    help: 'encrypt replica traffic between machines: "auto" if the kernel has WireGuard; "on" also falls back to wireguard-go (default: auto)',
     choices: encryptionUses,
   }),
   replicaRange: one("a range such as 172.20.0.0/14", parseReplicaRange, {
@@ -209,7 +209,7 @@ const entries = {
   }),
   logFormat: one("a format", parseLogFormat, {
     flag: "--log-format <format>",
-    help: "json for programs, text for humans (default: json)",
+    help: "json for log collectors, text for humans (default: json)",
     choices: logFormats,
   }),
 };
@@ -220,7 +220,7 @@ export const configSchema = v.pipe(
     v.check(
       ({ imageDiskHigh = 100, imageDiskLow = 0 }) => imageDiskLow <= imageDiskHigh,
       ({ input }) =>
-        `${input.imageDiskLow} % is above imageDiskHigh (${input.imageDiskHigh} %); unused images are removed from imageDiskHigh down to imageDiskLow`,
+        `${input.imageDiskLow} % is above imageDiskHigh (${input.imageDiskHigh} %); image cleanup starts when disk usage reaches imageDiskHigh, and stops at imageDiskLow`,
     ),
     ["imageDiskLow"],
   ),

@@ -102,7 +102,7 @@ function withOrderedThresholds(config: UpConfig, origins: ReadonlyMap<SettingNam
   throw new ProblemError({
     code: "invalid-request",
     message: `imageDiskLow (${imageDiskLow} %, ${from}) is above imageDiskHigh (${imageDiskHigh} %, ${origins.get("imageDiskHigh")})`,
-    next: "unused images are removed from imageDiskHigh down to imageDiskLow, so lower imageDiskLow",
+    next: "lower imageDiskLow: image cleanup starts when disk usage reaches imageDiskHigh, and stops at imageDiskLow",
   });
 }
 

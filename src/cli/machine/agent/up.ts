@@ -265,7 +265,7 @@ async function serve(
     await registerHaltUnit({ command: selfCommand(), socketPath: resolve(socketPath) }).catch(
       (error: unknown) =>
         context.console.writeError(
-          `note: could not register the halt unit, so systemd will stop the containers itself at shutdown: ${String(error)}\n`,
+          `note: could not register the systemd unit that stops containers gracefully at shutdown, so systemd will stop them all at once: ${String(error)}\n`,
         ),
     );
     await Promise.race([node.closed, aborted(context.console.interrupted)]);

@@ -23,6 +23,6 @@ export async function awaitStores(
   }
   if (stores.length > 0)
     await console.writeError(
-      `note: while ${machine} is off there is no quorum for ${formatStores(stores)}: no other machine has taken over its vote\n`,
+      `note: while ${machine} is off there is no quorum for ${formatStores(stores)}: no other machine has replaced it as a voter\n`,
     );
 }

@@ -20,8 +20,10 @@ test("a dead machine is forgotten after confirmation, and unreachable machines a
   await isDead("n3");
   const asked = await node.muster("node forget n3");
   expect(asked).toMatchObject({ code: 2, out: "" });
-  expect(asked.errors).toContain("this removes n3 permanently: the fleet's keys change on n1, n2, n4");
-  expect(asked.errors).toContain("add --yes to do it");
+  expect(asked.errors).toContain(
+    "this would remove n3 permanently: the fleet's keys would change on n1, n2, n4",
+  );
+  expect(asked.errors).toContain("add --yes to confirm");
   expect((await node.muster("nodes")).out).toContain("n3");
 
   if (fourth !== undefined) node.world.powerOff(fourth);
