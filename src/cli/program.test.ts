@@ -203,7 +203,7 @@ describe("help", () => {
 
   test("takes the default data directory and namespace from the environment", async () => {
     const env = { MUSTER_DATA_DIR: "/srv/muster", MUSTER_NAMESPACE: "shop" };
-    const { out } = await muster(["--help"], env);
+    const out = (await muster(["--help"], env)).out.replaceAll(/\s+/g, " ");
     expect(out).toContain("(default: /srv/muster)");
     expect(out).toContain("(default: shop)");
     expect((await muster(["ps"], { MUSTER_DATA_DIR: directory })).errors).toContain(

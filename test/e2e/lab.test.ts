@@ -198,7 +198,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect(await statusOf("n1")).toMatchObject({ cutFrom: ["n2"] });
     await mustLab("heal");
     expect(await statusOf("n1")).toMatchObject({ cutFrom: [] });
-    expect((await lab("cut", "n9")).errors).toContain("it has n1, n2");
+    expect((await lab("cut", "n9")).errors).toContain("its machines are n1, n2");
     expect((await lab("cut", "n1", "n1")).code).toBe(1);
   });
 

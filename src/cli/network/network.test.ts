@@ -173,7 +173,7 @@ test("the allowed callers depend on the querying namespace", async () => {
   expect((await node.muster("net")).out).toContain("open to each other: the namespaces default, shop;");
   expect(await letIn()).toBeUndefined();
   await node.muster("namespace close shop");
-  expect(await letIn()).toStartWith("nobody");
+  expect(await letIn()).toStartWith("nothing from");
   const { code, errors } = await node.muster("namespace close shp");
   expect([code, errors]).toEqual([1, expect.stringContaining("existing ones: default, shop")]);
 });

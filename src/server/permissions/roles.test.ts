@@ -70,7 +70,7 @@ test("an editor can run the usual commands in their namespace", async () => {
     const { code, errors } = await editor.muster(`-n shop ${words}`, file);
     expect(code, `${words}: ${errors}`).toBe(0);
   }
-  expect((await editor.muster("whoami")).out).toStartWith("bob is editor of shop, at ");
+  expect((await editor.muster("whoami")).out).toStartWith("bob is editor of shop (connected to ");
 });
 
 test("a grant for one namespace makes it the default, and -n overrides it", async () => {

@@ -58,7 +58,7 @@ test("a replica with api gets a socket that identifies it, inside a root-only di
   expect(await (await ask(socketOf("self"), "/v1/self")).json()).toMatchObject({
     ...{ caller: "shop/self/0", deployment: "shop/self", replica: 0, api: "self", namespaces: ["shop"] },
   });
-  expect((await as("read", "whoami")).out).toStartWith("shop/read/0 has api: read, at ");
+  expect((await as("read", "whoami")).out).toStartWith("shop/read/0 has api: read (connected to ");
 });
 
 test.each(["ps", "inspect self", "logs self", "events self", "cohort show self", "rollout status self"])(
