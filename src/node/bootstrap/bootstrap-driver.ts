@@ -1,7 +1,8 @@
 /**
- * The driver of one bootstrap state machine. It executes the effects that a bootstrap node and an elected
- * leader have in common: waiting for the fleet, querying witnesses and directory nodes, and cancelling the
- * bootstrap.
+ * The driver of the state machine that bootstraps (creates) one cohort. Either of two nodes runs it: the
+ * bootstrap node, which got the create request, or a leader that was elected before the bootstrap was
+ * confirmed. This file executes the effects that both have in common: waiting for the fleet, querying
+ * witnesses and directory nodes, and cancelling the bootstrap.
  *
  * The driver runs outside the node's turns. It persists nothing, so its response need not wait for a commit
  * in progress.
@@ -35,8 +36,9 @@ export interface BootstrapDriverOptions {
   /** Returns true once this node is no longer responsible for the bootstrap. */
   readonly isOver?: () => boolean;
   /**
-   * F8: returns true if the local member has become the leader. The voters would then mistake a cancellation
-   * by the bootstrap node for one by their leader.
+   * Returns true if this node has been elected leader of the group. It must then not cancel the bootstrap,
+   * because the voters would obey the cancellation as one from their leader (invariant F8 in
+   * docs/internals/protocols/bootstrap.md).
    */
   readonly isElected?: (group: GroupId) => boolean;
   readonly runEffect: (effect: RoleEffect) => Promise<void>;

@@ -54,17 +54,24 @@ export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts
   readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
   readonly namespaces: Pick<Namespaces, "admit">;
   /**
-   * True while this node is searching for its fleet. A deployment that it does not know may then still exist.
+   * True while this node is looking for the other members after a start. Until it finds them, a deployment
+   * that it does not know may exist on them.
    */
   readonly isSearching: () => boolean;
 }
 
 export interface BootstrapRequest extends InitialSpec {
-  /** The tombstone's epoch plus one, or 1 if there is no tombstone. */
+  /**
+   * The new lineage's epoch: one more than that of the deleted or lost lineage, or 1 for a name that was
+   * never used.
+   */
   readonly epoch: number;
   /** The responses to the request for offers, if it was already sent. */
   readonly volunteers: Promise<OfferResults> | undefined;
-  /** Creates a new namespace as open, because it was open before the restore. */
+  /**
+   * If the namespace does not exist yet, create it as open to other namespaces. Used when a deployment is
+   * restored or recovered.
+   */
   readonly isOpen?: true;
 }
 
@@ -85,7 +92,10 @@ class BootstrapNode {
   #volunteers: OfferResults | undefined;
   #first: InitialPlacement | undefined;
   #initialState: InitialState | undefined;
-  /** The error behind the `objected` input that the state machine received. */
+  /**
+   * The error for the user if the namespace refused the deployment. The state machine's `objected` input does
+   * not include it.
+   */
   #objection: Problem | undefined;
 
   constructor(ports: BootstrapPorts, request: BootstrapRequest) {
@@ -120,8 +130,8 @@ class BootstrapNode {
   }
 
   /**
-   * Returns the spec to store in the directory record, so that the deployment survives the loss of a sole
-   * voter from the start.
+   * Returns the spec to store in the directory record. If the cohort has only one voter and loses it, the
+   * deployment can be recovered from that record.
    */
   #declaration(): { readonly declaration?: CharterDeclaration } {
     const { spec, templateHash, left, pins = [] } = this.#request;
@@ -167,8 +177,8 @@ class BootstrapNode {
   }
 
   /**
-   * Filters out nodes whose release is too old for the spec. One may have joined since the deployment was
-   * first declared.
+   * Filters out nodes whose release is too old for the spec. Such a node may have joined since the deployment
+   * was first declared.
    */
   #withProtocolSupport(nodes: readonly NodeId[]): readonly NodeId[] {
     const { spec, left } = this.#request;
@@ -243,7 +253,7 @@ class BootstrapNode {
     const { group } = charter;
     if (node === peers.self) return groups.lead(group, state.promises.size < state.spec.replicas);
     peers.call(node, methods.lead, { group }, bootstrapTimeoutMs).catch((error: unknown) => {
-      // Without this call, the voters elect a leader themselves shortly afterwards.
+      // If this call is lost, the voters elect a leader themselves shortly afterwards.
       logger.debug("failed to reach the first leader", { node, error: String(error) });
     });
   }

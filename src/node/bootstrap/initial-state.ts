@@ -39,7 +39,7 @@ export interface InitialSpec {
   readonly deployment: DeploymentId;
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
-  /** Set only if all nodes support pins. */
+  /** The digests to which the image tags resolve. Set only if all nodes support pins. */
   readonly pins?: readonly Pin[];
   readonly requestId: string;
   /** The caller's name. Set only if all nodes support this field. */
@@ -52,7 +52,9 @@ export interface InitialSpec {
   readonly lastRun?: Run;
   /** The contents of a store that is restored from a backup. */
   readonly store?: StoreState;
-  /** Set only if all nodes support this field. */
+  /**
+   * The versions of its dependencies that the deployment waits for. Set only if all nodes support this field.
+   */
   readonly afterVersions?: AwaitedVersions;
   /** In a recovery, the surviving state of the previous cohort and the reason for the recovery. */
   readonly left?: { readonly state: CohortState; readonly cause: string };
@@ -61,15 +63,15 @@ export interface InitialSpec {
 export interface InitialPlacement {
   /** The nodes that are awarded the first replicas, in replica order. */
   readonly places: readonly NodeId[];
-  /** The nodes that already have data for its replicas. */
+  /** The node that already has the volume data of each replica, if any. */
   readonly homes: Homes;
   /** The number of replicas for which there is capacity. */
   readonly placeable: number;
   /** True if the deployment may be created even though no replica can be scheduled. */
   readonly mayWait: boolean;
   /**
-   * True if the deployment waits for its dependencies. It is scheduled only afterwards, because jobs that
-   * finish first free capacity.
+   * True if the deployment waits for its dependencies. Its replicas are scheduled only when the wait ends,
+   * because a job that it waits for frees capacity when it finishes.
    */
   readonly isWaiting: boolean;
 }
@@ -97,11 +99,13 @@ export async function initialPlacement(
       : new Map(Array.from({ length: replicas }, (_, replica) => [replica, node]));
   const places = policy.assign(offers, placementRequestFor(deployment, spec));
   const isWaiting = spec.after !== undefined && hasBegun !== true;
-  // A host directory may exist on a machine that was not sampled.
+  // The request for offers reaches only a sample of nodes. A shared volume or a mounted host directory may be
+  // on a node outside that sample.
   const isElsewhere = shared.length > 0 || refusals.some(({ reason }) => reason === "path");
   const isMoreImportant = refusals.some(({ displaces }) => displaces !== undefined);
   return {
-    // If there is existing data, leave scheduling to the leader, which tracks the replicas that wait for it.
+    // If replicas already have data on some node, leave scheduling to the leader, which can make a replica
+    // wait for that node.
     places:
       replicas <= initialPlacementsMax && homes.size === 0 && !isWaiting ? places.slice(0, replicas) : [],
     homes,

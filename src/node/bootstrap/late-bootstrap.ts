@@ -13,8 +13,9 @@ export interface LateBootstrapPorts extends BootstrapDriverPorts {
 }
 
 /**
- * Resolves to true, and publishes the cohort, if it is the deployment's valid one. If another cohort is, this
- * one is cancelled. Also resolves to false if this node loses leadership first. Never rejects.
+ * Resolves to true, and publishes the cohort's directory record, if no other cohort of the deployment takes
+ * precedence. Otherwise cancels this cohort and resolves to false. Also resolves to false if this node loses
+ * leadership first. Never rejects.
  */
 export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): Promise<boolean> {
   const { charter, state } = group;

@@ -1,4 +1,4 @@
-/** Locates the data of the deployment that a one-off is based on. */
+/** Finds the node for a one-off run that uses the volumes of another deployment. */
 import { homesAmong } from "../../core/cohort/scheduling/data-nodes.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";

@@ -58,7 +58,9 @@ export async function gatherSurvivingState(
     }
   });
   await Promise.all(responses);
-  // A6: a voter that has returned in the meantime must not count as lost, because its log may be the newest.
+  // A node that came back during the queries counts as unresponsive, not as lost, because its log may be the
+  // newest. Recovery needs a response from every live node (invariant A6 in
+  // docs/internals/protocols/bootstrap.md).
   for (const { id } of nodesToQuery()) if (!queried.some((node) => node.id === id)) silent.push(id);
   return { kind: "gather", remains, silent, suspect: fleet().suspect.map(({ id }) => id) };
 }
@@ -98,7 +100,8 @@ export async function recoverCohort(
 function withDeclared(state: CohortState, charter: Charter, node: NodeId): CohortState {
   if (!lacksDeclared(state, charter)) return state;
   const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: "declared" } as const;
-  // No other node applies this entry, so its flag can be set regardless of their release.
+  // Only this node applies the entry, so `comparesSettings` can be set even if other nodes run a release that
+  // lacks it.
   const reminder = { ...restoreChangeOf(charter, node), ...stamp, comparesSettings: true } as const;
   return applyCommand(state, reminder, state.index + 1).state;
 }

@@ -1,5 +1,6 @@
 /**
- * Builds the recovery state machine's inputs from this node's cohort members, promises and directory records.
+ * Inputs for the state machine that recovers cohorts after quorum loss. They are built from this node's
+ * cohort members, promises and directory records.
  */
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import type { Members } from "../../core/cohort/messages.ts";
@@ -91,8 +92,8 @@ function memberOf(member: Group): Member {
 }
 
 /**
- * Returns undefined if the state cannot be computed. An uncommitted entry from a newer release must not
- * prevent inspecting the member.
+ * Returns the member's state with its uncommitted entries applied, or undefined if that throws. An entry from
+ * a newer release may be unreadable, and recovery must still be able to inspect the member.
  */
 function newestOf(member: Group): CohortState | undefined {
   try {

@@ -62,7 +62,8 @@ export function refusalProblem(
 
 /** Returns the `cause` of the history event: which voters were lost, and where the state came from. */
 export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voters }: SurvivingState): string {
-  // Use the responses on which the decision was based, because membership may have changed since.
+  // Classify the voters by the responses on which the recovery was decided, because membership may have
+  // changed since.
   const respondents = new Set(remains.map(({ node }) => node));
   const dead = lost.filter((node) => !respondents.has(node)).map((node) => nodeNameOf(ports.view, node));
   const forgetful = lost.filter((node) => respondents.has(node)).map((node) => nodeNameOf(ports.view, node));

@@ -1,4 +1,7 @@
-/** Executes the recovery state machine's queries, using RPCs, the directory and the local member. */
+/**
+ * The I/O of recovery after quorum loss. Executes the recovery state machine's queries with RPCs, directory
+ * lookups and calls to this node's cohort member.
+ */
 import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
 import type {
@@ -44,7 +47,8 @@ export async function runRecoveryQuery(
   const { kind } = request;
   switch (kind) {
     case "look":
-      // If the bootstrap is cancelled in the meantime, there is no member.
+      // Wait until the local member has been created. This rejects if its bootstrap is cancelled meanwhile;
+      // the state machine then sees no member.
       await groups.joined(group).catch(() => undefined);
       return { kind };
     case "meet-fleet":

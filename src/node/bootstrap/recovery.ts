@@ -1,5 +1,6 @@
 /**
- * The driver of the recovery state machine. It executes the effects and feeds back the results of queries.
+ * The driver of the state machine that recovers cohorts after quorum loss and merges their lineages. It
+ * executes the effects and feeds back the results of queries.
  *
  * The driver runs outside the node's turns, because it persists nothing.
  */
@@ -75,7 +76,10 @@ export class Recovery {
     this.#feed({ kind: "outranked", steward, cohort });
   }
 
-  /** Resolves to whether a member that was elected before it was confirmed may lead. Never rejects. */
+  /**
+   * Resolves to whether a newly elected member may act as leader. Called if nothing has confirmed yet that
+   * its cohort is the deployment's current one. Never rejects.
+   */
   async confirm(member: Group): Promise<boolean> {
     if (this.#isClosed) return false;
     if (isUntouched(member.standing)) return settleBootstrap(this.#ports, member);
@@ -137,14 +141,16 @@ export class Recovery {
   #survey(): void {
     const survey = surveyOf(this.#ports);
     this.#feed(survey);
-    // A10: a member may have applied a change of voters since the last membership change.
+    // The voters may have changed since the last membership change, so check again for quorum loss. During a
+    // change of voters, losing a majority of either the old or the new ones counts (invariant A10 in
+    // docs/internals/protocols/bootstrap.md).
     if (survey.members.some(({ isHeadless: isLeaderless }) => isLeaderless))
       this.fleetChanged(this.#ports.fleet());
   }
 
   /**
-   * Runs a query. `here` is read synchronously with the step that receives it, so nothing can change before
-   * that step's effects start.
+   * Runs a query and feeds back its result with this node's current state of the cohort (`here`). There is no
+   * `await` between reading that state and acting on it, so it cannot become stale.
    */
   async #query({ ticket, group, request }: Extract<RecoveryEffect, { readonly kind: "ask" }>): Promise<void> {
     let input: RecoveryInput;

@@ -39,7 +39,10 @@ export interface OfferResults {
   readonly failure: string | undefined;
 }
 
-/** The first timeout is short, because one unresponsive machine delays every creation by that much. */
+/**
+ * The first timeout is short, because a single unresponsive machine delays every creation by the whole
+ * timeout.
+ */
 const timeoutsMs = { first: 400, again: 3_200 };
 
 export function placementRequestFor(deployment: DeploymentId, spec: DeploymentSpec): PlacementRequest {
@@ -73,7 +76,8 @@ export async function requestOffers(
   const offers: Offer[] = [];
   const refusals: Refusal[] = [];
   for (const result of responses.values()) {
-    // Any replica that a node has under this name belongs to a deleted predecessor and is being removed.
+    // Reset the node's count of this deployment's replicas. The deployment is new, so they belong to a
+    // deleted one of the same name and are being removed.
     if (result.kind === "offer") offers.push({ ...result.offer, held: 0 });
     else refusals.push(result.refusal);
   }
@@ -82,7 +86,8 @@ export async function requestOffers(
     (a, b) =>
       a.promises - b.promises || b.free.memoryBytes - a.free.memoryBytes || (a.node < b.node ? -1 : 1),
   );
-  // A published port is occupied on every machine, so waiting for other machines cannot help.
+  // A published port is reserved on all machines. If one machine reports it as taken, waiting for others
+  // cannot help.
   const isHopeless = refusals.some(({ reason }) => reason === "port-taken");
   const awaited = ports.membership
     .allKnownMembers()

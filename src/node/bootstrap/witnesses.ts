@@ -1,6 +1,7 @@
 /**
- * Asks the fleet's machines, whether up or not, which cohort of a deployment they know.
- * core/bootstrap/witnesses.ts evaluates the responses.
+ * Queries the fleet's machines, including those that seem down, for the cohort of a deployment that they
+ * know. This keeps an exclusive deployment from being created twice. core/bootstrap/witnesses.ts evaluates
+ * the responses.
  */
 import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import type { WitnessResponse } from "../../core/bootstrap/witnesses.ts";
@@ -16,12 +17,12 @@ export interface WitnessPorts {
 
 const responseTimeoutMs = 400;
 /**
- * Maximum number of nodes to query. It is large enough to include some older machines even after many were
- * added at once.
+ * Maximum number of nodes to query. A newly joined machine cannot rule out that a deployment exists, so the
+ * number is large enough to include older machines even after many were added.
  */
 const queriedMax = 256;
 
-/** Returns one result per queried node, the nearest node first. */
+/** Returns one result per queried node, sorted by the distance of the node's ID from the deployment's ID. */
 export async function queryWitnesses(
   { peers, membership }: WitnessPorts,
   deployment: DeploymentId,

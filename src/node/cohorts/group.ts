@@ -64,8 +64,8 @@ export interface GroupPorts {
   /** Called when the group's state or role may have changed. */
   readonly stepped: (group: Group) => void;
   /**
-   * Called when the local member has lost log entries that others rely on. If `isOverruled` is true, a
-   * majority of the other voters lost entries instead.
+   * Called when the local member has lost log entries that it had acknowledged, and must rejoin as a learner.
+   * If `isOverruled` is true, the opposite happened: most other voters lost entries that this member has.
    */
   readonly resetMember: (group: Group, isOverruled: boolean) => void;
   /**
@@ -330,8 +330,9 @@ export class Group {
     this.#deferredFleet = undefined;
     this.#cohortLane.feed({ kind: "wall-clock", offsetMs: clock.wallMs() - clock.now() });
     this.#cohortLane.feed({ kind: "members", ...fleet });
-    // Both cases are certain enough to drop the leader lease: membership has already waited for a refutation,
-    // or the leader itself reports the stall.
+    // Start an election immediately if the leader is dead or its disk is stalled. Neither is a mere
+    // suspicion: a node is declared dead only after it had time to refute, and a stalled node reports the
+    // stall itself.
     const cannotLead = [...fleet.dead, ...fleet.suspect.filter(({ isStalled }) => isStalled === true)];
     if (this.#role.leader !== undefined && cannotLead.some(({ id }) => id === this.#role.leader))
       this.leaderDied();
@@ -477,7 +478,9 @@ export class Group {
     return { kind: "do", run };
   }
 
-  /** Quarantines the group. It receives, sends and writes nothing until the agent restarts. */
+  /**
+   * Quarantines the group after an error: it stops receiving, sending and writing until the agent restarts.
+   */
   setAside(error: unknown): void {
     if (this.#standing.kind === "set-aside") return;
     const cause = errorMessage(error);

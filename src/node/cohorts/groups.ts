@@ -104,8 +104,8 @@ export class Groups {
   }
 
   /**
-   * Lets the local member lead, once a majority has persisted the bootstrap. `isUrgent` means that there is
-   * work beyond the initial awards.
+   * Makes the local member the first leader, once a majority has persisted the initial state. `isUrgent` is
+   * true if replicas remain to be scheduled, so the member must start without delay.
    */
   lead(group: GroupId, isUrgent: boolean): void {
     const createdCount = this.#groups.get(group);
@@ -123,7 +123,10 @@ export class Groups {
     return this.all();
   }
 
-  /** Returns the highest-ranking lineage of the deployment on this node. */
+  /**
+   * Returns this node's group of the deployment. If it has several lineages, returns the one that takes
+   * precedence.
+   */
   of(deployment: DeploymentId): Group | undefined {
     let newest: Group | undefined;
     for (const group of this.#groups.of(deployment))
@@ -138,7 +141,7 @@ export class Groups {
     return this.of(deployment);
   }
 
-  /** Creates a bootstrap voter, and resolves once it is durable. Idempotent. */
+  /** Creates this node's voter of a new cohort, and resolves once it is on disk. Idempotent. */
   async bootstrap(charter: Charter, snapshot: Snapshot, lead: NodeId): Promise<void> {
     const hardState = { term: snapshot.term, vote: lead, commit: snapshot.index };
     const writes: StoreWrite[] = [
@@ -172,9 +175,9 @@ export class Groups {
   }
 
   /**
-   * Discards the local state of a group, which is behind what this node acknowledged, and rejoins as a
-   * learner. Both steps share one commit, because a partial write would make the node look like a voter
-   * again.
+   * Discards the local state of a group that has lost acknowledged log entries, and rejoins as a learner. The
+   * deletion and the learner's record share one commit, because a crash between them could make the node look
+   * like a voter again.
    */
   #resetMember({ id, charter, state }: Group, isOverruled: boolean): void {
     const group = this.#groups.get(id);
@@ -191,7 +194,8 @@ export class Groups {
 
   /**
    * Cancels a failed bootstrap, even if its first writes are not durable yet. A member that has voted in an
-   * election waits for the possible winner instead, because that leader relies on this voter.
+   * election ignores the bootstrap node's cancellation, because the winner of that election may rely on this
+   * voter.
    */
   async abandon(id: GroupId, by: NodeId): Promise<void> {
     const group = this.#groups.get(id);

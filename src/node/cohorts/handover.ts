@@ -24,7 +24,10 @@ export interface HandoverPorts {
   readonly fleet: { member(id: NodeId): MemberRecord | undefined };
 }
 
-/** Allows the other node to catch up, and then to miss this node's heartbeats and start an election. */
+/**
+ * Timeout for the handover. It lets a new voter catch up with the log and, if necessary, notice that
+ * heartbeats have stopped and start an election.
+ */
 const handoverMs = 8_000;
 const pollIntervalMs = 50;
 const requestTimeoutMs = 400;
@@ -36,7 +39,7 @@ const requestTimeoutMs = 400;
  */
 export async function handOver(ports: HandoverPorts): Promise<readonly string[]> {
   const { clock, logger, groups, peers, fleet } = ports;
-  // A stalled node does not count as up, because it may not have stored any of the log yet.
+  // A node whose disk refuses writes does not count as up, because it may not have stored any of the log yet.
   const isUp = (node: NodeId): boolean =>
     withEffectiveStatus(fleet.member(node), peers.self)?.status === "alive";
   const isLeaderOf = (group: Group): boolean =>

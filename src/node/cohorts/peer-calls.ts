@@ -25,8 +25,8 @@ const settledTimeoutMs = 2_000;
 /** Longer than other calls, because the receiver of an award writes to its promise table on disk. */
 const awardTimeoutMs = 5_000;
 /**
- * A loaded machine responds slowly. The timeout is shorter than the polling interval, so a late response is
- * never counted for the next poll.
+ * Timeout for fetching resource usage. It is long because a busy machine responds slowly, but shorter than
+ * the polling interval, so that a late response is never counted for the next poll.
  */
 const loadTimeoutMs = 5_000;
 
@@ -106,7 +106,8 @@ async function execute(
     case "inquire": {
       const { kind: _kind, to: _to, inquiry: _inquiry, ...request } = pendingCall;
       const { reports, isPartial } = await peers.call(node, methods.inquire, request, callTimeoutMs);
-      // A promise that is missing from a partial response may still exist, so the inquiry stays open.
+      // A partial response may omit promises that the node has, so it does not complete the leader's query
+      // for the node's promises.
       group.feed({
         kind: "report",
         node,

@@ -1,6 +1,6 @@
 /**
- * Recreates the deployments of a restored fleet. They are created concurrently, so that they share disk
- * commits.
+ * Recreates the deployments, stores, grants and quotas of a fleet that is restored from a backup. Deployments
+ * are created concurrently, so that they share disk commits.
  */
 import type { AccessView } from "../../model/permissions/access.ts";
 import type { Outcome } from "../../model/outcome.ts";
@@ -13,8 +13,8 @@ import type { SavedStore } from "../../model/storage/store.ts";
 
 const concurrency = 32;
 /**
- * Longer than the time for which a node, after an interrupted start, searches for a fleet that it may have
- * met.
+ * After an interrupted restore, the agent first searches for other members and creates nothing. This timeout
+ * is longer than that search.
  */
 const retryTimeoutMs = 15_000;
 const retryIntervalMs = 200;
@@ -48,7 +48,8 @@ export async function restoreFleet(
     for (const one of rest) await retryUntilCreated(ports.clock, () => ports.restore(one));
   };
   await Promise.all(Array.from({ length: concurrency }, work));
-  // Restore stores after the deployments, which determine whether a namespace is open.
+  // Restore stores after the deployments, because a namespace's first deployment determines whether it is
+  // open to other namespaces.
   for (const one of stores) await retryUntilCreated(ports.clock, () => ports.stores.restore(one));
   if (users !== undefined) await ports.access.restore(users);
   if (quotas !== undefined)

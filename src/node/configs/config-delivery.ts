@@ -40,15 +40,15 @@ export class ConfigDelivery {
   }
 
   /**
-   * Returns the effect on each deployment that uses the config. A deployment whose state is unknown may use
-   * it, and is reported as `untold`. Call this after the write: a deployment that is declared later reads the
-   * store itself.
+   * Sends the new version to each deployment that uses the config, and returns the effect on each. A
+   * deployment whose leader does not respond is reported as `untold` (not notified). Call this after the
+   * version is stored: a deployment that is declared later then reads it from the store.
    */
   async deliver(namespace: string, delivery: Delivery): Promise<readonly NotifiedUser[]> {
     const { deployments, clock } = this.#ports;
     const results = (await deployments.listAwaitingLeaders(namespace)).map(async (listed) => {
       const user = await this.#send(listed, delivery);
-      // After `configPollIntervalMs` every leader has read the store itself.
+      // Stop retrying after `configPollIntervalMs`, because by then the leader has polled the store itself.
       if (user?.effect === "untold")
         this.#retry(listed, delivery, firstRetryMs, clock.now() + configPollIntervalMs);
       return user ?? [];

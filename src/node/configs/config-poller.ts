@@ -91,7 +91,8 @@ function pollKeyOf({ state, isSteward }: Group): string | undefined {
   const { configs, oneOff } = state?.spec.template ?? {};
   if (state?.status !== "active" || configs === undefined || oneOff !== undefined || !isSteward)
     return undefined;
-  // A lineage that has yielded to this one may have received a version that this one missed.
+  // Poll again after a merge of lineages, because the other lineage may have received a config version that
+  // this one missed.
   const met = state.relations?.met.map(({ group }) => group) ?? [];
   return [state.stewardTerm, state.templateHash, ...met].join(" ");
 }

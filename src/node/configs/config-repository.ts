@@ -129,8 +129,8 @@ export class ConfigRepository {
       text.slice(0, Math.max(0, end)),
     );
     const content = text.slice(end + 1);
-    // Reject a value that was sealed for another name. Otherwise a user could copy it here and have it
-    // decrypted.
+    // Reject a sealed value that belongs to another name. Otherwise a user could copy another secret's
+    // ciphertext to this key and have it decrypted.
     if (
       head.success &&
       (head.output.secret !== true ||

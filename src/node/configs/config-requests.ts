@@ -239,9 +239,9 @@ function versionView({
 }
 
 /**
- * Returns the version that an undo restores. If a deployment declined the newest version, this is the one
- * that it still runs, because the versions in between may have failed too. Otherwise it is the latest version
- * with different content.
+ * Returns the version that an undo restores. If a deployment failed to roll out the newest version, this is
+ * the version that it still runs, because those in between may have failed too. Otherwise it is the latest
+ * version with different content.
  */
 function versionToUndoTo(
   [newest, ...earlier]: readonly StoredConfigVersion[],

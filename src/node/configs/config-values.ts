@@ -1,6 +1,6 @@
 /**
  * Key-value access to the store that holds a namespace's configs. A store that does not exist yet reads as
- * empty. With `stale`, a member without quorum may respond.
+ * empty. With `stale`, a read works without quorum and may return outdated values.
  */
 import type { StoresApi } from "../../api/stores.ts";
 import type { WriteOptions } from "../../api/writes.ts";

@@ -1,4 +1,7 @@
-/** The check for files that a new version of a config or secret would destroy, because it replaces the replicas that use it. */
+/**
+ * A check before a config or secret changes. A new version replaces the replicas that use it, which deletes
+ * their unnamed data: the files that they wrote outside named volumes.
+ */
 import { copyOf, isReloaded, isSameContent, type ConfigCopy } from "../../model/storage/config.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
@@ -9,7 +12,10 @@ import type { LivePromises } from "../promises/promise-gathering.ts";
 
 export type PromisesOn = (nodes: ReadonlySet<NodeId>) => Promise<LivePromises>;
 
-/** Returns the refusal if a replica that `next` replaces has unnamed data, or is on a live machine that does not respond. `subject` names the config or secret. */
+/**
+ * Returns an error if a replica that the version `next` would replace has unnamed data, or cannot be checked
+ * because its machine is up but does not respond. `subject` names the config or secret.
+ */
 export async function replacementProblem(
   promisesOn: PromisesOn,
   views: readonly ListedDeployment[],
@@ -35,7 +41,10 @@ export async function replacementProblem(
   );
 }
 
-/** Returns the replicas that can have unnamed data, so that the machine of a job or of an ended replica delays no change. */
+/**
+ * Returns the replicas that can have unnamed data. Jobs, one-off runs and stopped replicas are skipped, so
+ * that their machines need not respond.
+ */
 function lastingReplicas({ spec, replicas }: DeploymentView): readonly ReplicaView[] {
   if (spec.job !== undefined || spec.template.oneOff !== undefined) return [];
   return replicas.filter(({ phase }) => !["completed", "stopping", "stopped", "broken"].includes(phase));

@@ -1,6 +1,7 @@
 /**
- * Attaches copies of the referenced configs and secrets to a declared spec. Copies supplied in the request
- * are ignored, because a sealed value could belong to someone else.
+ * Embeds the current content of each referenced config and secret in a declared spec. An embedded version is
+ * called a copy. Copies supplied in the request are ignored, because a sealed value could belong to someone
+ * else.
  */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { advise } from "../../model/problems/advice-text.ts";
@@ -60,7 +61,9 @@ export async function withFirstCopies(
   return problem === undefined ? ok({ ...spec, template: { ...template, configs } }) : refused(problem);
 }
 
-/** Returns an error if the deployment cannot use these copies. */
+/**
+ * Returns an error if the embedded config contents are too large, or if a variable refers to binary content.
+ */
 export function copiesProblem(spec: DeploymentSpec, copies: readonly ConfigCopy[]): Problem | undefined {
   for (const { name, binary } of copies) {
     const variable = binary === true ? variableFrom(spec.template, name) : undefined;

@@ -16,7 +16,7 @@ export interface AwaitedPorts {
 
 interface Waiting {
   readonly group: Pick<Group, "feed">;
-  /** The leader's Raft term. The leader of a new term must be sent everything again. */
+  /** The leader's Raft term. When it changes, the progress of all dependencies is reported again. */
   readonly term: number;
   readonly awaits: Prerequisites;
   readonly versions: AwaitedVersions;
@@ -73,7 +73,8 @@ export class AwaitedDeployments {
 
 function notify({ group, names }: Waiting, followed: Followed): void {
   const deployment = names.get(followed.deployment);
-  // A stale report from a lost leader may describe a deployment that no longer exists.
+  // Ignore endpoints that are not fresh: they came from a leader that is gone, and the dependency may have
+  // been deleted since.
   if (deployment === undefined || !followed.isFresh) return;
   const other = { kind: "other", deployment, standing: standingOf(followed) } as const;
   if (followed.endpoints === undefined) return group.feed(other);

@@ -22,7 +22,7 @@ export interface EndpointListenersPorts {
   readonly taken: (debt: PendingAck) => void;
 }
 
-/** Equal to the leader's own timeout, after which withholding the ack achieves nothing. */
+/** Maximum wait for the listeners. The deployment's leader waits no longer than this for the ack. */
 const ackTimeoutMs = 2_000;
 
 export class EndpointListeners {
@@ -30,8 +30,8 @@ export class EndpointListeners {
   readonly #listeners = new Set<FollowingListener>();
   readonly #last = new Set<FollowingListener>();
   /**
-   * Deployments with a notification in progress: whether another change has arrived meanwhile, and the acks
-   * that are owed for it.
+   * Deployments whose listeners are still running. `isNews` is true if another change has arrived meanwhile,
+   * and `debts` lists the acks to send once that change is applied.
    */
   readonly #busy = new Map<DeploymentId, { isNews: boolean; readonly debts: PendingAck[] }>();
 

@@ -2,8 +2,8 @@
  * Tracks the endpoints (ready replicas) of deployments for the components of this node that route
  * connections: DNS, load balancing and ingress routes.
  *
- * Every node automatically follows a deployment that publishes ports. Other deployments are followed only on
- * request.
+ * To follow a deployment is to subscribe to its endpoints at its leader. Every node follows the deployments
+ * that publish ports. Other deployments are followed only on request.
  */
 import { endpointsOf } from "../../core/cohort/endpoints.ts";
 import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
@@ -48,7 +48,7 @@ export interface FollowingPorts {
     of(deployment: DeploymentId): Group | undefined;
   };
   readonly charterOf: (deployment: DeploymentId) => Promise<Charter | undefined>;
-  /** Until membership has settled, other nodes may know more than this one. */
+  /** `isSettled` is false while this node is still looking for the other members after a start. */
   readonly membership: { readonly isSettled: boolean };
 }
 
@@ -59,13 +59,13 @@ export class Following {
   readonly #lane: MachineLane<EndpointsInput, EndpointsEffect>;
   readonly #listeners: EndpointListeners;
   readonly #awaited: AwaitedDeployments;
-  /** The number of local followers of each deployment. */
+  /** The number of unmatched `follow` calls for each deployment. */
   readonly #followerCounts = new Map<DeploymentId, number>();
   /** The cohorts that this node leads, each with the state that was last published. */
   readonly #leading = new Map<GroupId, CohortState>();
   /**
-   * The led cohorts with unpublished changes. They are published in one batch, however many log entries were
-   * applied.
+   * The cohorts that this node leads and whose latest state is not published yet. They are published in one
+   * batch, however many log entries were applied.
    */
   readonly #dirty = new Set<GroupId>();
   readonly #waits = new Map<number, () => void>();
@@ -78,7 +78,7 @@ export class Following {
     this.#ports = ports;
     this.#self = self;
     this.#machine = new EndpointsMachine({ self, rng: createRng(seed) }, endpointsDefaults);
-    // This machine persists nothing, so it has its own turn and need not wait for disk commits.
+    // This state machine persists nothing, so it has its own turn and need not wait for disk commits.
     const turn = new Turn(ports);
     this.#lane = new MachineLane<EndpointsInput, EndpointsEffect>(
       { turn, clock },
@@ -130,15 +130,17 @@ export class Following {
   }
 
   /**
-   * Marks deployments for which a missing directory record does not prove absence, so the lookup continues.
+   * Sets a predicate for deployments that may exist even though no directory record was found. Their lookup
+   * is retried.
    */
   doubtAbsenceOf(isDoubted: (deployment: DeploymentId) => boolean): void {
     this.#isDoubted = isDoubted;
   }
 
   /**
-   * Resolves once every live follower routes new connections according to the cohort's current state, or
-   * after the timeout. Only the leader's node can know this; on other nodes there is nothing to wait for.
+   * Resolves once every live node that follows the deployment routes new connections according to the
+   * cohort's current state, or after the timeout. Resolves without waiting unless this node is the leader,
+   * because only the leader receives the acks.
    */
   async settled(group: Group, timeoutMs: number): Promise<void> {
     if (this.#isClosed) return;
@@ -240,8 +242,8 @@ export class Following {
   async #find(deployment: DeploymentId): Promise<void> {
     const { charterOf, groups, membership } = this.#ports;
     const published = await charterOf(deployment).catch(() => "unknown" as const);
-    // The directory nodes and the voters may all be dead, as in a fleet of two. For programs, fall back to
-    // the local cohort member.
+    // In a fleet of two, the directory nodes and the voters may all be dead. If the deployment has routes for
+    // programs such as the ingress, fall back to the record of the local cohort member.
     const own = groups.of(deployment);
     const named = own?.state?.status === "active" && own.state.spec.programs !== undefined ? own : undefined;
     const charter = typeof published === "object" ? published : (named?.charter ?? published);

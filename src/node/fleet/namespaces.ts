@@ -1,11 +1,11 @@
 /**
- * The fleet's namespaces, and which of them are open to each other.
+ * The fleet's namespaces, and whether each is open (reachable from other namespaces) or closed.
  *
- * Each namespace is an entry in a single directory record. Publishing a deployment record also registers its
- * namespace, in a way that does not affect existing namespaces. A node keeps every entry that it has
- * received, also on disk, and never removes one: a node that reports no namespaces may just be partitioned
- * from the others. The record is not a `FleetRecord`, because its RPC and stored format predate that class
- * and must stay compatible.
+ * Each namespace is an entry in a single directory record. Publishing a deployment's record also adds its
+ * namespace, without changing an existing entry. A node keeps every entry that it has received, also on disk,
+ * and never removes one, because a directory node that lacks an entry may just be partitioned from the
+ * others. The record is not a `FleetRecord`, because its RPC and stored format predate that class and must
+ * stay compatible.
  */
 import type { NamespacesApi } from "../../api/namespaces.ts";
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
@@ -215,8 +215,8 @@ export class Namespaces implements NamespacesApi {
   }
 
   /**
-   * Returns the other namespaces with the same network number. Collisions can exist among namespaces that
-   * predate the numbers.
+   * Returns the other namespaces whose names hash to the same 16-bit network number. `admit` prevents new
+   * collisions, but namespaces from an older release may have them.
    */
   #colliding(namespace: string): readonly string[] {
     const number = namespaceNumberOf(namespace);
@@ -308,8 +308,8 @@ export class Namespaces implements NamespacesApi {
   }
 
   /**
-   * Merges `held`, and writes back the entries that it lacks. Their original writer may have reached no
-   * directory node, or died too early.
+   * Merges a directory node's entries (`held`), and publishes the local entries that are missing from them.
+   * The node that first wrote such an entry may have reached no directory node, or died too early.
    */
   async #compare(held: readonly NamespaceEntry[]): Promise<void> {
     const missing = this.#known?.missingFrom(held) ?? [];

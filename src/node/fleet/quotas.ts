@@ -1,6 +1,6 @@
 /**
- * Namespace quotas. They are one record that is replicated to every node, so a change in a namespace without
- * a quota needs no extra RPC.
+ * Namespace quotas. All quotas are in one record that is replicated to every node, so a node needs no RPC to
+ * learn that a namespace has no quota.
  */
 import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import type { Members } from "../../core/cohort/messages.ts";
@@ -96,9 +96,9 @@ export class Quotas {
   }
 
   /**
-   * Restores quotas from a backup, except for namespaces that already have one. The namespaces in `createdNamespaces`
-   * are not registered here: their restored deployments, whose records may still be in flight, decide whether
-   * they are open.
+   * Restores quotas from a backup, except for namespaces that already have one. Registers each missing
+   * namespace as closed, unless it is in `createdNamespaces`: for those, the restored deployments determine
+   * whether the namespace is open, and their records may still be in flight.
    */
   async restore(saved: readonly NamedQuota[], createdNamespaces: ReadonlySet<string>): Promise<void> {
     const atMs = Math.floor(this.#ports.clock.wallMs());

@@ -45,7 +45,10 @@ export async function createFleet(options: FleetOptions): Promise<IdentityFiles>
   };
 }
 
-/** Creates a certificate authority and a datagram key, with which machines are admitted to a fleet. */
+/**
+ * Creates a fleet's credentials: the certificate authority that signs node certificates, and the key that
+ * protects gossip datagrams.
+ */
 export async function createAuthority({ name, nowMs }: FleetOptions): Promise<Authority> {
   const issuingKeyPem = createKeyPem();
   const publicKey = publicKeyOf(issuingKeyPem);

@@ -1,6 +1,6 @@
 /**
- * A list of expiring entries, kept in one record of the node's store. Each write is durable and drops the
- * expired entries.
+ * A list of expiring entries, kept in one record of the node's local database. Each write is durable and
+ * drops the expired entries.
  */
 import * as v from "valibot";
 import type { Store } from "../../ports/store.ts";

@@ -2,8 +2,9 @@ import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { Logger } from "../../../ports/logger.ts";
 
 /**
- * Logs a conflict event on every member. The event is the only remaining trace of an acknowledged change, and
- * the history can be lost when its lineage yields or all voters are lost.
+ * Logs a `conflict` event, which records that an acknowledged change was discarded when two lineages merged.
+ * Every member logs it, because the event is the only trace of that change, and the history that contains it
+ * can itself be lost.
  */
 export function logConflict(logger: Logger, { kind, deployment, cause }: HistoryEvent): void {
   if (kind === "conflict")

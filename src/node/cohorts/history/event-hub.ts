@@ -8,7 +8,7 @@ import type { HistoryEvent } from "../../../model/cohort/event.ts";
 const backlogMax = 4_096;
 
 export class EventHub {
-  /** Called with undefined at the end. */
+  /** One callback per subscriber. Each is called with undefined when the hub ends. */
   readonly #listeners = new Set<(event: HistoryEvent | undefined) => void>();
   #isEnded = false;
 
@@ -22,7 +22,7 @@ export class EventHub {
     for (const listener of this.#listeners) listener(undefined);
   }
 
-  /** Yields future events until the signal aborts, the reader lags too far behind, or the hub ends. */
+  /** Yields future events until the signal aborts, the subscriber lags too far behind, or the hub ends. */
   async *follow(signal: AbortSignal): AsyncGenerator<HistoryEvent> {
     const backlog: HistoryEvent[] = [];
     let wake: () => void = () => {};

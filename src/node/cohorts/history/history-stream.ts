@@ -19,8 +19,8 @@ import type { Peers } from "../../peers/peers.ts";
 import { mayRespond, type FleetView } from "../views/deployment-views.ts";
 
 /**
- * Yields the local member's stored events, then live events until the member stops or the reader lags too far
- * behind.
+ * Yields the local member's stored events, then live events until the member stops or the consumer lags too
+ * far behind.
  */
 export async function* followHistory(
   group: Group,
@@ -64,8 +64,8 @@ const openTimeoutsMs = { first: 1_000, again: 3_000 };
 const reopenPauseMs = 100;
 
 /**
- * Opens the history from the local member if there is one, otherwise from the first voter that responds. A
- * following stream reconnects to another member when its source ends, until the deployment is deleted.
+ * Opens the history from the local member if there is one, otherwise from the first voter that responds. With
+ * `follow`, the stream reconnects to another member when its source ends, until the deployment is deleted.
  * Returns undefined if the deployment does not exist.
  */
 export async function openHistory(
@@ -89,7 +89,10 @@ interface StreamStart {
   readonly source: AsyncIterable<HistoryEvent> | undefined;
 }
 
-/** Yields the last `tail` events, then follows by a second request. The source has at least one event, also for a `tail` of 0. */
+/**
+ * Yields the last `tail` events of `source`. With `follow`, then opens a second stream for later events.
+ * `source` includes the last event even if `tail` is 0, because its index is where the second stream starts.
+ */
 async function* fromTail(
   ports: HistoryPorts,
   { group, source }: StreamStart,

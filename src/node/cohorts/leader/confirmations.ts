@@ -5,7 +5,7 @@
 import type { Clock } from "../../../ports/clock.ts";
 
 const prefix = "confirm ";
-/** The caller has timed out by then. */
+/** Matches the caller's RPC timeout: a later result would not be used. */
 const timeoutMs = 2_000;
 
 export class Confirmations {

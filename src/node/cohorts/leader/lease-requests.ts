@@ -1,6 +1,7 @@
 /**
- * Lease requests from nodes to a leader. The leader first confirms its leadership with a quorum, so a deposed
- * leader grants nothing. The cohort then decides from its current state.
+ * Lease requests that a leader receives from the nodes that run exclusive replicas. The leader first confirms
+ * its leadership with a quorum, so a deposed leader grants nothing. The cohort then decides from its current
+ * state.
  */
 import type { CohortInput } from "../../../core/cohort/messages.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -18,7 +19,7 @@ interface PendingRequest {
   readonly resolve: (granted: readonly PromiseId[]) => void;
 }
 
-/** The caller has timed out by then. */
+/** Matches the caller's RPC timeout: a later result would not be used. */
 const requestTimeoutMs = 2_000;
 
 export class LeaseRequests {

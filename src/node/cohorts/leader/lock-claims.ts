@@ -1,5 +1,6 @@
 /**
- * Lock claims sent to a leader. As with leases, a quorum confirms the leadership before the cohort decides.
+ * Requests to acquire or renew a lock (claims), as received by a store's leader. A quorum confirms the
+ * leadership before the cohort decides, so a deposed leader grants no lock.
  */
 import type { CohortInput } from "../../../core/cohort/messages.ts";
 import {

@@ -1,4 +1,7 @@
-/** The other members of one group, and the liveness information that a quiescent group needs about them. */
+/**
+ * The other members of one Raft group, and their liveness. A quiescent (idle) group sends no heartbeats, so
+ * it relies on this information to detect failures.
+ */
 import type { ConsensusMachine } from "../../../core/consensus/consensus-machine.ts";
 import type { ConsensusInput } from "../../../core/consensus/effect.ts";
 import type { ConfState } from "../../../core/consensus/entry.ts";
@@ -56,7 +59,10 @@ export class GroupPeers {
     this.recordLeaderContact();
   }
 
-  /** Passes Raft the peers that `Watch` considers healthy. The group may quiesce among these peers. */
+  /**
+   * Passes Raft the peers that `PeerMonitor` considers healthy. The group may stop its heartbeats only to
+   * these peers.
+   */
   watched(healthy: ReadonlySet<NodeId>): void {
     if (healthy === this.#healthy) return;
     this.#healthy = healthy;

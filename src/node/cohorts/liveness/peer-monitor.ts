@@ -25,7 +25,7 @@ const healthTimeoutMs = 1_000;
  * idle node, so no extra checks run while probes arrive this often.
  */
 const probeIntervalMs = 620;
-/** After a peer misses that probe interval, it gets keepalives for this long. */
+/** A peer from which no probe arrived within `probeIntervalMs` is sent keepalives for this long. */
 const keepaliveWindowMs = 10_000;
 const keepaliveIntervalMs = 500;
 const minCheckIntervalMs = 250;
@@ -36,7 +36,6 @@ export interface PeerMonitorPorts {
   readonly clock: Clock;
   readonly groups: { all(): readonly { readonly peers: Pick<GroupPeers, "ids" | "watched"> }[] };
   readonly membership: Pick<Membership, "record" | "lastDatagramAt">;
-  /** Sends a keepalive. */
   readonly sendKeepalive: (to: NodeId) => void;
 }
 
@@ -44,7 +43,7 @@ export class PeerMonitor {
   readonly #ports: PeerMonitorPorts;
   readonly #self: NodeId;
   readonly #postedAt = new Map<NodeId, Instant>();
-  /** The last time that each peer exceeded the probe interval. */
+  /** For each peer, the last time that no probe had arrived from it within `probeIntervalMs`. */
   readonly #probeMissedAt = new Map<NodeId, Instant>();
   /** The last time that a keepalive or heartbeat was sent to each peer. */
   readonly #sentAt = new Map<NodeId, Instant>();

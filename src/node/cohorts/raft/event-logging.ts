@@ -19,7 +19,8 @@ export function logConsensus(
 ): void {
   const { group } = charter;
   const about = { deployment: deploymentName(charter), group };
-  // A member that was dropped and joins again may get an old snapshot, and then a delayed heartbeat that counts on its former log.
+  // This is no data loss. A member that was removed and joins again may get an old snapshot, and then a
+  // delayed heartbeat that refers to entries of its former log.
   if (event.kind === "self-forgot" && !isResumed)
     logger.info(
       "the leader expects the log from this node's earlier membership; this node joins the cohort again",

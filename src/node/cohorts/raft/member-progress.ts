@@ -12,10 +12,7 @@ export class MemberProgress {
   /** The status that was last reported to the leader, per member. */
   readonly #caughtUp = new Map<NodeId, boolean>();
 
-  /**
-   * True if all members have caught up. A member that falls behind is detected when the next entries are
-   * applied.
-   */
+  /** True if all members had caught up at the last call of `changes`. */
   get isAllCaughtUp(): boolean {
     return this.#caughtUp.size > 0 && [...this.#caughtUp.values()].every(Boolean);
   }

@@ -39,9 +39,9 @@ export class Snapshots {
   }
 
   /**
-   * Takes a snapshot in the cohort's lane, after all entries applied so far. Its index also covers
-   * configuration changes, which do not alter the state, because a new learner needs a snapshot whose
-   * configuration includes it.
+   * Takes a snapshot once the cohort state machine has processed all entries passed to it so far. The
+   * snapshot's index includes Raft configuration changes, although they do not alter the state, because a new
+   * learner needs a snapshot whose configuration lists it.
    */
   take(): void {
     const { consensusLane, cohortLane, cohort } = this.#ports;
@@ -56,8 +56,8 @@ export class Snapshots {
   }
 
   /**
-   * Reports snapshots as sent. Delivery is not acknowledged, so this makes the leader probe the follower for
-   * its progress.
+   * Reports each snapshot among `messages` to Raft as delivered. The transport gives no acknowledgement;
+   * after this report, the leader probes the follower and learns whether the snapshot arrived.
    */
   sent(messages: readonly Message[]): void {
     for (const { kind, to } of messages)

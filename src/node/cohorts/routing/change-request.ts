@@ -19,7 +19,7 @@ export interface ChangeRequest {
   readonly by?: string;
 }
 
-/** Transport errors after which the other node may still have received the request. */
+/** Transport errors after which the destination may still have received the request. */
 const mayHaveArrived: ReadonlySet<TransportError["info"]["code"]> = new Set(["timeout", "closed"]);
 
 export async function requestChange(

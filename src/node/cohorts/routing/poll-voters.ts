@@ -1,4 +1,7 @@
-/** Polls a cohort's voters to learn whether the group has a leader and whether they know it. */
+/**
+ * Polls a cohort's voters to learn whether the Raft group has a leader, and whether they know the group at
+ * all.
+ */
 import type { VoterResponse } from "../../../core/bootstrap/recovery/protocol.ts";
 import { anyHasLeader } from "../../../core/bootstrap/recovery/voter-responses.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
@@ -8,8 +11,8 @@ import { requestView } from "./view-request.ts";
 const pollTimeoutMs = 300;
 
 /**
- * Returns true if the group has a leader, in which case no other group may take over its promises. An elected
- * member that is still waiting for confirmation does not count as a leader.
+ * Returns true if the group has a leader, in which case no other lineage may take over its promises. An
+ * elected member does not count until the directory nodes have confirmed its cohort.
  */
 export async function hasLeader(peers: Peers, group: GroupId, voters: readonly NodeId[]): Promise<boolean> {
   return anyHasLeader(await pollVoters(peers, { group, voters }));

@@ -1,6 +1,6 @@
 /**
  * Routes a request from any node to a cohort's leader. It tries the leader known to the local member, then
- * hints, then the voters.
+ * the voters. If a response names the leader, that node is tried next.
  */
 import type { Charter } from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
@@ -48,9 +48,9 @@ type Routed<T> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: RouteFailure };
 
 /**
- * Routes a user request that fails without a leader. The deadline is extended while a quorum exists: either
- * most voters respond and none leads, or the sole voter is alive and has the request, for example when its
- * disk stalls.
+ * Routes a user request that needs a leader. The deadline is extended if a response is still likely: either
+ * most voters are up and electing a leader, or the only voter is alive and slow, for example because its disk
+ * stalls.
  */
 export function callStewardForUser<T>(
   ports: StewardRoutePorts & { readonly view: Pick<FleetView, "member"> },

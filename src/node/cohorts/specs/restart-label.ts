@@ -1,6 +1,6 @@
 /**
- * The label that the first release added to a template to restart a deployment. Stored specs still have it. A
- * deployment with this label counts as equal to its manifest.
+ * The label that Muster 0.1.0 added to a template to restart a deployment. Stored specs may still have it, so
+ * it is ignored when a spec is compared with a manifest.
  */
 import { hashAlone } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";

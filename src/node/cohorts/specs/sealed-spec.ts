@@ -1,6 +1,6 @@
 /**
- * Seals the secret files of a declared spec before it enters the log, and fills in omitted content from the
- * current spec.
+ * Seals (encrypts with the fleet's key) the secret files of a declared spec before it enters the Raft log,
+ * and fills in omitted content from the current spec.
  */
 import { programsDigestOf } from "../../../model/deployment/programs.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -64,15 +64,16 @@ export function sealedSpec(
       return file;
     }
     const sealed = seal.seal(plain, `${name} ${container.name} ${file.path}`);
-    // Sealed values are committed to repositories. Without this check, a user could declare another
-    // deployment's value and read it in their own container.
+    // Sealed values are not secret: users commit them to Git repositories. Without this check, a user could
+    // copy another deployment's sealed value and read the plaintext in their own container.
     if (isConfined === true && file.content !== undefined && isSealed(content) && sealed !== content)
       problems.push({
         code: "forbidden",
         message: `the content of ${file.path} of ${name} was sealed for another deployment, container or path, and only an operator may move a sealed file`,
         next: "provide the file's content in plain text",
       });
-    // Derive the binary flag from the bytes, so that kept or already sealed content retains it.
+    // Derive `binary` from the plaintext, because a file whose content is omitted or already sealed may not
+    // state it.
     const { binary: _binary, ...rest } = file;
     return { ...rest, ...contentOfBytes(plain), content: sealed };
   });

@@ -41,7 +41,7 @@ import {
 } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 
-/** What the node knows about the fleet, for names and statuses. */
+/** The node's membership information, used to look up the names and statuses of nodes. */
 export interface FleetView {
   readonly fleetPrefix: string;
   member(id: NodeId): MemberRecord | undefined;
@@ -78,7 +78,10 @@ export function nodeView(member: MemberRecord, self: NodeId, own: LabelsAndTaint
   };
 }
 
-/** The assessment is `late` if the replica is promised but currently not running or not ready. */
+/**
+ * Returns a promise's API view. Its `assessment` is `late` while the replica is starting, restarting or not
+ * ready, and otherwise `kept`.
+ */
 export function promiseView(
   { terms, report }: PromiseEntryView,
   node: { readonly id: NodeId; readonly name: string },
@@ -109,7 +112,8 @@ export function promiseView(
 function isOfLostNode(state: CohortState, promise: PromiseRecord, fleet: FleetView): boolean {
   const status = fleet.member(promise.node)?.status;
   if (promise.stage === "broken") return false;
-  // A run-once promise stays in the log even after membership has forgotten its node.
+  // The promise of a run-once replica stays in the log even after membership has dropped its node, so an
+  // unknown node counts as lost too.
   if (isSpent(state, promise)) return promise.phase !== "completed" && !isUp(fleet, promise.node);
   return status === "dead" || status === "left";
 }
@@ -258,8 +262,9 @@ function desiredOf({ status, spec, job }: CohortState): number {
 }
 
 /**
- * Returns true if no replica of the first version has run yet; that version has no rollout record. Returns
- * false if the history is truncated, and for a job, whose runs show its status.
+ * Returns true if no replica of the first version has run yet. The first version has no rollout state, so
+ * this is read from the history. Returns false if the history is truncated, and for a job, whose runs show
+ * its status.
  */
 function hasYetToStart({ spec, job, promises, history, historyCount }: CohortState): boolean {
   return (

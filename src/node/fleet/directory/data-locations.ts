@@ -1,6 +1,6 @@
 /**
- * The directory record of which nodes have a deployment's data. It outlives the deployment. Each node
- * registers its own data for as long as it has it.
+ * The directory record that lists the nodes with a deployment's volume data. The record outlives the
+ * deployment. Each node registers its own data until that data is deleted.
  */
 import type { RecordRef } from "../../../core/directory/record.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
@@ -40,8 +40,8 @@ export class DataLocations {
   }
 
   /**
-   * Registers a location. Never rejects: it is retried when the replica next starts, and when the agent
-   * starts.
+   * Registers a location. A failure is only logged, because the location is registered again when the replica
+   * or the agent next starts.
    */
   register(deployment: DeploymentId, place: DataLocation): Promise<void> {
     return this.#put(deployment, place, false);

@@ -1,4 +1,7 @@
-/** The driver of the directory state machine, which stores each record on its directory nodes. */
+/**
+ * The driver of the directory state machine. The directory is the fleet's distributed hash table: each record
+ * is stored on the directory nodes of its key.
+ */
 import type { ClaimOutcome } from "../../../core/directory/claims.ts";
 import { DirectoryMachine } from "../../../core/directory/machine.ts";
 import {
@@ -43,13 +46,13 @@ export interface DirectoryPorts {
   readonly store: Store;
   readonly logger: Logger;
   readonly peers: Peers;
-  /** Called when a deployment record stored here loses to the record of another lineage. */
+  /** Called when a deployment's record on this node is superseded by the record of another lineage. */
   readonly deposed: (loser: Charter, winner: Charter) => void;
 }
 
 /**
- * The state machine always responds within this time, whatever its peers do, unless the local store refuses
- * commits.
+ * The state machine always responds within this time, whatever its peers do, unless the local database
+ * refuses commits.
  */
 const responseTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
@@ -69,7 +72,10 @@ export interface LookedUp {
   readonly respondents: readonly NodeId[];
 }
 
-/** The entry that may be published: the caller's own, or the entry of an earlier claim. */
+/**
+ * The result of a claim: the entry that may be published, which is the caller's own or that of an earlier
+ * claim.
+ */
 export interface Claimed<Entry> {
   readonly entry: Entry;
   /** True if every directory node confirmed the result. */
@@ -87,7 +93,7 @@ export class Directory {
   readonly #claims = new Map<number, (outcome: ClaimOutcome) => void>();
   readonly #listeners = new Map<string, () => void>();
   #nextRequest = 1;
-  /** The leeway that was last passed to the state machine. */
+  /** The extra timeout for high-latency links that was last passed to the state machine. */
   #leewayMs = 0;
 
   constructor(ports: DirectoryPorts, options: { readonly self: NodeId; readonly seed: number }) {
@@ -150,8 +156,8 @@ export class Directory {
   }
 
   /**
-   * Claims the right to publish the first entry of an epoch. Resolves to undefined if the directory nodes
-   * took too long.
+   * Claims the right to publish the first entry of an epoch, so that only one of several concurrent creators
+   * wins. Resolves to undefined if the directory nodes took too long.
    */
   async claimEntry<K extends RecordKind>(
     ref: RecordRef<K>,
@@ -163,7 +169,8 @@ export class Directory {
       this.#lane.feed({ kind: "claim", requestId, record: recordOf<RecordKind>(ref, [own]) }),
     );
     const [entry] = entriesIn(ref.kind, record);
-    // After a late response, the directory nodes may already have granted another claim.
+    // A claim expires after `claimMs`. If the response is late, the directory nodes may already have granted
+    // another claim.
     const isLate = clock.now() - requestedAt > directoryDefaults.claimMs / 2;
     return isLate || entry === undefined ? undefined : { entry, isCertain };
   }
@@ -246,8 +253,8 @@ export class Directory {
   }
 
   /**
-   * Returns the deployment's records that add to the local copies. The local copies are already being sent to
-   * the directory nodes.
+   * Returns the deployment's records that differ from the local copies. The other records need not be
+   * published, because the state machine already replicates the local copies.
    */
   #changedRecords(charter: Charter): readonly DirectoryRecord[] {
     return recordsOf(charter).filter((record) => {
@@ -306,7 +313,7 @@ export class Directory {
       send(requestId);
     });
     const { clock, turn } = this.#ports;
-    // A store that has refused one commit rarely accepts the next, so use a shorter timeout.
+    // A database that has refused one commit rarely accepts the next, so use a shorter timeout.
     const timeoutMs = turn.failure === undefined ? responseTimeoutMs + leewayMs : stuckTimeoutMs;
     return withTimeout(clock, timeoutMs, resolve, () => {
       waiting.delete(requestId);

@@ -35,16 +35,18 @@ export interface FleetRecordOptions<K extends RecordKind> {
 }
 
 /**
- * Maximum time for a reconnected node to receive a missed change: one poll by the node that has the change,
- * and one of its own.
+ * Maximum time for a reconnected node to receive a missed change. In the worst case two polls are needed: one
+ * carries the change to a directory node, and the other fetches it from there.
  */
 export const caughtUpWithinMs = 20_000;
 const pollIntervalMs = 8_000;
 /** Poll interval until the first response, and while all other nodes are unreachable. */
 const fastPollIntervalMs = 500;
-/** After this many polls that no live directory node responds to, a starting node trusts its disk. */
+/**
+ * After this many polls without a response from a directory node, a starting node uses the copy on its disk.
+ */
 const initialPollsMax = 5;
-/** Includes a disk write on the other node. */
+/** Allows for a disk write on the receiving node. */
 const broadcastTimeoutMs = 2_000;
 
 const searching: Problem = {
@@ -107,21 +109,21 @@ export class FleetRecord<K extends RecordKind> {
   }
 
   /**
-   * False after a start until a directory node has responded or none was found. Until then the copy on disk
-   * may be arbitrarily old.
+   * False after a start, until a directory node has responded or `initialPollsMax` polls have failed. While
+   * it is false, the entries may be arbitrarily old.
    */
   get hasCaughtUp(): boolean {
     return this.#initialPollsLeft <= 0;
   }
 
-  /** Called when `entries` or `hasCaughtUp` has changed. */
+  /** Adds a listener that is called when `entries` or `hasCaughtUp` changes. */
   listen(listener: () => void): void {
     this.#listeners.push(listener);
   }
 
   /**
-   * Returns an error if writes are not allowed yet, because this node could not list the machines that it
-   * fails to reach.
+   * Returns an error while this node is still looking for its fleet. A write must wait for that, because its
+   * response lists the members that were not reached.
    */
   unsettled(): Problem | undefined {
     return this.#ports.membership.isSettled ? undefined : searching;
@@ -219,7 +221,7 @@ export class FleetRecord<K extends RecordKind> {
     const { membership, peers } = this.#ports;
     if (!membership.isSettled) return fastPollIntervalMs;
     const directoryNodes = this.#directoryNodes();
-    // All directory nodes query the first one, so that the nodes cannot split into two groups that never
+    // The directory nodes all poll the nearest one, so that they cannot split into two groups that never
     // synchronize.
     const directoryNode = directoryNodes.includes(peers.self)
       ? directoryNodes.find((id) => id !== peers.self)

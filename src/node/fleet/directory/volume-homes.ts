@@ -3,16 +3,16 @@
  * deployments that are created concurrently must not each start their own copy, so a node claims the volume
  * before it promises a replica that mounts it, and only one claim succeeds.
  *
- * The directory has one record per shared volume. Claims use the same mechanism as concurrent creations of a
- * deployment (`claims.ts`), and the higher epoch wins.
+ * Each shared volume has one directory record. Claims use the same mechanism as concurrent creations of a
+ * deployment (`claims.ts`), and the higher epoch wins. The invariants are from
+ * docs/internals/protocols/placement.md:
  *
- * - S1: Only the home creates the volume's directory on disk, and only after the record says that it exists
- *   (`isMade`).
- * - S2: Before that, another node may become the home if the current one is dead or has no promise that
- *   mounts the volume. No data is lost.
- * - S3: After that, the volume is abandoned only by a user, or when the fleet forgets the machine.
- * - S4: A node that restarted before creating the directory may have been replaced by a node that is now
- *   unreachable. It continues only if it sees more than half of the fleet.
+ * - S1: Only the home creates the volume on disk, and only after the record marks it as created (`isMade`).
+ * - S2: Until then the volume has no data. Another node may become the home if the current one is dead or has
+ *   no promise that mounts the volume.
+ * - S3: Once created, the volume is abandoned only by a user, or when the fleet forgets the machine.
+ * - S4: A node that restarted before creating the volume may have been replaced as the home by a node that is
+ *   now unreachable. It continues only if it sees more than half of the fleet.
  */
 import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-location.ts";
 import type { RecordRef } from "../../../core/directory/record.ts";
@@ -43,7 +43,7 @@ const searchPauseMs = 20;
 export class VolumeHomes {
   readonly #ports: VolumeHomesPorts;
   readonly #self: NodeId;
-  /** Volumes claimed in this agent run, for promises requested since it started. */
+  /** Volumes that this node has claimed since the agent started. They need no majority check (S4). */
   readonly #claimed = new Set<SharedVolume>();
 
   constructor(ports: VolumeHomesPorts, self: NodeId) {
@@ -68,8 +68,8 @@ export class VolumeHomes {
   }
 
   /**
-   * Call this before creating the volume's directory. Rejects with VolumeError if another node has the volume
-   * by now, or if that cannot be determined yet.
+   * Marks the volume as created on this node. Call this before creating it on disk. Rejects with VolumeError
+   * if another node has the volume by now, or if that cannot be determined yet.
    */
   async beforeCreate(volume: SharedVolume): Promise<void> {
     const { clock, membership } = this.#ports;

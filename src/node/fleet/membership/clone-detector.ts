@@ -28,7 +28,9 @@ export interface CloneDetectorPorts {
   readonly logger: Logger;
   /** Called if this machine is a copy of the machine at the given address. */
   readonly isCopy: (of: Address) => void;
-  /** Called if this machine is the original, which must then override what the copy has gossiped. */
+  /**
+   * Called if this machine is the original. It must then gossip its own record again, to override the copy's.
+   */
   readonly isOriginal: () => void;
 }
 
@@ -54,8 +56,8 @@ export class CloneDetector {
   }
 
   /**
-   * Checks addresses at which gossip reports this node. Usually they are just its old addresses, where no
-   * machine or a different one responds. Never rejects.
+   * Checks whether a clone runs at addresses that gossip attributes to this node's ID. Usually they are just
+   * its old addresses, where no machine or a different one responds. Never rejects.
    */
   async check(addresses: readonly Address[]): Promise<void> {
     if (this.#isChecking) return;

@@ -8,7 +8,10 @@ import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { NodeView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
 
-/** `heardMs` is set while the member is dead, and `returnedMs` after it has returned. */
+/**
+ * `heardMs` is the time of the last contact, and is set while the member is dead. `returnedMs` is set after
+ * it has returned.
+ */
 export type Death = Pick<NodeView, "heardMs" | "returnedMs">;
 
 export class Deaths {

@@ -16,8 +16,8 @@ import { bytesOf } from "../node-settings/own-labels.ts";
 const memoryStepBytes = 16 * 1024 * 1024;
 
 /**
- * Returns the member with its effective status. A stalled member counts as suspect, and as dead once it
- * reports `lost`. Probes alone would report it as alive forever.
+ * Returns the member with its effective status. A member whose disk refuses writes still responds to probes,
+ * so its gossiped condition overrides them: `stalled` counts as suspect, and `lost` as dead.
  */
 export function withEffectiveStatus<Found extends MemberRecord | undefined>(
   member: Found,
@@ -49,7 +49,8 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
   for (const { id, name, status, meta } of members.map((member) => withEffectiveStatus(member, own.self))) {
     const zone = meta.zone === undefined ? {} : { zone: meta.zone };
     const [, protocol] = meta.protocolVersions;
-    // Omit the protocol of an outdated node, so that it does not hold back any feature.
+    // Omit the protocol version of a node whose release is too old to take part, so that it does not block
+    // features that all nodes must support.
     const node = { id, name, ...(isOutdated(protocol) ? {} : { protocol }), ...zone };
     const free = { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes };
     const condition = id === own.self ? own.condition : meta.condition;
@@ -95,8 +96,8 @@ function capacityOf({ capacityCpuMillis, capacityMemoryBytes }: MemberMeta): Pic
 }
 
 /**
- * Returns the names of the members that do not support a protocol version. Members that left are ignored,
- * because they would return as new members, and so are outdated ones, which do not participate.
+ * Returns the names of the members that do not support a protocol version. Ignores members that left, because
+ * they would return as new members, and members whose release is too old to take part in the fleet.
  */
 export function membersBehind(members: readonly MemberRecord[], version: number): readonly string[] {
   return members

@@ -37,7 +37,7 @@ export class FormerAddresses {
     });
   }
 
-  /** Resumes probing the addresses that an earlier agent run did not resolve. */
+  /** Resumes probing the addresses at which no member was found before the agent restarted. */
   async start(): Promise<void> {
     this.#addresses = (await this.#record.read()) ?? [];
     this.#scheduleProbe(0);

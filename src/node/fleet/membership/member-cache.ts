@@ -38,8 +38,8 @@ export class MemberCache {
 
   write(member: MemberRecord): void {
     const { id, name, addresses, meta } = member;
-    // Only durable fields trigger a write. Free resources change constantly and are stale after a restart.
-    // The protocol version matters because an older member holds back features even while it is off. Labels
+    // Only these fields trigger a write; free resources change constantly and are stale after a restart. The
+    // fields matter even while the member is off: an old protocol version blocks newer features, labels
     // decide which replicas may wait for the member, and the metrics address keeps it a Prometheus target.
     const { protocolVersions, isNew, labels, taints, zone, metricsListen } = meta;
     const durableFields = JSON.stringify([

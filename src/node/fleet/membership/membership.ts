@@ -41,9 +41,9 @@ const pushPullTimeoutMs = 1_000;
  * moved.
  */
 const addressesPauseMs = 5_000;
-/** Equals the maximum number of members in a full state, and in a key rotation. */
+/** Limit on remembered nodes. A full-state exchange and a key rotation can list no more than this. */
 const knownNodesMax = 8_192;
-/** A node that meets no member within this time assumes that it is the only one left. */
+/** A node that reaches no member within this time after its start assumes that all others are down. */
 const searchMs = 10_000;
 
 export interface MembershipPorts {
@@ -60,13 +60,16 @@ export interface MemberOptions {
   readonly meta: MemberMeta;
   readonly seed: number;
   readonly membership: MembershipOptions;
-  /** Machines that need a factor above 1 also respond slowly to RPCs. */
+  /**
+   * Multiplier for the failure detector's timeouts on slow machines. It also extends RPC timeouts, because
+   * such machines respond slowly to those too.
+   */
   readonly failureTimeoutFactor?: number | undefined;
 }
 
 /**
- * Extra RPC timeout per unit of the factor above 1. It equals the shortest timeouts, so those scale with the
- * factor.
+ * Extra RPC timeout for each unit by which `failureTimeoutFactor` exceeds 1. The shortest RPC timeouts have
+ * this value, so a factor of 2 doubles them.
  */
 const leewayPerFactorMs = 400;
 
@@ -98,7 +101,7 @@ export class Membership {
   readonly #cache: MemberCache;
   readonly #ban = new Set<NodeId>();
   #refusal: string | undefined;
-  /** The last refusal that was logged, so that each is logged only once. */
+  /** The last logged reason why a member refused this node, so that each reason is logged only once. */
   #loggedRefusal: string | undefined;
   #startedAt = 0;
   #isJoining = false;
@@ -150,7 +153,10 @@ export class Membership {
     this.#watchAddresses(this.#ports.transport.addresses());
   }
 
-  /** Polls the local addresses and gossips changes. Until then, other nodes keep using the old ones. */
+  /**
+   * Polls the local addresses and gossips changes. Other nodes use the old addresses until that gossip
+   * arrives.
+   */
   #watchAddresses(known: readonly Address[]): void {
     const { clock, transport, logger } = this.#ports;
     this.#cancelWatch = clock.at(clock.now() + addressesPauseMs, () => {
@@ -166,7 +172,8 @@ export class Membership {
   }
 
   /**
-   * Joins through any of `seeds`, or through any fleet member at one of `places`. Retries until one responds.
+   * Joins through any of `seeds`, or through any fleet member at one of the addresses in `places`. Retries
+   * until a member responds.
    */
   join(seeds: readonly PeerAddress[], places: readonly Address[]): void {
     const others = seeds.filter(({ id }) => id !== this.#options.id);
@@ -219,7 +226,9 @@ export class Membership {
     });
   }
 
-  /** True if this node belongs to a fleet, has met no member since it started, and has not timed out yet. */
+  /**
+   * True if this node belongs to a fleet but has reached no member since it started, for at most `searchMs`.
+   */
   get isSearching(): boolean {
     return this.#isJoining && !this.#hasMet && this.#ports.clock.now() - this.#startedAt < searchMs;
   }
@@ -269,7 +278,7 @@ export class Membership {
     return this.allKnownMembers().find((member) => member.id === id);
   }
 
-  /** Bans these nodes, regardless of gossip and of the member cache. */
+  /** Excludes these nodes from membership permanently, even if gossip or the member cache lists them. */
   ban(ids: readonly NodeId[]): void {
     for (const id of ids) {
       this.#ban.add(id);
@@ -319,7 +328,7 @@ export class Membership {
     return this.#lastDatagramAt.get(id);
   }
 
-  /** Returns a node's addresses, unless it is unknown or outdated. */
+  /** Returns a node's addresses, unless the node is unknown or its release is too old for this fleet. */
   peer(id: NodeId): PeerAddress | undefined {
     const member = this.#machine.member(id);
     return member === undefined || this.outdated.has(id) ? undefined : { id, addresses: member.addresses };
@@ -331,8 +340,8 @@ export class Membership {
   }
 
   /**
-   * Returns the extra timeout for a member compared with a local network. Without `id`, returns it for the
-   * most distant member.
+   * Returns the time to add to RPC timeouts for a member on a high-latency link. Without `id`, returns the
+   * time for the most distant member.
    */
   leewayMs(id?: NodeId): number {
     const { failureTimeoutFactor = 1 } = this.#options;

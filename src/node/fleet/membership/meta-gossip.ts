@@ -62,7 +62,8 @@ export class MetaGossip {
   }
 
   /**
-   * Gossips immediately after the condition, labels or taints have changed. Undefined clears the condition.
+   * Sets the condition, or clears it if undefined, and gossips immediately. Also call this after labels or
+   * taints have changed.
    */
   setCondition(condition: MemberCondition | undefined): void {
     if (this.#isClosed) return;
@@ -93,7 +94,10 @@ export class MetaGossip {
     this.#gossip();
   }
 
-  /** Sets the marker of the current fleet keys. It is undefined before the first key rotation. */
+  /**
+   * Sets the fingerprint of the current fleet keys, from which other nodes detect a missed key rotation. It
+   * is undefined before the first rotation.
+   */
   setKeysMark(mark: string | undefined): void {
     if (mark === this.#keys || this.#isClosed) return;
     this.#keys = mark;

@@ -1,7 +1,7 @@
 /**
- * Tracks whether this machine is new to the fleet. A new machine may not have received all records, and the
- * nodes that have them may fail first, so it cannot testify that something does not exist. It stops being new
- * once a majority of the older members has been healthy alongside it for a while, or all of them have left.
+ * Tracks whether this machine is new to the fleet. A new machine may not have received all directory records
+ * yet, so its response that a deployment does not exist proves nothing. It stops being new once a majority of
+ * the older members has been healthy for `catchUpMs`, or all of them have left.
  */
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
@@ -14,12 +14,12 @@ export interface NewcomerPorts extends PersistedRecordPorts {
 }
 
 const pollIntervalMs = 1_000;
-/** Time allowed for the records to arrive. Directory nodes that lack a record are contacted every second. */
+/** Time allowed for the directory records to arrive. Their senders retry every second. */
 const catchUpMs = 10_000;
 
 export class Newcomer {
   readonly #ports: NewcomerPorts;
-  /** This record exists for as long as the machine is new. */
+  /** A flag in the local database that exists for as long as the machine is new. */
   readonly #record: PersistedRecord<1>;
   #isNew = false;
   /** The time since which a majority of the older members has been healthy. */

@@ -1,9 +1,9 @@
 /**
- * Handling of machines whose release is too old to share a fleet with this one.
+ * Handling of outdated machines, whose release is too old to share a fleet with this one.
  *
- * Membership keeps probing such a machine, so that all members know its name, agree about it with 0.2.0
- * members, and notice when it is upgraded. All layers above membership see it as dead and receive none of its
- * messages.
+ * Membership keeps probing such a machine. All members therefore know its name and notice when it is
+ * upgraded, and its status agrees with the gossip of 0.2.0 members, which still work with it. All layers
+ * above membership see it as dead and receive none of its messages.
  */
 import type { FullState, Message } from "../../../core/membership/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -55,8 +55,8 @@ export class Outdated {
   }
 
   /**
-   * Removes third-party records from an outdated sender's message, because the sender has dropped the fields
-   * that it does not know.
+   * Removes the records of other members from an outdated sender's message. They are incomplete, because the
+   * sender has dropped the fields that it does not know.
    */
   message(message: Message): Message {
     const { id } = message.from;
@@ -69,7 +69,8 @@ export class Outdated {
   state(state: FullState): FullState {
     const own = state.members.find(({ record }) => record.id === state.from.id);
     if (own === undefined || !this.#is(own.record)) return state;
-    // An outdated agent does not log refusals, but it logs an unreadable message verbatim.
+    // An outdated agent does not log why it is refused, but it logs any message that it cannot decode. Send
+    // the upgrade notice as such a message.
     this.#ports.transport.post(own.record, directoryChannel, encode(formatOutdated("this machine")));
     return { ...state, members: [own] };
   }

@@ -1,6 +1,6 @@
 /**
- * This node's condition, derived from user settings (availability, labels, taints) and from the health of its
- * store.
+ * This node's gossiped condition, derived from user settings (availability, labels, taints) and from the
+ * health of its local database.
  */
 import type { MemberCondition } from "../../../model/fleet/member.ts";
 import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
@@ -22,7 +22,7 @@ export class OwnCondition {
     this.#standstill = new StoreStall(ports);
   }
 
-  /** Reads what is on disk. */
+  /** Loads the availability, labels and taints from disk. */
   async start(): Promise<void> {
     await Promise.all([this.availability.start(), this.labelsAndTaints.start()]);
   }
@@ -34,7 +34,7 @@ export class OwnCondition {
     return current === "open" ? undefined : current;
   }
 
-  /** The condition to gossip. A failing store takes precedence over cordon, drain and leave. */
+  /** The condition to gossip. A failing local database takes precedence over cordon, drain and leave. */
   get gossiped(): MemberCondition | undefined {
     return this.#standstill.condition ?? this.requested;
   }
@@ -44,7 +44,7 @@ export class OwnCondition {
     this.#ports.changed();
   }
 
-  /** Called when the store starts or stops refusing commits. */
+  /** Called when the local database starts or stops refusing commits. */
   storeChanged(isFailing: boolean): void {
     this.#standstill.storeChanged(isFailing);
   }

@@ -1,6 +1,6 @@
 /**
- * The condition to gossip while this node's store refuses writes. Probes do not detect this: the node
- * responds, but cannot commit, start or stop anything.
+ * The condition to gossip while this node's local database refuses writes: first `stalled`, then `lost`.
+ * Probes do not detect this: the node responds, but cannot commit, start or stop anything.
  */
 import type { MemberCondition } from "../../../model/fleet/member.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -26,12 +26,12 @@ export class StoreStall {
     this.#ports = ports;
   }
 
-  /** Undefined while the store accepts writes. */
+  /** Undefined while the local database accepts writes. */
   get condition(): MemberCondition | undefined {
     return this.#condition;
   }
 
-  /** Called when the store starts or stops refusing commits. */
+  /** Called when the local database starts or stops refusing commits. */
   storeChanged(isFailing: boolean): void {
     const { clock } = this.#ports;
     this.close();

@@ -76,8 +76,9 @@ export class Access implements AccessApi {
   }
 
   /**
-   * Returns true if some user is an editor of `namespace`, or of any namespace if it is omitted. This also
-   * uses a record from disk that has not been synchronized yet, because replicas start before that.
+   * Returns true if some user is an editor of `namespace`, or of any namespace if it is omitted. Unlike
+   * `current`, this uses the grants on disk before they are synchronized, because replicas start earlier than
+   * that.
    */
   hasEditor(namespace?: string): boolean {
     return this.#grants.some(
@@ -142,10 +143,7 @@ export class Access implements AccessApi {
     });
   }
 
-  /**
-   * Revokes access. This works even while a machine runs an older release, because nothing may block a
-   * revocation.
-   */
+  /** Revokes a user's access. A revocation is never blocked, even if a machine runs an older release. */
   async remove(name: string): Promise<Outcome<AccessChange, Problem>> {
     const fault = nameProblem(name) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
@@ -231,8 +229,8 @@ function nameProblem(name: string): Problem | undefined {
 }
 
 /**
- * Validates the token options. A name stays an account or a token until its access is revoked, so a forgotten
- * flag cannot let a user in or lock one out.
+ * Validates the token options. A name cannot switch between a Unix account and a token until its access is
+ * revoked, so omitting the token flag by mistake cannot let a user in or lock one out.
  */
 function tokenProblem(
   { name, token, ttlMs }: GrantRequest,

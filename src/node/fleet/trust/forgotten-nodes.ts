@@ -37,8 +37,8 @@ export interface ForgottenNodesPorts {
 const distributeTimeoutMs = 5_000;
 const requestTimeoutMs = 1_000;
 /**
- * How long a member that has agreed to a rotation refuses any other: enough to generate and distribute the
- * keys.
+ * How long a member that has agreed to a key rotation refuses to agree to another. This is enough to generate
+ * and distribute the keys.
  */
 const agreementTtlMs = 10_000;
 const agreementTimeoutMs = 8_000;
@@ -58,7 +58,8 @@ export class ForgottenNodes {
     }));
     peers.handle(methods.keys, async (from, { chain }) => {
       if (chain !== undefined) await this.#adoptKeys(chain, from);
-      // T13: the caller may have been forgotten after it sent the request.
+      // Send the keys only to nodes that the last rotation lists as members. The caller may have been
+      // forgotten after it sent the request (invariant T13 in docs/internals/protocols/trust.md).
       if (!isKnownTo(keyring.chain, from)) throw new Error("the calling machine must join the fleet again");
       return { chain: keyring.chain };
     });
@@ -242,7 +243,8 @@ export class ForgottenNodes {
         const { mark } = keyring;
         await this.#adoptKeys(chain, ahead.id);
         if (mark !== keyring.mark) continue;
-        // Either the request came too early, or the member's chain has diverged from the local one.
+        // The keys were not adopted. Either the member has not activated its new keys yet, or its history of
+        // key rotations has diverged from this node's.
         if (changesIn(ahead.meta.keys) > changesIn(mark) && chain.changes.length > changesIn(mark)) {
           diverged.add(ahead.meta.keys ?? "");
           logger.error(

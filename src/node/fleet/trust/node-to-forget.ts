@@ -1,4 +1,7 @@
-/** Resolves the machine that a user wants to forget, and checks that it may be forgotten. Pure. */
+/**
+ * Resolves the machine that a user wants to forget (remove from the fleet permanently), and checks that this
+ * is allowed. Pure.
+ */
 import { advise } from "../../../model/problems/advice-text.ts";
 import { idPattern, shortId, type NodeId } from "../../../model/ids.ts";
 import { nodesNamed, type MemberRecord } from "../../../model/fleet/member.ts";

@@ -1,14 +1,15 @@
 /**
- * Decoding of directory messages in the legacy form. A 0.2.0 agent sends that form until it has met its fleet
- * after a start, to a peer that it does not list yet, and while it remembers a 0.1.0 machine. It always reads
- * the current form, so replies need no translation.
+ * Decoding of directory messages in the legacy form, which is the wire format of 0.1.0. A 0.2.0 agent sends
+ * that form in three cases: until it has found its fleet after a start, to a peer that it does not know yet,
+ * and while it remembers a 0.1.0 machine. It always reads the current form, so replies need no translation.
  *
- * Legacy refs and hashes do not name the real kind of their record. They are translated using the local
- * record with the same key.
+ * A ref (a record's kind and key) or a hash in the legacy form does not name the real kind of its record. The
+ * kind is taken from the local record with the same key.
  *
- * The key range of a comparison is not translated, although the two forms sort differently. At page
- * boundaries a receiver may therefore return a record that the sender has, or fail to request one that it
- * lacks. The receiver's own comparisons repair the latter.
+ * Anti-entropy compares records in pages, and a page's key range is not translated, although the two forms
+ * sort differently. At a page boundary this node may therefore return a record that the sender has, which is
+ * harmless. It may also fail to request a record that it lacks, which it then gets in a comparison that it
+ * starts itself.
  */
 import * as v from "valibot";
 import { recordKinds } from "../../../../core/directory/kinds/table.ts";

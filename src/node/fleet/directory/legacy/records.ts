@@ -31,7 +31,7 @@ export const oldKinds: { readonly [K in RecordKind]?: OldRecord["kind"] } = {
   "data-places": "index",
 };
 
-/** A record in either form. An old index has the shape of a new one. */
+/** A record in either form. A legacy index has the same shape as a current one. */
 export const eitherRecordSchema: v.GenericSchema<unknown, OldRecord | DirectoryRecord> = v.union([
   recordSchema,
   v.object({ kind: v.literal("charter"), key: idSchema, charter: charterSchema }),
@@ -119,8 +119,8 @@ function placeIn({ name, id, epoch, isPresent }: IndexEntry): DataPlaceEntry {
 }
 
 /**
- * The version starts at 1. It is incremented when the volume's directory is created and when the volume is
- * abandoned.
+ * Converts a volume's location to the legacy form. Its version starts at 1, and is incremented when the
+ * volume is created on disk and when it is abandoned.
  */
 function charterOfHome(key: string, { volume, node, epoch, reach, isMade, isGivenUp }: VolumeHome): Charter {
   const [namespace = "", name = ""] = volume.split("/");

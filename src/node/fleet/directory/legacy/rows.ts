@@ -1,4 +1,7 @@
-/** The migration of stored directory rows. 0.1.0 wrote all rows in the legacy form, and 0.2.0 writes some until it has met its fleet. */
+/**
+ * The migration of directory rows in the local database from the legacy format. 0.1.0 wrote all rows in that
+ * format, and 0.2.0 writes some until it has found its fleet after a start.
+ */
 import { refText, type DirectoryRecord } from "../../../../core/directory/record.ts";
 import { joinRows, rowsOf } from "../../../../core/directory/rows.ts";
 import { newFormOf, type OldRecord } from "./records.ts";
@@ -12,7 +15,10 @@ export interface MigratedRows {
   readonly obsoleteKeys: readonly string[];
 }
 
-/** Joins stored rows of either form into records. A store of format 1 has all entries of an index in one row, which is split. */
+/**
+ * Joins stored rows of either format into records. A database of format 1 has all entries of an index in one
+ * row, which is rewritten as one row per entry.
+ */
 export function migrateRows(stored: ReadonlyMap<string, OldRecord | DirectoryRecord>): MigratedRows {
   const parts: DirectoryRecord[] = [];
   const legacyRefs = new Set<string>();
