@@ -40,11 +40,17 @@ export interface Identity {
    * (docs/internals/decisions/0011-every-node-holds-the-issuing-key.md).
    */
   readonly issuingKeyPem: string;
-  /** 32 bytes. */
+  /** The shared 32-byte key that protects gossip datagrams. */
   readonly datagramKey: Uint8Array;
-  /** All keys that the fleet has had. The fields above date from when this node joined. */
+  /**
+   * All keys that the fleet has had, including rotations. The fields above keep the keys from when this node
+   * joined.
+   */
   readonly chain: KeyChain;
-  /** This node's certificate issued by the newest root. Undefined if that root issued `certificatePem`. */
+  /**
+   * A second certificate for this node, issued by the newest root after a key rotation. The node presents it
+   * to joining machines, whose invite pins that root. Undefined if that root issued `certificatePem`.
+   */
   readonly proofPem?: string;
 }
 
@@ -191,7 +197,8 @@ export function saveIdentity(
   const directory = join(dataDirectory, identityDirectory);
   mkdirSync(dataDirectory, { recursive: true });
   if (existsSync(directory)) throw new IdentityError("exists", `${directory} already holds an identity`);
-  // Delete keys that a killed process left behind. A concurrent writer fails without having changed anything.
+  // Delete staging directories with keys that a killed process left behind. If one belongs to a concurrent
+  // writer, that writer fails without having changed anything.
   for (const name of readdirSync(dataDirectory).filter((one) => stagingName.test(one)))
     rmSync(join(dataDirectory, name), { recursive: true, force: true });
   const staging = `${directory}.${hexOf(crypto.getRandomValues(new Uint8Array(6)))}`;

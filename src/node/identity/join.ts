@@ -39,8 +39,8 @@ export type JoinDial = (
   options: {
     readonly fingerprint: string;
     /**
-     * Fingerprint of an earlier root that must also be in the fleet's key chain. Set when a former member
-     * rejoins.
+     * Fingerprint of an earlier root certificate that must also be in the fleet's key chain. A former member
+     * sets it when it rejoins, to make sure that this is its own fleet.
      */
     readonly kin?: string;
     readonly request: Uint8Array;
@@ -50,9 +50,12 @@ export type JoinDial = (
 
 /** Timeout for the member at one address to respond. */
 const dialTimeoutMs = 5_000;
-/** How long to retry unresponsive members. Machines that boot together keep each other waiting. */
+/** How long to retry members that time out. When machines boot together, a member may still be starting. */
 const retryWindowMs = 20_000;
-/** How long other members have to object after the first one has admitted the machine. */
+/**
+ * After the first member has admitted the machine, time for the others to refuse it, for example because they
+ * know that the invite is revoked.
+ */
 const objectionMs = 1_000;
 const purpose = "muster join 1";
 const silent = "silent";
@@ -67,8 +70,8 @@ const requestSchema = v.object({
    */
   proof: base64url,
   /**
-   * Only builds before 0.1.0 omit this field. The requests of 0.1.0 and 0.2.0 are equal, so a machine of 0.1.0 gets a certificate,
-   * and membership then counts that machine as outdated.
+   * Only builds before 0.1.0 omit this field. 0.1.0 and 0.2.0 send identical requests, so a 0.1.0 machine
+   * cannot be refused here: it gets a certificate, and membership then treats it as outdated.
    */
   knowsKeyChanges: v.exactOptional(v.boolean()),
 });
@@ -158,10 +161,10 @@ async function requestWithRetries(
 }
 
 /**
- * Contacts all addresses in parallel, so that their order does not matter: a removed machine would still
- * admit with its old keys, and only the other members know that those are revoked. If two members admit, the
- * key is certified twice, which is harmless.
- * Rejects with IdentityError if a member objects or all requests fail.
+ * Contacts all addresses in parallel, and returns the first admission unless another member objects. One
+ * response is not enough: a machine that was removed from the fleet would still admit with its old keys, and
+ * only the other members know that those are revoked. If two members admit, the key is certified twice, which
+ * is harmless. Rejects with IdentityError if a member objects or all requests fail.
  */
 async function firstUnopposedResponse(
   addresses: readonly Address[],
@@ -188,7 +191,10 @@ async function firstUnopposedResponse(
   return first;
 }
 
-/** Returns whether the error is an objection. Only a node that has proved its fleet membership can object. */
+/**
+ * Returns whether the error is an objection: a refusal that overrides other members' admissions. Only a node
+ * that has proved its fleet membership can object.
+ */
 function isObjection(error: unknown): boolean {
   return error instanceof Error && "isObjection" in error && error.isObjection === true;
 }

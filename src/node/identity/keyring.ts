@@ -1,7 +1,7 @@
 /**
- * This node's copy of the fleet's key chain. Keys are rotated when a machine is forgotten
- * (docs/internals/protocols/trust.md). A new chain replaces the current one only if it extends it, and is
- * saved to disk before it takes effect.
+ * This node's copy of the fleet's key chain. Keys are rotated when a machine is forgotten, which removes it
+ * from the fleet permanently and revokes its credentials (docs/internals/protocols/trust.md). A new chain
+ * replaces the current one only if it extends it, and is saved to disk before it takes effect.
  */
 import type { NodeId } from "../../model/ids.ts";
 import {
@@ -36,7 +36,10 @@ export class Keyring {
     return this.#chain;
   }
 
-  /** The chain's identifier in gossip. Undefined if the keys have never been rotated. */
+  /**
+   * A short fingerprint of the chain, which nodes gossip to detect a missed rotation. Undefined if the keys
+   * have never been rotated.
+   */
   get mark(): string | undefined {
     return markOf(this.#chain);
   }

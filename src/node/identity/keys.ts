@@ -42,7 +42,10 @@ export function nodeIdOfKey(keyPem: string): NodeId {
   return nodeIdOf(publicKeyOf(keyPem));
 }
 
-/** Signs `purpose`, a NUL byte and `text`, so that no signature serves another purpose. */
+/**
+ * Signs `purpose`, a NUL byte and `text`. Including the purpose keeps a signature from being reused in
+ * another context.
+ */
 export function signText(keyPem: string, purpose: string, text: string): Uint8Array {
   return new Uint8Array(sign(null, Buffer.from(`${purpose}\0${text}`), createPrivateKey(keyPem)));
 }

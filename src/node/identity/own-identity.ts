@@ -66,7 +66,8 @@ export async function identityFor(
   } catch (error) {
     if (known === undefined || !(error instanceof IdentityError)) throw error;
     if (error.code === "wrong-fleet") throw otherFleetError(dataDirectory, error);
-    // The machine may still be a member, and the rest of its fleet may be about to start too.
+    // Start anyway: the machine may still be a member, and the join may have failed only because the other
+    // machines are also just starting.
     logger.warn("could not join with the invite; starting with the existing identity", {
       reason: error.message,
     });

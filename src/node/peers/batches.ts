@@ -3,8 +3,8 @@ import { type Clock, pause } from "../../ports/clock.ts";
 import { Channel } from "./message-stream.ts";
 
 /**
- * Yields batches of up to `max` items, in order, without delaying a batch to fill it. `weigh` works as in
- * `Channel`.
+ * Yields batches of up to `max` items, in order, without delaying a batch to fill it. `weigh` returns how
+ * much an item counts against `max`; the default is 1.
  */
 export async function* inBatches<T>(
   items: AsyncIterable<T>,
@@ -23,7 +23,7 @@ export async function* inBatches<T>(
     (error: unknown) => channel.end(error),
   );
   try {
-    // Yield to the event loop, so that the writer can add the items that it already has.
+    // Yield to the event loop before each batch, so that the producer can add the items that it already has.
     yield* channel.readAll(() => pause(clock, 0));
   } finally {
     channel.end();

@@ -21,8 +21,8 @@ export interface PeersPorts {
     /** Returns a node's addresses. */
     peer(id: NodeId): PeerAddress | undefined;
     /**
-     * Returns the extra timeout for a node, compared with a local network. Without `id`, returns that of the
-     * most distant node.
+     * Returns the time to add to timeouts for a node on a high-latency link. Without `id`, returns the time
+     * for the most distant node.
      */
     leewayMs(id?: NodeId): number;
   };

@@ -126,7 +126,10 @@ export class RelayTransport implements Transport {
     await this.#ports.transport.close();
   }
 
-  /** The relay may not know yet that the sender was removed from the fleet. */
+  /**
+   * Returns true if the sender of a relayed message was removed from the fleet. The receiver checks this
+   * itself, because the relay may not know it yet.
+   */
   #isForgotten(sender: NodeId): boolean {
     return this.#ports.keyring.isForgotten(sender);
   }

@@ -1,6 +1,6 @@
 /**
- * Serves the lock clients of this node. For each client it repeatedly sends a claim to the store's leader and
- * streams the results.
+ * Serves the lock clients of this node. For each client it repeatedly asks the store's leader to grant or
+ * renew the lock (a claim), and streams the results.
  */
 import type { LockRequest } from "../../api/stores.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
@@ -36,14 +36,17 @@ export interface LockRequestsPorts extends StewardRoutePorts {
   readonly route: Pick<StoreRoute, "charterOf" | "getOrCreate">;
 }
 
-/** Timeout for one round over the voters. */
+/** Time allowed for finding the store's leader among the voters. */
 const roundMs = 2_000;
 const retryMs = 200;
 
 export class LockRequests {
   readonly #ports: LockRequestsPorts;
   #readers = 0;
-  /** Time of the last confirmation from each holder that sends them, keyed by `readerKey`. */
+  /**
+   * Time of the last keepalive (confirmation) from each lock holder that has opted to send them, keyed by
+   * `readerKey`.
+   */
   readonly #confirmedAt = new Map<string, number>();
 
   constructor(ports: LockRequestsPorts) {
@@ -63,7 +66,10 @@ export class LockRequests {
     return charter.ok ? ok(this.#lines(store, charter.value, request, openedAt)) : charter;
   }
 
-  /** Behind a load balancer a confirmation reaches any node, which passes it to the node of the holder's stream. */
+  /**
+   * Records a lock holder's keepalive. Behind a load balancer it may reach any node, so it is forwarded to
+   * the node that serves the holder's stream.
+   */
   async confirm(store: StoreKey, lock: string, holder: string): Promise<Outcome<object, Problem>> {
     const [, id = "", node = ""] = lockHolderPattern.exec(holder) ?? [];
     const request = { store: storeName(store), lock, id };
@@ -118,7 +124,8 @@ export class LockRequests {
     try {
       while (!signal.aborted) {
         if (isUnconfirmed()) {
-          // The holder is frozen or partitioned. Its lease runs out, and it does not join the queue again.
+          // The lock holder has stopped sending keepalives, so it is frozen or partitioned. Let its lease
+          // expire, and do not queue it for the lock again.
           if (clock.now() >= until) return yield { held: false, afterMs: afterMs() };
           await pause(clock, retryMs, signal);
           continue;
@@ -139,7 +146,8 @@ export class LockRequests {
           await pause(clock, Math.max(0, result.requestedAt + lockBeatMs - clock.now()), signal);
         } else if (response?.kind === "waiting") {
           this.#confirmedAt.delete(key);
-          // Without `by`, the lock is free and about to be granted to this client.
+          // `by` names the current lock holder. Without it, the lock is free and about to be granted to this
+          // client.
           if (response.by !== undefined) yield { held: false, by: response.by, afterMs: afterMs() };
           else if (!isFirst) yield { held: false, afterMs: afterMs() };
         } else {
@@ -152,7 +160,8 @@ export class LockRequests {
       }
     } finally {
       this.#readers -= 1;
-      // A holder that has stopped confirming may still be running, so the leader waits out its lease.
+      // Do not release the lock of a holder that has stopped sending keepalives. It may still be running, so
+      // its lease must expire first.
       if ((!keep && !isUnconfirmed()) || until === -Infinity)
         void this.#leave(charter, { lock, id: claim.id });
       this.#confirmedAt.delete(key);

@@ -41,7 +41,10 @@ interface LeaderState {
 }
 
 const copyPollIntervalMs = 2;
-/** Shorter than the caller's timeout for one attempt. The caller retries. */
+/**
+ * Maximum wait until a second machine has a write. It is shorter than the caller's timeout for one attempt,
+ * and the caller retries.
+ */
 const copyMs = 400;
 const noContent = new Uint8Array();
 
@@ -65,7 +68,8 @@ export class StoreMembers {
       member.hasRequest(requestId)
         ? undefined
         : (leaderState.refusals.get(requestId) ?? refusalOf(member.state, change));
-    // V3: a refusal reveals state, so it needs the same leadership confirmation as a read.
+    // A refusal reveals the store's state, so it needs the same leadership confirmation as a read (invariant
+    // V3).
     if (refusal() !== undefined && !(await isConfirmed(member))) return notSteward(member);
     const problem = refusal();
     if (problem !== undefined) {
@@ -90,8 +94,8 @@ export class StoreMembers {
   }
 
   /**
-   * V4: a sole voter acknowledges a write only once another machine has it on disk, unless no other machine
-   * is available.
+   * Returns whether the write at `index` may be acknowledged. A sole voter first waits until another machine
+   * has it on disk, unless no other machine is available (invariant V4).
    */
   async #isCopied(member: Group, index: number): Promise<boolean> {
     const { clock, fleet, peers } = this.#ports;
@@ -132,7 +136,10 @@ export class StoreMembers {
   }
 }
 
-/** V2: returns true if the member's state has every write that was acknowledged before the call. */
+/**
+ * Confirms leadership with a quorum. Returns true if the member's state has every write that was acknowledged
+ * before the call (invariant V2).
+ */
 export async function isConfirmed(member: Group): Promise<boolean> {
   return (
     member.isCurrentSteward && (await member.confirmations.confirmLeadership()) && member.isCurrentSteward
@@ -140,8 +147,8 @@ export async function isConfirmed(member: Group): Promise<boolean> {
 }
 
 /**
- * V5: includes uncommitted entries if there is a sole voter, which may have died before announcing that its
- * last entry is committed.
+ * Returns the state for a stale read. If the store has a sole voter, this includes uncommitted entries,
+ * because that voter may have died before announcing that its last entry is committed (invariant V5).
  */
 export function newestOf(member: Group): CohortState | undefined {
   return member.status().voters.length === 1 ? member.remains()?.state : member.state;

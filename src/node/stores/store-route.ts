@@ -47,7 +47,7 @@ export interface Found {
   readonly freshness: StoreFreshness;
 }
 
-/** Timeout of a stale read: once for the leader, and then once for the other members. */
+/** Timeout of each step of a stale read, which first tries the leader and then the other members. */
 const staleMs = 500;
 /** For a cohort with one voter, the number of other machines that are queried in case they are learners. */
 const followersMax = 4;
@@ -55,7 +55,7 @@ const conflictPauseMs = 100;
 const conflictsMax = 15;
 
 export class StoreRoute {
-  /** Serializes the creation of each store. Two concurrent runs would create two cohorts. */
+  /** Serializes the creation of each store. Two concurrent requests would otherwise create two cohorts. */
   readonly creations = new KeyedMutex();
   readonly #ports: StoreRoutePorts;
 
@@ -77,8 +77,8 @@ export class StoreRoute {
   }
 
   /**
-   * Looks up a store's record. A follower keeps the record with which it joined, so its state has a more
-   * recent list of voters.
+   * Looks up a store's directory record. A follower's copy of the record dates from when it joined, so the
+   * voters are taken from its applied state if that is newer.
    */
   async #lookUp(id: DeploymentId): Promise<LookedUp> {
     const { charter, respondents } = await lookUp(this.#ports, id);
@@ -87,7 +87,10 @@ export class StoreRoute {
     return { charter: own && charter && own.version > charter.version ? own : charter, respondents };
   }
 
-  /** Returns `not-found` only if that is certain, because programs interpret it as their first start. */
+  /**
+   * Returns the store's directory record. Fails with `not-found` only if absence is certain, because a
+   * program that finds no store assumes that it runs for the first time.
+   */
   async charterOf(store: StoreKey): Promise<Outcome<Charter, Problem>> {
     const id = storeIdOf(store);
     // Just after a recovery, this node has the old cohort and may still be creating its member of the new
@@ -154,8 +157,8 @@ export class StoreRoute {
   }
 
   /**
-   * Creates a store, or returns false if it exists. `saved` is its state from a backup, which wins over
-   * survivors of that epoch.
+   * Creates a store, or returns false if it exists. `saved` is its state from a backup. The new epoch is
+   * higher than the saved one, so that it takes precedence if machines with the old cohort come back.
    */
   async create(
     store: StoreKey,
@@ -194,8 +197,8 @@ export class StoreRoute {
       if (response.kind === "written")
         return { kind: "done", value: ok({ version: response.version, changed: response.changed }) };
       if (response.kind === "problem") return { kind: "done", value: refused(response.problem) };
-      // A leader that lost its quorum with the entry in its log only responds that it is not the leader, so
-      // the write may still commit.
+      // The write may still commit after either response. A leader that loses its quorum with the entry in
+      // its log responds only that it is not the leader.
       mayBeDone ||= response.kind === "uncopied" || response.kind === "not-steward";
       return response.kind === "uncopied"
         ? { kind: "failed", reason: "the second machine has no copy" }
@@ -204,8 +207,8 @@ export class StoreRoute {
     const response = await callStewardForUser(this.#ports, charter, sendWrite);
     if (response.ok) return response.value;
     mayBeDone ||= response.error.mayBeDone;
-    // Do not retry if the write may have been applied: the store's next cohort may not know the request, and
-    // would apply it twice.
+    // Do not retry if the write may have been applied: a recovered cohort may have the write but not its
+    // request ID, and would apply it twice.
     if (response.error.isStale && !mayBeDone)
       return refused({
         code: "conflict",
@@ -259,8 +262,8 @@ export function storeIdOf(store: StoreKey): DeploymentId {
 }
 
 /**
- * V1: the spec is exclusive, so that a store never exists twice. No replica is ever created from the
- * template.
+ * Returns the placeholder spec of a store's cohort. It is exclusive, so that a store never exists twice
+ * (invariant V1 in docs/internals/protocols/stores.md). No replica is ever created from the template.
  */
 function specOf(store: StoreKey): DeploymentSpec {
   const template = singleContainer({ image: "store" });

@@ -98,8 +98,8 @@ export class Stores implements StoresApi {
   readonly recover: StoresApi["recover"] = async (store, { lostAreOff = false, evenEmpty = false }) => {
     const lost = await this.route.charterOf(store);
     if (!lost.ok) return lost;
-    // V8: the directory record is enough to recreate the store, but without any values, so require a
-    // surviving copy.
+    // Require a surviving copy, because the directory record alone would recreate the store without its
+    // values (invariant V8 in docs/internals/protocols/stores.md).
     if (!evenEmpty && !(await this.route.read(lost.value, { withContents: false }, true)).ok)
       return refused(noCopy(lost.value, this.#ports.view));
     const created = await this.route.creations.run(lost.value.deployment, async () =>

@@ -1,6 +1,6 @@
 /**
- * The driver of one state machine: queues its inputs into turns, manages its timer, and executes its effects
- * in order.
+ * The driver of one state machine, called its lane. It queues the machine's inputs into turns, manages its
+ * timer, and executes its effects in order.
  */
 import type { Instant, Machine } from "../../core/machine.ts";
 import type { Clock } from "../../ports/clock.ts";

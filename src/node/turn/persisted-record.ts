@@ -1,6 +1,6 @@
 /**
- * A small record that a node persists across agent restarts. If the record is unreadable, the node starts
- * without it.
+ * A small record in the node's local database, which persists across agent restarts. If the record is
+ * unreadable, the node starts without it.
  */
 import type * as v from "valibot";
 import type { Clock } from "../../ports/clock.ts";
@@ -15,7 +15,7 @@ export interface PersistedRecordPorts {
 }
 
 export interface PersistedRecordOptions<T> {
-  /** Key in the store's `node` table. */
+  /** Key in the database's `node` table. */
   readonly key: string;
   readonly schema: v.GenericSchema<unknown, T>;
   /** Description of the record, for log messages. */
@@ -30,7 +30,8 @@ export class PersistedRecord<T> {
   readonly #ports: PersistedRecordPorts;
   readonly #options: PersistedRecordOptions<T>;
   /**
-   * The bytes last read from or sent to the store, in hex. "" means no record, and undefined means unknown.
+   * The bytes last read from or written to the database, in hex. "" means no record, and undefined means
+   * unknown.
    */
   #written: string | undefined;
   #latest: () => T | undefined = () => undefined;

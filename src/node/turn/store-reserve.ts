@@ -1,6 +1,7 @@
 /**
- * Schedules the reservation of disk space for the store: shortly after startup, so as not to slow it, and
- * periodically as the database grows into the reserve.
+ * Reserves disk space for the node's local database, so that it stays writable when other data fills the
+ * disk. The reservation runs shortly after startup, so as not to slow it, and then periodically as the
+ * database grows.
  */
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -11,7 +12,7 @@ const intervalMs = 60_000;
 export interface ReservePorts {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** `setAside` throws if the disk has too little free space. */
+  /** `setAside` reserves the space, and throws if the disk has too little. */
   readonly store: { setAside(): void };
 }
 

@@ -1,4 +1,6 @@
-/** Tolerant reading of non-essential tables: caches and copies of other nodes' data. */
+/**
+ * Tolerant reading of the non-essential tables in the local database: caches and copies of other nodes' data.
+ */
 import type * as v from "valibot";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreTable, StoreWrite } from "../../ports/store.ts";

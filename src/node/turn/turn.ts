@@ -1,9 +1,10 @@
 /**
  * Group commit for all state machines of a node. They write to disk only through this class.
  *
- * A turn takes all queued inputs, steps the machines, and collects their writes. The writes of all groups
- * form one store commit, so the node needs one fsync. Effects that follow a `persist` in their machine's list
- * run only after that commit. Inputs that arrive during the commit wait for the next turn.
+ * A turn takes all queued inputs, steps the machines, and collects their writes. The writes of all Raft
+ * groups form one commit to the local database, so the node needs one fsync. Effects that follow a `persist`
+ * in their machine's list run only after that commit. Inputs that arrive during the commit wait for the next
+ * turn.
  *
  * - T1: The effects of one machine run in the order in which the machine returned them.
  * - T2: An effect that follows a persist does not run before that persist is durable.
@@ -47,7 +48,7 @@ export class Turn {
   #isClosed = false;
   #writes: StoreWrite[] = [];
   #afterCommit: (() => void)[] = [];
-  /** The lanes that have a write in this turn. Their later effects wait for the commit. */
+  /** The state machines (lanes) that have a write in this turn. Their later effects wait for the commit. */
   readonly #blockedLanes = new Set<object>();
   #idleWaiters: (() => void)[] = [];
   #failure: string | undefined;
@@ -68,8 +69,8 @@ export class Turn {
   }
 
   /**
-   * Returns the result of `work`, but rejects as soon as a commit fails, because durable work would otherwise
-   * block for as long as the store fails. Work that has already started may still complete later.
+   * Returns the result of `work`, but rejects as soon as a commit fails. Otherwise the caller would block for
+   * as long as the local database fails. Work that has already started may still complete later.
    */
   async unlessStoreFails<T>(work: () => Promise<T>): Promise<T> {
     const refused = Promise.withResolvers<never>();
@@ -118,7 +119,7 @@ export class Turn {
     await new Promise<void>((resolve) => this.#idleWaiters.push(resolve));
   }
 
-  /** Finishes the current turn and stops accepting inputs. Does not wait for a failing store. */
+  /** Finishes the current turn and stops accepting inputs. Does not wait for a commit that keeps failing. */
   async close(): Promise<void> {
     this.#isClosing = true;
     await this.idle();

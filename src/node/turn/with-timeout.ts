@@ -1,8 +1,8 @@
 import type { Clock } from "../../ports/clock.ts";
 
 /**
- * A timer that fires this late means that the process was paused. Responses that arrived meanwhile are read
- * only after the timer, so the timeout restarts once.
+ * A timer that fires this late means that the process was paused. Responses that arrived during the pause
+ * have not been read yet, so the timeout restarts once to give them a chance.
  */
 const pauseThresholdMs = 100;
 

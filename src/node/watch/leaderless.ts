@@ -1,7 +1,7 @@
 /**
- * Discovery of leaderless deployments that name a program. Leaders announce such deployments to every node.
- * Without a leader there is no announcement, but the replicas keep running, so a node that started later must
- * search for them.
+ * Discovery of leaderless deployments that have a route for a program such as the ingress. Leaders announce
+ * such deployments to every node. Without a leader there is no announcement, but the replicas keep running,
+ * so a node that started later must search for them.
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -21,7 +21,10 @@ export interface StewardlessPorts {
 
 const lookupConcurrency = 32;
 
-/** Yields the deployments that may name the program and that this node does not follow yet. Never rejects. */
+/**
+ * Yields the deployments that may have a route for the program and whose endpoints this node does not have.
+ * Never rejects.
+ */
 export async function* unannouncedDeployments(
   ports: StewardlessPorts,
   program: DeploymentName,
@@ -33,13 +36,14 @@ export async function* unannouncedDeployments(
   for (const { state } of groups.all())
     if (state?.status === "active" && isNamed(state.spec) && isUnannounced(deploymentName(state.spec)))
       yield deploymentName(state.spec);
-  // A lookup per deployment is expensive, and every cohort has a leader while all machines are up.
+  // Skip the expensive lookup of each deployment while all machines are up, because every cohort then has a
+  // leader.
   if (!membership.allKnownMembers().some(({ status }) => status === "dead" || status === "suspect")) return;
   const names = (await listDeploymentNames(directory).catch(() => [])).filter(isUnannounced);
   for (let at = 0; at < names.length; at += lookupConcurrency) {
     const found = names.slice(at, at + lookupConcurrency).map(async (name) => {
       const { charter } = await directory.lookUp(idOfName(name)).catch(() => ({ charter: undefined }));
-      // The directory record omits a large spec.
+      // The directory record omits a large spec, so a deployment without one may also have a route.
       const spec = charter?.declaration?.spec;
       return charter?.deleted === false && (spec === undefined || isNamed(spec)) ? [name] : [];
     });

@@ -1,4 +1,4 @@
-/** A poller that runs periodically while a reader needs it, and can be triggered early. */
+/** A poller that runs periodically while it is enabled, and can be triggered early. */
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { Notifier } from "./notifier.ts";

@@ -1,4 +1,4 @@
-/** The queries that the watch machine sends to the directory and to cohort members. */
+/** The queries that the watch state machine sends to the directory and to cohort members. */
 import { originOf } from "../../core/watch/position.ts";
 import { namespaceIn, type DirectoryLookup, type HistoryRead } from "../../core/watch/protocol.ts";
 import type { DeploymentName } from "../../model/ids.ts";

@@ -1,6 +1,8 @@
 /**
- * Route streams of the programs on this node. Endpoint updates feed the streams, and the node acknowledges an
- * update only after the programs have acknowledged it.
+ * The route streams of the watch API, which programs such as the ingress read (each open stream is a
+ * `Reader`). A stream consists of numbered JSON lines. When a deployment's endpoints change, the node sends
+ * the new route, and acknowledges the change to the deployment's leader only after the programs have
+ * acknowledged that line.
  */
 import type { RoutesQuery } from "../../api/watch.ts";
 import { RouteFeed, type VersionedRoute } from "../../core/watch/route-feed.ts";
@@ -24,7 +26,10 @@ import { unannouncedDeployments, type StewardlessPorts } from "./leaderless.ts";
 
 /** Time after startup within which a node has received updates from all live leaders. */
 const startupGraceMs = 3_000;
-/** How long `synced` waits for the endpoints of leaderless deployments. */
+/**
+ * How long the `synced` line, which ends the initial list of routes, waits for the endpoints of leaderless
+ * deployments.
+ */
 const discoveryTimeoutMs = 5_000;
 /** Each stream has its own range of this many line numbers, so a line number identifies its stream. */
 const numbersPerStream = 2 ** 32;
@@ -45,14 +50,14 @@ interface Reader {
   readonly program: DeploymentName;
   readonly feed: RouteFeed;
   readonly notifier: Notifier;
-  /** Names of the deployments whose routes the reader has. */
+  /** Names of the deployments whose routes the client has. */
   readonly names: Map<DeploymentId, DeploymentName>;
   /**
-   * Deployments from `have`, and leaderless deployments. The node subscribes to each until it gets current
-   * endpoints.
+   * Deployments that the client knew when it connected (`have`), and leaderless deployments. The node
+   * subscribes to each until it gets current endpoints.
    */
   readonly subscribed: Set<DeploymentId>;
-  /** Leaderless deployments whose lines the reader has not yet been given. */
+  /** Leaderless deployments whose routes have not been sent to the client yet. */
   readonly awaited: Set<DeploymentId>;
   readonly waits: Set<{ readonly n: number; readonly end: () => void }>;
   readonly leave: () => void;
@@ -130,8 +135,8 @@ export class Routes {
   }
 
   /**
-   * Returns true if a reader has the deployment's route, and too many of the nodes that would know the
-   * deployment are down to trust its absence.
+   * Returns true if a client has the deployment's route, and too many of its directory nodes are down to
+   * conclude that it was deleted.
    */
   #isAbsenceUncertain(deployment: DeploymentId): boolean {
     const { membership } = this.#ports;
@@ -158,13 +163,13 @@ export class Routes {
   }
 
   /**
-   * Updates the reader's route for a deployment. Returns the route's name, or undefined if there is nothing
+   * Updates one client's route for a deployment. Returns the route's name, or undefined if there is nothing
    * to update.
    */
   #updateRoute(reader: Reader, followed: Followed, machines: Machines): DeploymentName | undefined {
     const { deployment, endpoints, isFresh } = followed;
     if (isFresh && reader.subscribed.delete(deployment)) this.#ports.following.unfollow(deployment);
-    // The deployment's state is unknown, so the reader keeps its current route.
+    // The deployment's state is unknown, so the client keeps its current route.
     if (endpoints === undefined && !isFresh) return undefined;
     reader.awaited.delete(deployment);
     const name = endpoints === undefined ? reader.names.get(deployment) : deploymentName(endpoints);
@@ -225,14 +230,15 @@ export class Routes {
   }
 
   /**
-   * Subscribes to the deployments that no leader has announced. Returns a function that is true once the
-   * reader has their lines, or after `discoveryTimeoutMs`.
+   * Subscribes to the deployments that no leader has announced. Returns a function that is true once their
+   * routes are queued for the client, or after `discoveryTimeoutMs`.
    */
   #discoverLeaderless(reader: Reader, left: AbortSignal): () => boolean {
     const { clock, following } = this.#ports;
     const endAt = clock.now() + discoveryTimeoutMs;
     let isOver = false;
-    // By now, remembered machines that this node has not reached since it started count as dead.
+    // Recompute the routes, because cached members that this node has not reached since it started count as
+    // dead by now.
     this.#updateAllRoutes([reader]);
     void (async () => {
       for await (const name of unannouncedDeployments(this.#ports, reader.program)) {

@@ -1,6 +1,7 @@
 /**
- * Publishes status updates to the nodes that have watchers. Covers the cohorts that this node leads, and its
- * leaderless and deleted cohorts. Does no work while no node is subscribed.
+ * Publishes status updates of deployments to the nodes that have watch clients. Covers the cohorts that this
+ * node leads, and the leaderless and deleted cohorts of which it is a member. Updates are sent in batches,
+ * called frames. Does no work while no node is subscribed.
  */
 import { excerptOf } from "../../core/watch/bookmark.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
@@ -21,9 +22,9 @@ import { isStore } from "../../model/storage/store.ts";
 
 /** Debounce delay: changes within this time share a frame. */
 const debounceMs = 50;
-/** Maximum interval between frames. */
+/** Maximum interval between frames. An empty frame serves as a keepalive. */
 export const frameMs = 2_000;
-/** Approximate limit on the replicas in a frame. Each status update counts as one more. */
+/** Approximate size limit of a frame. Each status update counts as one plus its number of replicas. */
 const frameWeightMax = 200;
 
 export interface StatusPublisherPorts {

@@ -1,6 +1,6 @@
 /**
- * Subscribes to a stream of status updates from every live node, including this one, while a local reader
- * watches deployments.
+ * Subscribes to a stream of status updates from every live node, including this one, while a client of this
+ * node watches deployments.
  */
 import * as v from "valibot";
 import type { WatchInput } from "../../core/watch/protocol.ts";
@@ -51,7 +51,8 @@ export class StatusSubscriber {
       if (this.#followed.has(node)) continue;
       const abort = new AbortController();
       this.#followed.set(node, abort);
-      // Do not make readers wait for the first frame from a suspect node, which may have just died.
+      // Watch clients wait for the first updates from each node, except a suspect one, which may have just
+      // died.
       if (!others.some(({ id, status }) => id === node && status === "suspect"))
         feed({ kind: "source", node, stage: "awaited", bulletins: [], withdrawn: [] });
       void this.#follow(node, abort.signal);

@@ -1,6 +1,7 @@
 /**
- * The watch kind `value`. The node polls the stores that its readers can see once a second, and merges the
- * changes into their streams. Stores are few and small, so their leaders do not track watchers.
+ * Watching of store values (the watch kind `value`). Once a second, the node polls the stores that its watch
+ * clients may see, and merges the changes into their streams. Polling is enough because stores are few and
+ * small, so their leaders need not track watchers.
  */
 import { ValueFeed, type StoreState } from "../../core/watch/value-feed.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
@@ -25,7 +26,8 @@ interface ValueReader {
   readonly namespaces: readonly string[] | undefined;
   readonly feed: ValueFeed;
   /**
-   * Result of the latest poll, or undefined before the first. A slow reader costs no more memory than this.
+   * Result of the latest poll, or undefined before the first. Only the latest is kept, so a slow client needs
+   * no queue.
    */
   states: ReadonlyMap<string, StoreState> | undefined;
   wake: () => void;
@@ -54,8 +56,8 @@ export class ValueLines {
   }
 
   /**
-   * Merges value lines into `others`, and ends when `others` does. The `synced` line is delayed until the
-   * initial values have been sent.
+   * Merges value changes into the watch stream `others`, and ends when that stream does. The `synced` line,
+   * which marks the end of the initial state, is delayed until the initial values have been sent.
    */
   async *mergeInto(
     others: AsyncGenerator<readonly WatchLine[]>,
@@ -92,8 +94,8 @@ export class ValueLines {
     );
     const queriedScopes = scopes.has(undefined) ? [undefined] : [...scopes];
     const listed = (await Promise.all(queriedScopes.map((one) => this.#ports.stores.charters(one)))).flat();
-    // The list may miss a store whose directory nodes are unresponsive, so also query each store that a
-    // reader has by name.
+    // The list may miss a store whose directory nodes are unresponsive, so also look up each store that a
+    // client already knows.
     const charters = new Map(listed.map((one) => [storeName(storeKeyOf(one)), one]));
     const names = new Set([...charters.keys(), ...readers.flatMap(({ feed }) => feed.stores)]);
     const states = await Promise.all(

@@ -29,7 +29,10 @@ export interface AdmissionPorts extends TakenPortsPorts {
 export type AdmittedChange = GatedChange | { readonly kind: "run" };
 
 interface AdmissionOptions extends Confinement {
-  /** The change is only being planned, and the same apply may free a port in the deployment's namespace first. */
+  /**
+   * True for a dry run. Port conflicts within the namespace are then ignored, because the same apply may free
+   * the port first.
+   */
   readonly isPlan?: true;
 }
 
@@ -88,7 +91,8 @@ export class Admission {
     // Let the write itself report that the deployment already exists, or does not exist.
     if (change.kind === "declare" ? change.createOnly && held !== undefined : finding.kind === "absent")
       return undefined;
-    // A declaration contains its own ports and priority, so it can be checked without the current spec.
+    // A declaration states its own ports, so it can be checked without the current spec, unless it has a
+    // raised priority: growth is measured against that spec.
     const needsHeld = change.kind !== "declare" || hasRaisedPriority(change.spec.place);
     if (finding.kind === "unknown" && (needsHeld || options.isConfined !== true))
       return options.isConfined === true ? unknownProblem(key) : undefined;
@@ -96,7 +100,10 @@ export class Admission {
     return growth ?? this.#portProblem(key, held, change, options);
   }
 
-  /** Returns false for most changes, which then need no request to another node. */
+  /**
+   * Returns whether the change may affect other deployments' ports or preempt their replicas. Most changes do
+   * not, and need no request to another node.
+   */
   #mayConcernOthers(key: DeploymentKey, change: AdmittedChange, { isConfined }: Confinement): boolean {
     if (change.kind === "run") return isConfined === true;
     if (change.kind === "undo") return true;
@@ -109,7 +116,8 @@ export class Admission {
 
   async #growthProblem(held: Declared, change: AdmittedChange): Promise<Problem | undefined> {
     const { namespace, name, place } = change.kind === "declare" ? change.spec : held.spec;
-    // The cohort itself refuses a priority that an editor adds.
+    // Only growth at an already raised priority is checked here. If an editor tries to raise the priority,
+    // the cohort refuses that itself.
     if (!hasRaisedPriority(place) || !hasRaisedPriority(held.spec.place)) return undefined;
     const now = this.#sizeOf(held.spec);
     const before = change.kind === "run" ? { ...now, replicas: 0 } : now;
@@ -142,8 +150,8 @@ export class Admission {
     const isAdded = (port: PortSpec): boolean =>
       claimedPlaces([port]).some((one) => !isCovered(claimedPlaces(had), one));
     const added = ports.filter(isAdded);
-    // The cohort ignores `local` when it compares privileged ports, so it would let an editor expose one to
-    // other machines.
+    // An editor must not expose a privileged port that an operator published only locally. The cohort does
+    // not catch this, because it ignores `local` when it compares privileged ports.
     const widened = isConfined === true ? claimedPlaces(added).find(isPrivilegedPort) : undefined;
     if (widened !== undefined && claimedPlaces(had).some((one) => portsConflict(one, widened)))
       return {
@@ -151,7 +159,8 @@ export class Admission {
         message: `${deploymentName(key)} would publish host port ${formatHostPort(widened)} on more addresses, which only an operator may do`,
       };
     const started = held?.spec.replicas === 0 && replicas > 0 ? ports.filter((port) => !isAdded(port)) : [];
-    // A renamed service is declared without replicas while its predecessor still has the port.
+    // When a service is renamed, the new deployment is first declared with zero replicas while the old one
+    // still has the port. Allow that.
     const mayBeSuccessor = held === undefined && replicas === 0;
     const rivals = [
       ...this.#taken.rivalsFor(key, added),
@@ -185,7 +194,10 @@ function portsAfter(
   return { ports: portsOf(template), replicas: change.kind === "scale" ? change.replicas : replicas };
 }
 
-/** Returns the version that an undo restores. A plain undo only drops a held update, if there is one. */
+/**
+ * Returns the version that an undo restores. Returns undefined if no version is given and there is a held
+ * update, because the undo then only drops that update.
+ */
 function undoneTo(
   { spec, rollout, heldUpdate }: Declared,
   to: number | undefined,

@@ -53,7 +53,7 @@ export class TakenPorts {
       );
   }
 
-  /** Returns whether another deployment has one of the deployment's declared ports on this node. */
+  /** Returns whether the deployment declares a port that this node has assigned to another deployment. */
   hasLostPort(key: DeploymentKey): boolean {
     const claims = this.#ports.network?.publishedPorts() ?? [];
     return claims.some(
@@ -61,7 +61,7 @@ export class TakenPorts {
     );
   }
 
-  /** Returns whether the rival has one of the deployment's declared ports on this node. */
+  /** Returns whether the deployment declares a port that this node has assigned to `rival`. */
   losesTo(key: DeploymentKey, rival: RivalClaim): boolean {
     return (this.#ports.network?.publishedPorts() ?? []).some(
       (claim) =>
@@ -72,8 +72,8 @@ export class TakenPorts {
   }
 
   /**
-   * Filters out claims that their deployments have just released, because this node learns of that slightly
-   * later than their leaders.
+   * Checks each claim with its deployment's leader, and drops those that were just released. This node's port
+   * table learns of a release slightly later than the leader.
    */
   async confirmed(rivals: readonly RivalClaim[]): Promise<readonly PortHolder[]> {
     const confirm = async ({ namespace, name, ...place }: RivalClaim): Promise<readonly PortHolder[]> => {
@@ -87,7 +87,10 @@ export class TakenPorts {
     return (await Promise.all(rivals.map(confirm))).flat();
   }
 
-  /** Returns the ports that are in use on any responding machine, apart from the claims of deployments. */
+  /**
+   * Returns the ports that host processes use on any responding machine. Ports that deployments publish are
+   * not included.
+   */
   async onMachines(key: DeploymentKey, ports: readonly PortSpec[]): Promise<readonly PortHolder[]> {
     const { membership, network, peers } = this.#ports;
     if (ports.length === 0 || network?.block === undefined) return [];
@@ -110,7 +113,8 @@ export class TakenPorts {
     const { promiseTable, fabric, network } = this.#ports;
     const addresses = network?.machineAddresses() ?? [];
     const summary = promiseTable.summary();
-    // A replica on the host network listens like any other host process.
+    // Leave out replicas on the host network, so that their ports are reported like those of any other host
+    // process.
     const lines = summary.lines.filter(({ holdsPorts }) => holdsPorts !== true);
     const here = ports.filter(({ address }) => address === undefined || addresses.includes(address));
     const taken = await takenPorts(fabric, { ...summary, lines }, here);

@@ -62,9 +62,9 @@ export class DeploymentReads {
   }
 
   /**
-   * Reads a deployment that has a tombstone. The tombstone is written before the containers stop, so an
-   * unresponsive leader does not mean that they are gone. Returns undefined once no live voter has the
-   * cohort.
+   * Reads a deployment whose directory record is marked as deleted (a tombstone). The tombstone is written
+   * before the containers stop, so they may still run even if no leader responds. Returns undefined once no
+   * live voter has the cohort.
    */
   async readDeleted(charter: Charter): Promise<ListedDeployment | undefined> {
     const { peers, view } = this.#ports;

@@ -66,7 +66,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { withSource } from "./one-offs.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
-  /** Adds the current copies of the configs and secrets that the spec names. */
+  /** Embeds the current content of the configs and secrets that the spec refers to. */
   readonly withFirstCopies: (
     deployments: Pick<DeploymentsApi, "inspect">,
     spec: DeploymentSpec,
@@ -93,8 +93,8 @@ export class DeploymentRequests implements DeploymentsApi {
   readonly #ports: DeploymentRequestsPorts;
   readonly #reads: DeploymentReads;
   /**
-   * Serializes the directory lookup and bootstrap per deployment. Two concurrent runs would create two
-   * cohorts.
+   * Serializes the directory lookup and bootstrap per deployment. Two concurrent requests would otherwise
+   * create two cohorts.
    */
   readonly #bootstraps = new KeyedMutex();
 
@@ -186,7 +186,8 @@ export class DeploymentRequests implements DeploymentsApi {
     const known = createOnly ? ok(undefined) : await this.#declaredIn(charter);
     if (!known.ok) return known;
     const held = known.value;
-    // Check permissions before any data is shared. The cohort checks again when it applies the entry.
+    // Check permissions before `shareData` converts any volume into a shared one. The cohort checks again
+    // when it applies the entry.
     const barred = held && declarationProblem(options, declared, held.spec);
     if (barred !== undefined) return refused(barred);
     const sealed = sealedSpec(declared, undefined, this.#ports.seal, options);
@@ -209,8 +210,8 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   /**
-   * Declares a spec that keeps some file contents. The write is conditional, so the contents come from
-   * exactly the version that it replaces.
+   * Declares a spec that omits some file contents, which are taken from the current spec. The write is
+   * conditional on that spec's version, so the contents come from exactly the version that it replaces.
    */
   async #declareKeepingContent(
     charter: Charter,
@@ -299,8 +300,9 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   /**
-   * Recreates a deployment from a backup in the epoch after its saved one, so that it wins over survivors of
-   * that epoch. Returns undefined if the fleet already has a later epoch.
+   * Recreates a deployment from a backup. Its epoch is one higher than the saved one, so that it takes
+   * precedence if machines with the old cohort come back. Returns undefined if the fleet already has a later
+   * epoch.
    */
   async restore(saved: SavedDeployment): Promise<Outcome<WriteResponse, Problem> | undefined> {
     const { spec, epoch } = saved;
@@ -412,7 +414,8 @@ export class DeploymentRequests implements DeploymentsApi {
     const { charter } = lookedUp;
     if (charter === undefined) return refused(absenceProblem(this.#ports, key, lookedUp));
     const view = await (charter.deleted ? this.#reads.readDeleted(charter) : this.#reads.read(charter));
-    // A member may outlive the deletion, but users must see the deployment as gone.
+    // A cohort member may still exist after the deletion has finished, but users must see the deployment as
+    // gone.
     return view === undefined || view.status === "deleted" ? refused(notFound(key)) : ok(asDeclared(view));
   }
 

@@ -30,8 +30,7 @@ interface WithPins {
 }
 
 /**
- * Registry timeout. It is short, because a user is waiting and the lookup is usually incidental to the
- * request.
+ * Registry timeout. It is short, because a user is waiting and most requests can proceed without the digest.
  */
 const registryTimeoutMs = 2_000;
 
@@ -86,8 +85,8 @@ export async function nextPins(
 }
 
 /**
- * Returns pins for images that a user pulled or loaded here since the current version was declared, because
- * the user means those images by their tags.
+ * Returns pins for images that a user pulled or loaded on this node since the current version was declared.
+ * The user expects the tags to refer to those images.
  */
 async function localImagePins(
   { images, nodeImages }: TagsPorts,

@@ -23,18 +23,18 @@ export interface LookUpPorts {
 }
 
 /**
- * Returns a deployment's record. The local member's copy avoids a directory lookup, unless it shows a
- * deletion, which a newer epoch may have followed.
+ * Returns a deployment's directory record. The local member's copy saves a directory lookup, unless it shows
+ * a deletion: the deployment may have been created again since.
  */
 export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
   const group = ports.groups.of(deployment);
-  // A follower's copy of the record may be older than the state that it has applied.
+  // Check the applied state too, because a follower's copy of the record may not show a deletion yet.
   if (group?.steward !== undefined && isLiving(group)) return { charter: group.charter, respondents: [] };
   const published = await ports.directory.lookUp(deployment);
   const { charter, respondents } = published;
   if (charter !== undefined && !charter.deleted) return published;
   // The directory nodes may be unreachable or not updated yet. A local member takes precedence over a missing
-  // record, and over a predecessor's tombstone.
+  // record, and over the tombstone of an earlier deployment with the same name.
   const own = await ports.groups.createdOf(deployment);
   if (own?.state === undefined) return published;
   if (charter !== undefined && compareCharters(own.charter, charter) <= 0) return published;

@@ -1,4 +1,7 @@
-/** Validation of a one-off, and the data that it inherits from its source deployment. */
+/**
+ * Validation of a one-off run, and the secret files that it inherits from the deployment on which it is based
+ * (its source).
+ */
 import type { DeploymentsApi } from "../../../api/deployments.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -41,7 +44,8 @@ export async function withSource(
   if (!source.ok) return source;
   const barred = confinement.isConfined === true ? sourceProblem(source.value) : undefined;
   if (barred !== undefined) return refused(barred);
-  // If the one-off created the volume, the replica might later be scheduled on another node.
+  // The source replica must already have its volumes. If the one-off run created them, the replica might
+  // later be scheduled on another node, away from that data.
   if (
     keepsOwnData(template) &&
     (await sourceDataNode(dataPlaces, { namespace, from, replica })) === undefined

@@ -61,8 +61,8 @@ export class NetworkRequests implements NetworkApi {
   }
 
   async view(scope: "fleet" | "node"): Promise<NetworkView> {
-    // Only this node measures. The others report their last results, because all-to-all probing would be
-    // costly in a large fleet.
+    // Only this node measures round trips now. The other nodes report their last results, because all-to-all
+    // probing would be costly in a large fleet.
     await this.#ports.network?.measure();
     const { membership, peers, namespaces } = this.#ports;
     const open = namespaces.open === undefined ? {} : { openNamespaces: namespaces.open };
@@ -81,7 +81,8 @@ export class NetworkRequests implements NetworkApi {
     const nodes = responses.map((one) => {
       const roundTripMs = trips.get(one.node);
       if (roundTripMs === undefined) return one;
-      // The round trip just measured is newer than the other node's report that this node is unresponsive.
+      // This node has just reached the other one, so drop that node's older report that this one is
+      // unresponsive.
       const unresponsivePeers = one.silent?.filter(({ node }) => node !== this.#self.id) ?? [];
       return { ...one, roundTripMs, silent: unresponsivePeers };
     });

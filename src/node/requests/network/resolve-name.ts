@@ -78,7 +78,10 @@ export async function resolveName(
   });
 }
 
-/** Returns the callers that may connect, using the same logic as the kernel's network policy rules. */
+/**
+ * Returns the deployments in the namespace `from` that may connect, or nothing if all of them may. Uses the
+ * same logic as the kernel's network policy rules.
+ */
 function callersFrom(
   from: string,
   { namespace, allow = [], private: isPrivate }: DeploymentEndpoints,
@@ -89,7 +92,10 @@ function callersFrom(
   return { callers: allow.filter((caller) => caller.startsWith(`${from}/`)) };
 }
 
-/** Resolves a name. The result includes additional records, such as the addresses of an SRV target. */
+/**
+ * Resolves a name for a replica in the namespace `home`. The result includes additional records, such as the
+ * addresses of an SRV target.
+ */
 async function lookUpName(directory: FollowedNames, name: string, home: string): Promise<Resolution> {
   const names = new FleetNames({ directory });
   const found = await Promise.all(typesOf(name).map((type) => names.find({ name, type, home })));

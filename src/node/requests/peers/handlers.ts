@@ -43,7 +43,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly recovery: Pick<Recovery, "outranked">;
 }
 
-/** Registers every call and stream. */
+/** Registers the handlers of all RPC methods and streams. */
 export function installHandlers(ports: HandlerPorts): void {
   installTableHandlers(ports);
   installCohortHandlers(ports);
@@ -69,7 +69,8 @@ function installTableHandlers(ports: HandlerPorts): void {
     const cohort = await heirOf(ports, sent);
     reporter.learnSteward(cohort.group, from);
     promiseTable.cohortChanged(cohort);
-    // A partial response keeps the inquiry open, so the leader sends the config copies again.
+    // If the config contents in the request could not be applied, mark the response as partial. The leader
+    // then repeats the request, with those contents.
     const isBehind = copies !== undefined && !(await promiseTable.reloads.take(cohort.group, copies));
     const reports = await Promise.all(
       (await promiseTable.reportsOf(cohort.group, isAnew)).map(promiseTable.withOutput),
@@ -128,7 +129,8 @@ function installCohortHandlers(ports: HandlerPorts): void {
   peers.handle(methods.change, async (_from, request) => {
     const { group, requestId, change, by } = request;
     const member = await groups.joined(group);
-    // Refuse changes while the lineage yields, because they would be lost with it.
+    // Refuse changes while this lineage is being merged into one that supersedes it, because they would be
+    // lost.
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
     if (!member.isSteward) return relayed(ports, member, request);
@@ -146,8 +148,8 @@ function installCohortHandlers(ports: HandlerPorts): void {
     return {};
   });
   peers.handle(methods.abandon, async (from, { group }) => {
-    // Keep the group if another node has published it in the meantime, because a user may have been told that
-    // it exists.
+    // Keep the group if another node has published its directory record in the meantime, because a user may
+    // have been told that the deployment exists.
     const isPublished = ports.directory.held(deploymentOf(group))?.group === group;
     if (!isPublished || from === peers.self) await groups.abandon(group, from);
     return {};
@@ -268,7 +270,7 @@ export class ConsensusInbox {
   readonly #ports: HandlerPorts & { readonly now: () => number };
   /**
    * The earliest time of the next lookup for each unknown group. `isOver` is true if the last lookup found
-   * that another lineage had won.
+   * that the group was deleted or superseded by another lineage.
    */
   readonly #unknownGroups = new Map<GroupId, { readonly at: number; readonly isOver: boolean }>();
 
@@ -300,7 +302,8 @@ export class ConsensusInbox {
     const now = this.#ports.now();
     const known = this.#unknownGroups.get(group);
     const deployment = deploymentOf(group);
-    // A group that others replaced in a recovery may still win against that replacement.
+    // Skip the pause if the local directory record names this group again. A group that was replaced in a
+    // recovery can still take precedence over its replacement.
     const held = this.#ports.directory.held(deployment);
     const isBack = known?.isOver === true && held?.group === group && !held.deleted;
     if (known !== undefined && now < known.at && !isBack) return;
@@ -313,8 +316,8 @@ export class ConsensusInbox {
         this.#unknownGroups.set(group, { at: now + endedGroupPauseMs, isOver: true });
       return;
     }
-    // L4: ignore a leader that is not a current voter, because former voters may have elected one among
-    // themselves.
+    // Ignore a leader that is not a current voter, because former voters may have elected a second leader
+    // among themselves (invariant L4 in docs/internals/protocols/bootstrap.md).
     if (!charter.voters.includes(leader)) return;
     await this.#ports.groups.addLearner(charter);
     this.#unknownGroups.delete(group);

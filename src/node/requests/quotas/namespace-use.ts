@@ -1,7 +1,7 @@
 /**
- * Computes how much of its quota a namespace uses. The index lists the deployments, and their leaders provide
- * the specs. A leader has every acknowledged change, while the directory record may lag, so the record is
- * used only for a cohort without a leader.
+ * Computes how much of its quota a namespace uses. The namespace's index in the directory lists the
+ * deployments, and their leaders provide the specs. A leader has every acknowledged change, while the
+ * directory record may lag, so the record is used only for a cohort without a leader.
  */
 import type { Members } from "../../../core/cohort/messages.ts";
 import { spreadOver } from "../../../core/cohort/scheduling/everywhere.ts";

@@ -41,7 +41,7 @@ type Written = Outcome<WriteResponse, Problem>;
 
 export class QuotaGate {
   readonly #ports: QuotaGatePorts;
-  /** Serializes growing changes per namespace. */
+  /** Serializes the changes that increase quota use, per namespace. */
   readonly #growing = new KeyedMutex();
 
   constructor(ports: QuotaGatePorts) {
@@ -95,8 +95,9 @@ export class QuotaGate {
   }
 
   /**
-   * Waits until the directory lists a new deployment. Its creation can be acknowledged before the directory
-   * nodes and the last voter know of it, and the next request may go to one of those.
+   * Waits until the directory lists a new deployment, so that the next quota check counts it. The creation
+   * can be acknowledged before all directory nodes and voters know of it, and the next request may go to one
+   * of those.
    */
   async #confirmIndexed(key: DeploymentKey): Promise<void> {
     const { directory, logger } = this.#ports;
@@ -124,8 +125,8 @@ function problemOf(
 }
 
 /**
- * Returns the demand after the change, or undefined if the write will fail or do nothing. The write then
- * reports the reason itself.
+ * Returns the deployment's demand (replicas and limits) after the change, or undefined if the write will fail
+ * or do nothing. The write then reports the reason itself.
  */
 function demandAfter(
   key: DeploymentKey,
@@ -138,7 +139,8 @@ function demandAfter(
   if (finding.kind === "unknown") return refused(unknownUseProblem(key.namespace, finding.unreachable));
   const { spec, demand, rollout, heldUpdate } = finding;
   if (change.kind === "scale") {
-    // Scaling also applies to a held update, which therefore counts even if it was stopped.
+    // Scaling also applies to a held update, so count that update's peak replica count even if it currently
+    // has zero replicas.
     const { replicas } = demandOf({ ...spec, replicas: change.replicas });
     return ok({ ...demand, replicas: Math.max(replicas, heldUpdate?.peak ?? 0) });
   }

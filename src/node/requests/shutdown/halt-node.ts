@@ -30,7 +30,7 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
       await pause(clock, pollIntervalMs, over.signal);
     return true;
   };
-  // Use a timeout, because a failing store or an unkillable process must not block the shutdown.
+  // Use a timeout, because a failing local database or an unkillable process must not block the shutdown.
   const isHalted = await Promise.race([
     halted(),
     pause(clock, longestMs(promiseTable.entries()), over.signal),

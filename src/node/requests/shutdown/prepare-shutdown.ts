@@ -1,4 +1,7 @@
-/** The steps before the agent exits: none, halting the containers, or leaving the fleet. */
+/**
+ * Prepares the agent's exit. Depending on the request, it leaves the containers running, stops them for a
+ * machine shutdown, or leaves the fleet.
+ */
 import type { FleetApi } from "../../../api/fleet.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
@@ -37,8 +40,8 @@ async function leaveFleet(
 ): Promise<void> {
   ports.logger.info("leaving the fleet");
   await handWorkOver(ports, who);
-  // This node's published ports forward to other nodes only while those know this node, so stop them before
-  // leaving.
+  // Other nodes accept traffic from this node's published ports only while it is a member, so stop the
+  // replicas and the ports before leaving.
   await ports.promiseTable.stopAll("the node leaves the fleet");
   await ports.network?.leave();
   await ports.membership.leave();

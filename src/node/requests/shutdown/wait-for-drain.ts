@@ -7,8 +7,8 @@ import { type Clock, pause } from "../../../ports/clock.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 
 /**
- * Timeout for the next replica to move. An image pull takes a while, and without free capacity a replica
- * never moves.
+ * The wait ends if no replica has moved for this long. This allows for an image pull, and ends the wait if no
+ * other node has capacity.
  */
 const progressTimeoutMs = 10_000;
 const pollIntervalMs = 50;

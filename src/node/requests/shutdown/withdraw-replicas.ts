@@ -15,7 +15,10 @@ export interface WithdrawPorts {
 /** The same timeout that a leader uses when it waits for nodes to update their routes. */
 const withdrawTimeoutMs = 2_000;
 const pollIntervalMs = 20;
-/** Short, because other nodes get the update at the same time as this one. */
+/**
+ * Extra wait after this node has seen the new endpoints. It is short, because other nodes get the update at
+ * the same time.
+ */
 const propagationMs = 100;
 
 export async function withdrawAllReplicas(
@@ -34,8 +37,8 @@ export async function withdrawAllReplicas(
   };
   const end = clock.now() + withdrawTimeoutMs;
   while (![...deployments].every(isOut) && clock.now() < end) await pause(clock, pollIntervalMs);
-  // Only leaders receive route acks from programs, so wait a fixed time that suits most programs and is
-  // acceptable for a shutdown.
+  // Programs such as the ingress acknowledge route changes only to the deployment's leader. This node cannot
+  // see those acks, so it waits a fixed time.
   const isRouted = [...deployments].some((one) => following.current(one)?.endpoints?.programs !== undefined);
   await pause(clock, isRouted ? withdrawTimeoutMs : propagationMs);
 }

@@ -1,4 +1,7 @@
-/** Abandoning lost or removed data: tells the cohort that no slot should wait for that data any longer. */
+/**
+ * Abandons volume data that is lost or removed. A replica waits for the node that has its data; this file
+ * tells the cohort to stop waiting, so that the replica can start empty elsewhere.
+ */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteOptions } from "../../../api/writes.ts";
 import type { UserChange } from "../../../core/cohort/log/commands.ts";
@@ -75,8 +78,8 @@ export class DataAbandonment {
   }
 
   /**
-   * Stops slots from waiting for this node, in each deployment that has no data among the volumes `left`
-   * here.
+   * Called after a volume was removed from this node. Each deployment that used it stops waiting for this
+   * node, unless it still has data in the remaining volumes (`left`).
    */
   async volumeRemoved(removed: NamedVolume, left: readonly NamedVolume[]): Promise<void> {
     const { namespace, name } = removed;
@@ -106,8 +109,8 @@ export class DataAbandonment {
   }
 
   /**
-   * Stops all slots from waiting for data on a machine that is permanently gone. Resolves with the names of
-   * the deployments that could not be notified.
+   * Makes all deployments stop waiting for data on a machine that is permanently gone. Resolves with the
+   * names of the deployments that could not be notified.
    */
   async giveUpNode(node: NodeId, options: WriteOptions): Promise<readonly string[]> {
     const results = (await this.#ports.charters(undefined)).map(async (charter) => {
@@ -124,8 +127,8 @@ export class DataAbandonment {
 }
 
 /**
- * Returns the write options for one deployment's part of a request. The part runs to completion even if the
- * caller stops waiting.
+ * Returns the write options for one of several deployments that a request changes. They omit cancellation, so
+ * the change completes even if the caller stops waiting.
  */
 function partOf({ requestId, by }: WriteOptions, { deployment }: Charter): WriteOptions {
   const id = `${requestId}/${shortId(deployment)}`;

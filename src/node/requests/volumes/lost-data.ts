@@ -64,7 +64,8 @@ export async function lostData(
   const isThere = known?.status === "alive" || known?.status === "suspect";
   const held =
     isThere && spec !== undefined ? await volumesOn(peers, known.id).catch(() => undefined) : undefined;
-  // The cohort may not have been notified that the volumes were removed.
+  // The machine is up and the volumes are gone from it, but the cohort may not have been notified of their
+  // removal.
   const isRemoved =
     spec !== undefined && held !== undefined && keepsData(spec.template) && !hasDataAmong(spec, held);
   if (id === undefined || (places.length === 0 && volumes.length === 0 && !isRemoved))

@@ -176,7 +176,7 @@ export class NodeVolumes implements VolumesApi {
   }
 }
 
-/** `of` follows the volume's name in a message. */
+/** Returns the ID of the volume's owner, and a phrase (`of`) that follows the volume's name in messages. */
 function ownerOf({ namespace, name }: VolumeKey, volume: string): { owner: DeploymentId; of: string } {
   return name === undefined
     ? { owner: volumeIdOf(`${namespace}/${volume}`), of: `shared in ${namespace}` }

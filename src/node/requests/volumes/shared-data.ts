@@ -23,8 +23,8 @@ export interface SharedDataPorts {
 const shareTimeoutMs = 1_000;
 
 /**
- * `before` is the current template, if the deployment exists. Its private volumes must then be converted
- * successfully, or the change is refused.
+ * Converts the private volumes that `spec` declares as shared. `before` is the current template, if the
+ * deployment exists. In that case a failed conversion returns an error, and the change is refused.
  */
 export async function shareData(
   { peers, dataPlaces, volumeHomes, view }: SharedDataPorts,
@@ -42,7 +42,7 @@ export async function shareData(
     (volume) => before === undefined || hasPrivateVolume(before, volume),
   );
   if (volumes.length === 0) return undefined;
-  // The nodes are ordered by their data, newest first.
+  // The node with the newest data comes first.
   const nodes = new Set((await dataPlaces.of(deployment)).map(({ node }) => node));
   for (const volume of volumes) {
     if (nodes.size === 0 || (await volumeHomes.of(volume)) !== undefined) continue;
