@@ -1,6 +1,6 @@
 /**
- * The list of all endpoints, and the route table for the HTTP server. The node itself forwards requests to
- * other nodes.
+ * The list of all endpoints, and the route table for the HTTP server. Handlers call only the local node,
+ * which forwards requests to other nodes where necessary.
  */
 import type { Route, RouteTable } from "../api/routes.ts";
 import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
@@ -49,8 +49,8 @@ type RequestOf<Kind, Value> = Kind extends "nothing"
     : { readonly [Place in Kind & string]: Value };
 
 /**
- * Removes `readonly`, because schemas infer mutable arrays and `RouteTable` declares readonly ones. JSON has
- * no such difference.
+ * Removes `readonly`, because schemas infer mutable arrays while `RouteTable` declares readonly ones. JSON
+ * has no such difference.
  */
 type Mutable<T> = { -readonly [Key in keyof T]: Mutable<T[Key]> };
 type Accepts<Parsed, Sent> = [Sent] extends [Parsed] ? true : [Mutable<Sent>] extends [Parsed] ? true : false;
@@ -66,7 +66,10 @@ type Matches<One, Declared extends RouteTable[Route]> =
       : false
     : false;
 
-/** The routes that only one side has, or whose request or response type differs from `RouteTable`. */
+/**
+ * The routes that are missing from either the endpoints or `RouteTable`, or whose request or response types
+ * differ between the two.
+ */
 type Mismatched =
   | Exclude<keyof Served, Route>
   | { [R in Route]: Matches<Served[R], RouteTable[R]> extends true ? never : R }[Route];

@@ -1,6 +1,6 @@
 /**
- * The driver of the watch state machine. An instance lives from the first reader on this node until the last
- * one leaves, and keeps no state afterwards.
+ * The driver of the watch state machine, which serves this node's watch clients (called readers). An instance
+ * lives from the first client's request until the last one disconnects, and keeps no state afterwards.
  */
 import { WatchMachine } from "../../core/watch/machine.ts";
 import type {
@@ -37,7 +37,7 @@ export type WatchDriverPorts = WatchQueriesPorts &
 
 interface ReaderEntry {
   readonly kinds: readonly WatchKind[];
-  /** Delivers lines to the reader. Undefined ends the stream. */
+  /** Delivers watch messages to the client. Undefined ends the stream. */
   deliver: (lines: readonly WatchLine[] | undefined) => void;
 }
 
@@ -95,7 +95,7 @@ export class WatchDriver {
     return reader;
   }
 
-  /** Resolves with the reader's next lines, or with undefined once the reader has left. */
+  /** Resolves with the client's next batch of watch messages, or with undefined once it has disconnected. */
   async next(reader: ReaderId): Promise<readonly WatchLine[] | undefined> {
     const seat = this.#readers.get(reader);
     if (seat === undefined) return undefined;
@@ -128,7 +128,7 @@ export class WatchDriver {
     this.#pollers.namespace.trigger();
   }
 
-  /** Starts and stops the pollers, so that only the kinds that some reader wants are polled. */
+  /** Starts and stops the pollers, so that only the kinds of object that some client watches are polled. */
   #updatePollers(): void {
     const kinds = new Set([...this.#readers.values()].flatMap((seat) => seat.kinds));
     const wantsDeployments = kinds.has("deployment") || kinds.has("event");
@@ -172,8 +172,8 @@ export class WatchDriver {
   }
 
   /**
-   * Bulkhead: an exception here closes the readers' streams and affects nothing else. The readers resume with
-   * a new state machine.
+   * Steps the state machine. An exception closes the watch streams and affects nothing else. The clients
+   * reconnect and get a new state machine.
    */
   #step(input: WatchInput): readonly WatchEffect[] {
     try {
@@ -211,7 +211,10 @@ export class WatchDriver {
   }
 }
 
-/** `viewer` is the node whose view this is. It is part of the version where views differ between nodes. */
+/**
+ * Returns the views by name, each with a hash as its version. If views differ between nodes, pass this node's
+ * ID as `viewer`, so that the version differs too.
+ */
 function listingOf<View extends { readonly name: string }>(
   views: readonly View[],
   viewer: string,

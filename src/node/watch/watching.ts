@@ -1,6 +1,6 @@
 /**
- * The watch module: serves this node's readers, and publishes status updates to other nodes that have
- * readers.
+ * The watch module: serves this node's watch clients, and publishes status updates to other nodes that have
+ * such clients.
  */
 import type { RoutesQuery, WatchApi, WatchQuery } from "../../api/watch.ts";
 import { Routes, type RoutesPorts } from "./routes.ts";
@@ -31,7 +31,7 @@ export class Watching implements WatchApi {
   readonly #publisher: StatusPublisher;
   readonly #routes: Routes;
   readonly #values: ValueLines;
-  /** Undefined while this node has no readers. */
+  /** Undefined while this node has no watch clients. */
   #driver: WatchDriver | undefined;
   #isClosed = false;
 
@@ -67,7 +67,7 @@ export class Watching implements WatchApi {
     return ok(this.#values.mergeInto(lines, { namespaces, have: have.value ?? {}, signal }));
   }
 
-  /** Route readers have a separate limit, so that dashboards cannot lock out an ingress. */
+  /** Opens a route stream. These have a separate limit, so that dashboards cannot lock out an ingress. */
   routes(query: RoutesQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem> {
     if (this.#isClosed) return refused(stopping);
     if (this.#routes.size < readersMax) return ok(this.#routes.open(query));

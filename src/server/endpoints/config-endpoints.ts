@@ -1,6 +1,6 @@
 /**
- * Endpoints for configs and secrets. Their names follow other rules than deployment names, so they are passed
- * in the query or the body.
+ * Endpoints for configs and secrets. Their names follow different rules than deployment names, so they are
+ * passed in the query or the body instead of the path.
  */
 import * as v from "valibot";
 import type { ConfigKind } from "../../model/storage/config.ts";

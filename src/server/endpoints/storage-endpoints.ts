@@ -155,8 +155,8 @@ export const storageEndpoints = [
       return {};
     },
   }),
-  // A separate path, so that an agent without this feature cannot mistake the request for deleting the
-  // volume.
+  // A separate path instead of a parameter, so that an older agent cannot mistake the request for one to
+  // delete the volume itself.
   endpoint({
     method: "DELETE",
     path: "/v1/volumes/old",

@@ -16,15 +16,16 @@ import { body, endpoint, json, lines, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
 
 /**
- * Maximum number of names per kind in `have`. The node keeps each name in memory, and queries the directory
- * for unknown ones.
+ * Maximum number of names per kind in `have`, the request field with the versions that the client already
+ * knows. The node keeps each name in memory, and queries the directory for unknown ones.
  */
 const haveNamesMax = 25_000;
 /** Body size limit, large enough for the versions of `haveNamesMax` deployments and their histories. */
 const haveBytesMax = 4 * 1024 * 1024;
 /**
- * Value limit for the same body, with room for machines and namespaces. The size limit alone would allow two
- * million values, and validating them would stall the agent for a second.
+ * Maximum number of JSON values in that body: enough for the deployments and their histories, plus nodes and
+ * namespaces. The size limit alone would allow two million values, and validating them would stall the agent
+ * for a second.
  */
 const haveValuesMax = 60_000;
 
@@ -102,8 +103,8 @@ const watchQuery = closedObject({
 });
 
 /**
- * Route lines are not redacted: they go only to their own program, and a proxy needs the password hashes in
- * them.
+ * Route messages are not redacted: they go only to their own program, and a proxy needs the password hashes
+ * in them.
  */
 const watchLines = lines("watchLine", { isVerbatim: (line) => "route" in line });
 
@@ -122,8 +123,8 @@ export const watchEndpoints = [
     path: "/v1/watch",
     needs: "look",
     summary: "Resume a watch, skipping the versions that the client already has",
-    // A namespace or a machine may be named `constructor`. That key is dropped, so the client receives the
-    // item again.
+    // A namespace or a machine may be named `constructor`, which is a reserved key in JSON bodies. Drop it
+    // instead of rejecting the request; the client then just receives that item again.
     takes: body(watchBody, { bytesMax: haveBytesMax, valuesMax: haveValuesMax, dropsReserved: true }),
     response: watchLines,
     handle: watch,
@@ -132,7 +133,10 @@ export const watchEndpoints = [
   ackEndpoint("/v1/watch/took", "Alias of POST /v1/watch/ack"),
 ] as const;
 
-/** Returns the endpoint at which a program acknowledges route lines. An operator may acknowledge for any program. */
+/**
+ * Returns the endpoint at which a program acknowledges that it has applied route changes. An operator may
+ * acknowledge for any program.
+ */
 function ackEndpoint<const Path extends string>(path: Path, summary: string) {
   return endpoint({
     method: "POST",
@@ -168,8 +172,8 @@ function watch(call: {
 }
 
 /**
- * Returns the program whose routes the caller wants. A route reader delays the stop of replicas, so only the
- * program itself or an operator may be one.
+ * Returns the program whose routes the caller wants. A replica stops only after the route's watchers have
+ * acknowledged its removal, so only the program itself or an operator may watch.
  */
 function programOf(caller: Caller, named: string | undefined): string {
   const own = caller.program?.deployment;

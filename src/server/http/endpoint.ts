@@ -39,8 +39,8 @@ export interface RequestInput<Kind extends string, Given> {
   /** The schema of a JSON body, or the media type of a non-JSON body. */
   readonly body?: GenericSchema | string;
   /**
-   * Reads and validates the input. `withdrawn` aborts a body that is still being read after the request has
-   * started.
+   * Reads and validates the input. `withdrawn` aborts when the caller's access is revoked, which cancels an
+   * upload that is still in progress.
    */
   read(request: Request, withdrawn?: AbortSignal): Promise<Given> | Given;
 }
@@ -299,7 +299,8 @@ export function endpoint<
         isGivenUp: () => isClientGone(request),
       };
       const redact = <T>(value: T): T => redacted(caller, value, request.params["namespace"]);
-      // Skip redaction, because such a request asks for the exact stored content.
+      // Do not redact a response that needs `reveal`, because such a request asks for the exact stored
+      // content.
       const redactResponse = description.needs === "reveal" ? <T>(value: T): T => value : redact;
       try {
         const connection = { request, server, abort, witness: parts.witness, redact: redactResponse };

@@ -137,7 +137,8 @@ export class ExecSocket {
     switch (frame.kind) {
       case "stdin": {
         const bytes = frame.data.length;
-        // Skip empty frames. They would not count against the window, which is the only bound on the queue.
+        // Skip empty frames. They would not count against the flow-control window, so a client could queue
+        // any number of them.
         if (bytes === 0) return true;
         this.#inputBytes += bytes;
         if (this.#inputBytes > inputWindowBytes) return false;

@@ -34,8 +34,10 @@ export function problemResponse(problem: Problem): Response {
 }
 
 /**
- * Returns the problem to send for an error. Anything other than a ProblemError becomes `internal`. Stored refusals are
- * reworded here, after the redaction, whose patterns match the stored text.
+ * Returns the problem to send for an error. Anything other than a ProblemError becomes `internal`.
+ *
+ * A refusal from a cohort's replicated state has a fixed text, which `formatRefusal` rewords for users. This
+ * must happen after redaction, whose patterns match the fixed text.
  */
 export function problemOf(error: unknown): Problem {
   if (error instanceof ProblemError) return formatRefusal(error.problem);

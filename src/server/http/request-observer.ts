@@ -5,8 +5,8 @@ import type { Problem } from "../../model/problems/problem.ts";
 /** The observer of one request. */
 export interface RequestObserver {
   /**
-   * Aborts with a ProblemError when the caller loses the permissions that authorized the request. If
-   * undefined, the connection is closed instead.
+   * Aborts with a ProblemError when the caller loses the permissions that authorized the request. Undefined
+   * if those permissions cannot change while the connection is open.
    */
   readonly withdrawn?: AbortSignal | undefined;
   /**

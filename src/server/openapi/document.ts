@@ -21,7 +21,10 @@ export interface ApiDocument {
   readonly openapi: string;
   readonly info: { readonly title: string; readonly version: string; readonly description: string };
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>;
-  /** Alternative security requirements. The empty one stands for the Unix socket. */
+  /**
+   * Alternative security requirements. The empty requirement stands for the Unix socket, which needs no
+   * token.
+   */
   readonly security: readonly Readonly<Record<string, readonly string[]>>[];
   readonly components: {
     readonly schemas: Readonly<Record<string, JsonSchema>>;

@@ -11,10 +11,12 @@ export type JsonSchema = boolean | Keywords;
 
 const config: ConversionConfig = {
   target: "draft-2020-12",
-  // Use the last schema of a pipe, because a closed object first checks that the value is an object at all. A
-  // pipe must therefore have no schema after a transformation, or the document would describe that schema.
+  // Describe the last schema of a pipe, because the first one in `closedObject` only checks that the value is
+  // an object. A pipe must therefore have no schema after a transformation, or the document would describe
+  // the transformed value.
   typeMode: "output",
-  // Skip rules that are functions. The document then accepts more than the API does, never less.
+  // Skip rules that are functions, which JSON Schema cannot express. The document then accepts more than the
+  // API does, never less.
   ignoreActions: ["check", "raw_check", "partial_check", "finite", "transform", "raw_transform", "metadata"],
   overrideRef: ({ referenceId }) => `#/components/schemas/${referenceId}`,
   // Client generators recognize a closed object by `false`, but the converter writes `{ not: {} }`.

@@ -43,7 +43,7 @@ export function requirePermission(caller: Caller, need: Need, namespace?: string
   const role = hasRequiredRole ? caller.role : least;
   const grant = suggestedGrant(caller, role, lacking);
   const message = `${formatCaller(caller)}, and ${hasRequiredRole ? `has no access to the namespace ${lacking.join()}` : rules[need]}`;
-  // An editor of this namespace can reach every add-on, so never suggest that grant.
+  // An editor of the system namespace could control every add-on, so never suggest that grant.
   if (role === "editor" && lacking.includes(systemNamespace))
     throw new ProblemError({
       code: "forbidden",
@@ -82,8 +82,8 @@ export function programRefusal(caller: Caller, need: Need, namespace: string | u
 }
 
 /**
- * Adds the caller's identity and a hint to a `forbidden` problem. The node names only the rule
- * (model/confinement.ts), because it does not know the caller.
+ * Adds the caller's identity and a hint to a `forbidden` problem. The problem comes from
+ * model/confinement.ts, which states only the rule because it does not know the caller.
  */
 export function refusalFor(caller: Caller, problem: Problem): Problem {
   if (problem.code !== "forbidden") return problem;

@@ -44,12 +44,15 @@ export function authorize(
 }
 
 function isForOwner({ method, path, needs }: ObservedRoute): boolean {
-  // A recovery may give a lock two holders, so only a user may decide on one.
+  // Recovering a store may give a lock two holders, so a program may not recover even its own store.
   if (path.startsWith("/v1/stores/")) return needs !== "operate" && !path.endsWith("/recovery");
   return path.startsWith(ofDeployment) && (needs === "look" || ownChanges.includes(`${method} ${path}`));
 }
 
-/** Rejects self-scaling without a quota, with which a program could fill all machines. */
+/**
+ * Throws `forbidden` for a program that scales itself in a namespace without a quota, where it could fill all
+ * machines.
+ */
 export function refuseScaleWithoutQuota(caller: Caller, namespace: string): never {
   throw new ProblemError({
     code: "forbidden",
@@ -58,7 +61,10 @@ export function refuseScaleWithoutQuota(caller: Caller, namespace: string): neve
   });
 }
 
-/** Filters the watch lines of a namespace down to those that `api: self` may see. */
+/**
+ * Filters a namespace's watch messages down to those that a program with `api: self` may see: its own
+ * deployment, store and routes.
+ */
 export function ownLines(caller: Caller, lines: readonly WatchLine[]): readonly WatchLine[] {
   const own = caller.program?.deployment;
   return lines.flatMap((line): WatchLine[] => {

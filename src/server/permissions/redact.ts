@@ -8,9 +8,8 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 
 /**
  * Patterns for messages that name another deployment because it holds a port, has an anti-affinity rule, or
- * evicted a replica.
- * Histories store these messages as text. A name is recognised by its context, because image names and paths
- * look the same.
+ * evicted a replica. Event histories store these messages as plain text. A deployment's name is recognized by
+ * the words around it, because image names and paths have the same form.
  */
 const otherNamePatterns = [
   /(?<=taken by |made room for )([a-z0-9-]+)\/[a-z0-9-]+(?:, replica \d+)?/g,
@@ -52,8 +51,8 @@ function redactedValue(outer: Reader, value: unknown): unknown {
 }
 
 /**
- * Redacts a spec. Its text is the user's own, except for the reason why a config version was declined, which
- * quotes a failure and is redacted like a message.
+ * Redacts a spec. Users wrote its text, so it is not searched for the names of other deployments. The
+ * exception is the reason why a config version failed to roll out, which Muster wrote.
  */
 function redactedSpec(reader: Reader, spec: DeploymentSpec): DeploymentSpec {
   const shown = reader.seesPasswords ? spec : withheldSpec(spec);
@@ -66,7 +65,7 @@ function redactedSpec(reader: Reader, spec: DeploymentSpec): DeploymentSpec {
 }
 
 function redactedField(reader: Reader, field: string, value: unknown): unknown {
-  // A run's output is a part of its logs, which viewers read.
+  // A job run's output is not redacted: it is part of the logs, which viewers may read.
   if (field === "output" || value === undefined) return value;
   if (userMaps.includes(field)) return reader.seesPasswords ? value : withheldHashes(value);
   if (privateFields.includes(field)) return reader.seesPasswords ? value : withheldValue(field, value);

@@ -90,8 +90,8 @@ function watchFor(api: WatchApi, caller: Caller): WatchApi {
       const opened = api.open(within === undefined ? query : { ...query, within });
       return opened.ok ? ok(filtered(opened.value)) : opened;
     },
-    // The endpoint already limits a caller to its own program. A deployment that names a program shares its
-    // routes with it, across namespaces.
+    // No filter is needed. The endpoint already limits a caller to its own program, and a deployment that
+    // lists a program in `programs` agrees to share its route with it, even across namespaces.
     routes: (query) => api.routes(query),
     ack: (n, program) => api.ack(n, program),
   };
@@ -106,7 +106,8 @@ function operatorsOnly(caller: Caller): () => never {
 }
 
 /**
- * Rewrites an error outcome for this caller. Sessions send the error themselves, so it must be redacted here.
+ * Redacts an error outcome and adds the caller's identity. Exec and attach sessions send their errors without
+ * the endpoint's redaction, so it must happen here.
  */
 async function withCallerErrors<T>(
   caller: Caller,
@@ -120,8 +121,9 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
   const written = <T extends object>(pending: Promise<Outcome<T, Problem>>) =>
     withCallerErrors(caller, pending);
   /**
-   * Rejects references to namespaces that the caller may not use: waiting for a deployment reveals its state,
-   * and anti-affinity takes machines away from it. References that an operator added earlier may stay.
+   * Rejects references to namespaces that the caller may not use. Waiting for another deployment reveals its
+   * state, and anti-affinity keeps it off machines. References that the current spec already has may stay,
+   * because an operator added them.
    */
   const checkForeignReferences = async (spec: DeploymentSpec): Promise<void> => {
     const beyond = referencesOf(spec).filter(({ name, need }) => !isAllowed(caller, need, namespaceOf(name)));
@@ -150,7 +152,8 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
       return written(api.scale(key, replicas, options));
     },
     restart(key, options) {
-      // Pins would let the program choose another image.
+      // Ignore pins (image digests) when a program restarts itself, because they would let it choose another
+      // image.
       const { pins: _pins, ...unpinned } = options;
       return written(api.restart(key, isOwn(caller, key) ? unpinned : { ...options, ...confined }));
     },
@@ -296,7 +299,7 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
         ...advise`${{ kind: "list-images" }} lists the images that you may see`,
       });
     },
-    // An editor may run any image.
+    // No filter is needed, because an editor may run any image.
     exposedPorts: (reference) => api.exposedPorts(reference),
     ...{ pull: refuse, remove: refuse, prune: refuse, load: refuse, save: refuse, push: refuse },
   };

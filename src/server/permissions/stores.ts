@@ -57,8 +57,8 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
       return read;
     },
     lock: async (store, ...args) => api.lock(await checkNotProgramStore(store), ...args),
-    // No ownership check: only `lock` returns the secret holder ID, and a check here would end the lease
-    // whenever the directory is unavailable.
+    // No permission check is needed, because only a successful `lock` returns the secret holder ID. A check
+    // would also make the lease expire whenever the directory is unavailable.
     confirmLock: (...args) => api.confirmLock(...args),
     unlock: async (store, ...args) => api.unlock(await checkNotProgramStore(store), ...args),
     put: async (store, value, ...rest) =>

@@ -20,7 +20,10 @@ export type KnownAccess = Pick<AccessApi, "current" | "hasCaughtUp">;
 export class Impersonation {
   readonly #program: Caller;
   readonly #access: KnownAccess;
-  /** By user name, the widest grant under which a stream or session may have been authorized. */
+  /**
+   * For each user name, the widest grant under which an open stream or session may have been authorized. Its
+   * requests are aborted when the current grant no longer covers it.
+   */
   readonly #authorized = new Map<string, { grant: Grant; readonly withdrawn: AbortController }>();
 
   constructor(program: Caller, access: KnownAccess) {
@@ -72,8 +75,8 @@ export class Impersonation {
 
   #grantOf(headers: Headers): Grant | undefined {
     const [name, token] = [headers.get(asHeader), headers.get(tokenHeader)];
-    // Do not report a valid token as unknown. The client would give up, although another machine accepts the
-    // token.
+    // Until the grants are loaded, a valid token would look unknown and the client would give up. Return a
+    // retryable error instead.
     if ((name ?? token) !== null && !this.#access.hasCaughtUp())
       throw new ProblemError({
         code: "stopping",

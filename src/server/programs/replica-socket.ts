@@ -16,8 +16,8 @@ import { Impersonation, type KnownAccess } from "./impersonation.ts";
 /** Connection limit for all replicas on a machine together. Each replica has the same limit as a user. */
 const allConnectionsMax = 3_000;
 /**
- * Shares of the node's limit on watch streams, so that no deployment takes them all and some remain for
- * users.
+ * Limits on watch streams per replica, per deployment and for all programs together. They are below the
+ * node's limit, so that some streams remain for users.
  */
 export const watchesMax = { replica: 10, deployment: 40, all: 80 };
 
@@ -38,7 +38,10 @@ export class ReplicaSocket {
   readonly #watches = new Map<Request, string>();
   readonly #impersonation: Impersonation;
 
-  /** `target` is a path for the HTTP server, which only the agent can open. */
+  /**
+   * `target` is the path of the HTTP server's own socket, which only the agent can open. The replica's
+   * connections are relayed to it.
+   */
   constructor(parts: ReplicaSocketParts, caller: Caller, target: string) {
     this.caller = caller;
     this.#parts = parts;

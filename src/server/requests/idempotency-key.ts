@@ -25,8 +25,8 @@ export function writeOptions(call: {
   const { caller, headers, isGivenUp } = call;
   const key = requestIdOf(headers);
   if (caller.name === rootCaller.name) return { requestId: key, isGivenUp };
-  // A cohort ignores a request id that it has seen before, so scope the key to the caller. It then cannot
-  // collide with another caller's key or one of the agent's own.
+  // A cohort ignores a request ID that it has seen before, so hash the key together with the caller's name.
+  // The ID then cannot collide with another caller's, or with one of the agent's own.
   const requestId = sha256Hex(`${caller.name} ${key}`).slice(0, scopedIdDigits);
   return { requestId, isGivenUp, by: caller.name };
 }

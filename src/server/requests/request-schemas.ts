@@ -152,7 +152,10 @@ export const inviteQuery = closedObject({
 });
 export const downSchema = closedObject({
   keep: v.optional(flag, false),
-  /** The client omits this field unless it is true, because an outdated agent refuses it. */
+  /**
+   * The client omits this field unless it is true, because an older agent rejects fields that it does not
+   * know.
+   */
   force: v.exactOptional(flag),
   halt: v.exactOptional(flag),
 });

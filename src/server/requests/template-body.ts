@@ -1,7 +1,7 @@
 /**
- * Schema of a resolved replica template in a request body. Every field must be present unless its absence has
- * a meaning. Values must be in the canonical form of the manifest parsers, so the API rejects whatever a
- * manifest would.
+ * Schema of a resolved replica template (one with all defaults filled in) in a request body. Every field must
+ * be present unless its absence has a meaning. Values must be in the canonical form that the manifest parsers
+ * produce, so the API rejects any value that is invalid in a manifest.
  */
 import { ownImage } from "../../model/images/own-image.ts";
 import * as v from "valibot";

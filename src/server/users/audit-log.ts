@@ -27,7 +27,7 @@ const namingFields = [
 ];
 /** Routes that require the editor role but change nothing. `muster plan` calls them. */
 const readOnlyRoutes = ["/v1/deployments/:namespace/:name/sealed", "/v1/images/tags", "/v1/images/ports"];
-/** A lock holder repeats this request every two seconds. */
+/** The keepalive of a lock holder. It is repeated every two seconds, so it is not logged. */
 const lockConfirmation = "POST /v1/stores/:namespace/:name/locks/:lock";
 const textMax = 200;
 /**

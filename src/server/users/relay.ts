@@ -1,6 +1,6 @@
 /**
  * A proxy between a caller's socket and the HTTP server. The HTTP server neither counts nor limits
- * connections. The relay does both, and can close all of them regardless of their protocol.
+ * connections. The relay does both, and can close all of them, including WebSockets.
  */
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";

@@ -90,7 +90,7 @@ export class UserSocketDirectory {
     const path = this.#path;
     ensureSafeDirectory(path, { isShared: false });
     const entries = readdirSync(path);
-    // The sockets in the directory are about to be removed, so they must not belong to other programs.
+    // Refuse a directory that Muster did not create, because all sockets in it are about to be removed.
     if (entries.length > 0 && !entries.includes(privateName))
       throw new Error(`${path} has other files in it`);
     mkdirSync(this.#private, { recursive: true, mode: 0o700 });

@@ -33,8 +33,8 @@ export interface UserSocketParts {
 export class UserSocket {
   readonly uid: number;
   /**
-   * May be replaced by a caller with wider permissions. Narrower permissions need a new socket, because open
-   * streams and sessions were authorized with the current ones.
+   * The user and their permissions. Wider permissions may replace this value. Narrower ones need a new
+   * socket, because open streams and sessions were authorized with the current ones.
    */
   caller: Caller;
   readonly #directory: UserSocketDirectory;
@@ -42,8 +42,8 @@ export class UserSocket {
   readonly #server: ApiServer;
   readonly #relay: Relay;
   /**
-   * The user's pending access changes. They may be the reason that the socket closes, and must still get
-   * their response.
+   * The user's pending requests that change grants. Such a request may revoke the user's own access and so
+   * close this socket, but must still get its response.
    */
   readonly #accessChanges = new Set<Promise<void>>();
   readonly #watches = new Set<Request>();
@@ -51,7 +51,7 @@ export class UserSocket {
   #stage: "opening" | "open" | "closed" = "opening";
 
   constructor({ directory, logger, serve }: UserSocketParts, caller: Caller, uid: number) {
-    // Every stream of the user adds a listener.
+    // Disable the listener-leak warning, because every stream of the user adds a listener.
     setMaxListeners(0, this.#revocation.signal);
     this.uid = uid;
     this.caller = caller;

@@ -58,8 +58,8 @@ export class UserSockets {
   readonly #accounts: Required<UserSocketsOptions>["accounts"];
   readonly #sockets = new Map<string, UserSocket>();
   /**
-   * Users whose socket error was already logged, with "" for the account lookup. A persistent error is logged
-   * once.
+   * Names of the users whose socket error was already logged, so that a persistent error is logged once. ""
+   * stands for the account lookup.
    */
   readonly #loggedErrors = new Set<string>();
   #uids: ReadonlyMap<string, number> = new Map();
