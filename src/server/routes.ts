@@ -130,5 +130,8 @@ function rejectUnauthorizedImpersonation(caller: Caller, { headers }: Request): 
  */
 function refuseBrowser(request: Request): void {
   if (request.headers.get("origin") === null) return;
-  throw new ProblemError({ code: "invalid-request", message: "requests from web pages are refused" });
+  throw new ProblemError({
+    code: "invalid-request",
+    message: "requests from web pages (with an Origin header) are refused",
+  });
 }

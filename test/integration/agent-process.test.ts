@@ -314,7 +314,9 @@ test.skipIf(!isAble)("an unreadable directory record is set aside, and the agent
   database.close();
   first = await start("n1", "--listen", `127.0.0.1:${port}`);
   expect((await first.client.status()).name).toBe("n1");
-  expect(first.log()).toContain("a stored record cannot be read; it is set aside");
+  expect(first.log()).toContain(
+    "a record in this node's local database cannot be read; quarantining it and continuing without it",
+  );
   await first.end();
   const left = new Database(join(directory, "n1", "muster.db"));
   const rows = left.query("SELECT kind, key FROM records WHERE key LIKE '%torn'").all();

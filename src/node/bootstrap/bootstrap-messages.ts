@@ -1,4 +1,5 @@
 /** User-facing errors and notes about creating a deployment. */
+import { counted } from "../../format/counting.ts";
 import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
 import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
@@ -117,5 +118,6 @@ export function waitingNote(
 ): string {
   const { lines } = policy.explain(refusals, offers, placementRequestFor(deployment, spec));
   const away = awaited.length === 0 ? [] : [`suitable but not responding: ${awaited.slice(0, 5).join(", ")}`];
-  return `${spec.replicas - placeable} of ${spec.replicas} replicas are not scheduled yet: ${[...lines, ...away].join("; ")}`;
+  const unscheduled = spec.replicas - placeable;
+  return `${unscheduled} of ${counted(spec.replicas, "replica")} ${unscheduled === 1 ? "is" : "are"} not scheduled yet: ${[...lines, ...away].join("; ")}`;
 }

@@ -25,9 +25,12 @@ export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): 
       isOver: () => !group.isSteward,
       runEffect: async ({ kind }) => {
         if (kind === "refuse")
-          ports.logger.info("an unconfirmed cohort was superseded and is discarded", {
-            group: charter.group,
-          });
+          ports.logger.info(
+            "discarding a cohort whose creation was interrupted: another cohort of the deployment takes precedence",
+            {
+              group: charter.group,
+            },
+          );
         if (kind === "accept" || kind === "refuse") resolve(kind === "accept");
       },
       failed: () => resolve(false),

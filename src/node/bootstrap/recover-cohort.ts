@@ -2,6 +2,7 @@
  * Recovery after quorum loss. Collects a cohort's surviving state, merges it, and bootstraps a new cohort
  * from the result.
  */
+import { formatCause } from "../../format/event-cause.ts";
 import type { WriteResponse } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/log/apply.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
@@ -50,10 +51,13 @@ export async function gatherSurvivingState(
       const { newest, held } = await defined(calls[at], "a call for each machine");
       remains.push({ node, log: newest === undefined ? undefined : { decided: 0, ...newest }, held });
     } catch (error) {
-      logger.info("failed to get a deployment's surviving state from a machine", {
-        node: name,
-        error: String(error),
-      });
+      logger.info(
+        "a machine did not report its state of a deployment; recovery after quorum loss waits for it",
+        {
+          node: name,
+          error: String(error),
+        },
+      );
       silent.push(node);
     }
   });
@@ -92,7 +96,7 @@ export async function recoverCohort(
     left: { state, cause },
   });
   if (outcome.ok)
-    ports.logger.info("recovered after quorum loss", { deployment: deploymentName(charter), cause });
+    ports.logger.info("recovered after quorum loss", { deployment: deploymentName(charter), cause: formatCause({ kind: "founded", cause }) });
   return outcome;
 }
 

@@ -34,7 +34,7 @@ export function refusalProblem(
     case "unanswered":
       return {
         code: "unreachable",
-        message: `not every machine that is up has reported its state of ${name}`,
+        message: `${name} was not recovered: some machines that are up did not report their copy of its state`,
         next: "run the command again",
       };
     case "exclusive":
@@ -88,9 +88,9 @@ function deadVoters({ fleet, view }: NamingPorts, { voters }: Charter): readonly
 
 const failures = {
   founding: ["warn", "recovery after quorum loss has not succeeded yet"],
-  yielding: ["debug", "a lineage has not yielded yet"],
-  confirming: ["debug", "leading without confirmation from the directory nodes"],
-  leftovers: ["warn", "failed to check for leftover cohorts"],
+  yielding: ["debug", "this cohort has not handed its replicas over to the deployment's other lineage yet"],
+  confirming: ["debug", "the directory nodes did not confirm that this cohort is current; leading it anyway"],
+  leftovers: ["warn", "failed to check whether this node has cohorts of deleted or superseded deployments"],
 } as const;
 
 export function logRecovery(logger: Logger, event: RecoveryEvent): void {
@@ -103,7 +103,7 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
     case "exclusive-waits":
       return logger.warn("an exclusive deployment is waiting for a majority of its voters", about);
     case "nothing-left":
-      return logger.error("all machines that had a deployment's spec are lost", about);
+      return logger.error("a deployment cannot be recovered: all machines that had its spec are lost", about);
     case "not-founded":
       return logger.warn("recovery after quorum loss has not succeeded yet", {
         ...about,
@@ -111,18 +111,21 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
       });
     case "reminded":
       return logger.warn(
-        "the latest spec was lost when disks were rolled back; restored it from the directory",
+        "a deployment's latest spec was lost when its voters' disks were rolled back; restored it from the directory record",
         about,
       );
     case "holds":
-      return logger.info("this lineage wins", { ...about, other: event.other });
+      return logger.info("a deployment has two lineages; this one takes precedence", {
+        ...about,
+        other: event.other,
+      });
     case "deleted-elsewhere":
       return logger.info("the deployment was deleted while this cohort was unreachable", {
         ...about,
         other: event.other,
       });
     case "yielded":
-      return logger.info("another lineage of the deployment wins", {
+      return logger.info("deployment superseded by another lineage", {
         group: event.group,
         holding: event.holding,
       });

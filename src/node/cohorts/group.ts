@@ -484,14 +484,17 @@ export class Group {
   setAside(error: unknown): void {
     if (this.#standing.kind === "set-aside") return;
     const cause = errorMessage(error);
-    const reason = `the deployment's cohort is quarantined on this node: ${cause}`;
+    const reason = `this node has stopped serving the deployment's cohort after an error: ${cause}`;
     this.#standing = { kind: "set-aside", reason };
     this.#stop();
     this.#requests.fail(reason);
     this.#ports.stepped(this);
-    this.#ports.logger.error("group quarantined; its containers keep running, and other members take over", {
-      group: this.id,
-      error: error instanceof Error ? (error.stack ?? error.message) : String(error),
-    });
+    this.#ports.logger.error(
+      "a cohort member failed and is quarantined until the agent restarts; its containers keep running, and other members take over",
+      {
+        group: this.id,
+        error: error instanceof Error ? (error.stack ?? error.message) : String(error),
+      },
+    );
   }
 }

@@ -157,7 +157,7 @@ export class Groups {
     const value = encode({ charter });
     const writes: StoreWrite[] = [{ kind: "put", table: "snapshots", key: charter.group, value }];
     const joining = this.#join(charter, writes, joiningState(), false);
-    return joining?.created ?? defined(this.#groups.get(charter.group), "a member that is made");
+    return joining?.created ?? defined(this.#groups.get(charter.group), "the created member");
   }
 
   /**

@@ -100,7 +100,9 @@ export class ConfigDelivery {
       if (isPending) this.#retry(key, delivery, Math.min(2 * delayMs, longestRetryMs), until);
     };
     const cancel = clock.at(clock.now() + delayMs, () => {
-      attempt().catch((error: unknown) => logger.debug("config not delivered", { id, error: String(error) }));
+      attempt().catch((error: unknown) =>
+        logger.debug("failed to deliver a new config version to a deployment", { id, error: String(error) }),
+      );
     });
     this.#retries.set(id, { setMs, cancel });
   }

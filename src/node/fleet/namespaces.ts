@@ -162,7 +162,7 @@ export class Namespaces implements NamespacesApi {
     if (collision !== undefined)
       return {
         code: "conflict",
-        message: `the namespace ${namespace} would get the same network number as ${collision}, so their packets could not be told apart (there are 65,535 numbers)`,
+        message: `the namespace ${namespace} cannot be created: its name hashes to the same network ID as ${collision}, so their traffic could not be isolated (there are 65,535 IDs)`,
         next: "choose another name for the namespace",
       };
     // There is no need to wait: the entry is sent to the directory nodes before the deployment record, and is

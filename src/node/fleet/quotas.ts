@@ -90,7 +90,7 @@ export class Quotas {
       return ok({ changed: !isSameQuota(known?.quota ?? {}, quota), unreachable });
     return refused({
       code: "conflict",
-      message: `the quota of ${name} was also changed on another machine, and that change wins`,
+      message: `the quota of ${name} was changed on another machine at the same time, and that change took precedence`,
       next: "run the command again to replace it",
     });
   }

@@ -265,7 +265,7 @@ function joinFailure(failures: readonly Failure[]): IdentityError {
     return new IdentityError("unreachable", "no address to join: give one with --join host:port");
   const all = failures.map(({ text }) => text).join("; ");
   if (failures.some(({ code }) => code === "refused"))
-    return new IdentityError("refused", `not admitted: ${all}`);
+    return new IdentityError("refused", `the fleet refused this machine: ${all}`);
   if (failures.some(({ code }) => code === "wrong-fleet"))
     return new IdentityError("wrong-fleet", `no member of the invite's fleet responded: ${all}`);
   const cause = failures.some(({ code }) => code === silent) ? silent : undefined;
@@ -311,11 +311,14 @@ export class JoinService {
     const raw = new Uint8Array(Buffer.from(publicKey, "base64url"));
     const key = parsePublicKey(raw);
     if (key === undefined || !isSignedText(key, purpose, token, Buffer.from(proof, "base64url")))
-      throw new IdentityError("refused", "the request is not signed with the key it names");
+      throw new IdentityError(
+        "refused",
+        "the join request is not signed with the public key that it contains",
+      );
     if (forgottenIn(chain, nodeIdOf(raw)) !== undefined)
       throw new IdentityError(
         "refused",
-        `the fleet has forgotten this machine; after ${commandName("leave")} it can join as a new one`,
+        `this machine was removed from the fleet permanently; run ${commandName("leave")} on it, and then join as a new node`,
         { isObjection: true },
       );
     if (await this.#ports.isTakenBack(invite.id))

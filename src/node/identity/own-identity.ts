@@ -55,7 +55,7 @@ export async function identityFor(
     }
     if (fleet === undefined) await bootstrapFleet(dataDirectory, { name: "muster", nowMs: Date.now() });
     else await fleet.save(dataDirectory);
-    const identity = defined(await loadIdentity(dataDirectory), "the identity that was made just now");
+    const identity = defined(await loadIdentity(dataDirectory), "the identity that was just saved");
     return { identity, seeds: [], isFounder: true };
   }
   try {

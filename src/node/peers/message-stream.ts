@@ -41,7 +41,9 @@ export class MessageStream {
       while (bytes.byteLength - at >= headerBytes) {
         const length = view.getUint32(at);
         if (length > messageBytesMax)
-          throw new Error(`a message of ${length} bytes exceeds ${messageBytesMax}`);
+          throw new Error(
+            `a stream message of ${length} bytes exceeds the limit of ${messageBytesMax} bytes`,
+          );
         const end = at + headerBytes + length;
         if (end > bytes.byteLength) break;
         yield decode(bytes.subarray(at + headerBytes, end));

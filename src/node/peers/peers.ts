@@ -129,7 +129,8 @@ export class Peers {
     const handler = this.#ownHandlers.get(method);
     if (handler === undefined) throw new Error(`no such method: ${method}`);
     const info = { code: "timeout", peer: this.self, timeoutMs } as const;
-    const timeoutError = () => new TransportError(`no answer within ${Math.round(timeoutMs)} ms`, info);
+    const timeoutError = () =>
+      new TransportError(`this node did not respond within ${Math.round(timeoutMs)} ms`, info);
     return withTimeout(this.#ports.clock, timeoutMs, handler(request), timeoutError);
   }
 
@@ -168,7 +169,10 @@ export class Peers {
   #locate(to: NodeId): PeerAddress {
     const peer = this.#ports.fleet.peer(to);
     if (peer === undefined) {
-      throw new TransportError(`node ${to.slice(0, 8)} is not known here`, { code: "unreachable", peer: to });
+      throw new TransportError(`node ${to.slice(0, 8)} is not a known member of the fleet`, {
+        code: "unreachable",
+        peer: to,
+      });
     }
     return peer;
   }

@@ -61,7 +61,7 @@ export class LockRequests {
   async lock(store: StoreKey, request: LockRequest): Promise<Outcome<AsyncIterable<LockLine>, Problem>> {
     const openedAt = this.#ports.clock.now();
     if (this.#readers >= lockReadersMax)
-      return refused(tooMany(`this machine serves ${lockReadersMax} holders and waiters`));
+      return refused(tooMany(`this machine serves ${lockReadersMax} lock holders and waiters`));
     const charter = await this.#ports.route.getOrCreate(store);
     return charter.ok ? ok(this.#lines(store, charter.value, request, openedAt)) : charter;
   }

@@ -28,7 +28,7 @@ export function noValue(store: StoreKey, key: string): Problem {
 export function unknownStore(store: StoreKey, silent: readonly string[]): Problem {
   return {
     code: "no-quorum",
-    message: `the store ${storeName(store)} is not known here, and ${silent.join(", ")}, which would know it, cannot be reached`,
+    message: `cannot determine whether the store ${storeName(store)} exists: the nodes that would store its record cannot be reached (${silent.join(", ")})`,
     ...advise`try another machine, or try again when these respond; if one is gone permanently: ${brieflyForEach("forget-node", silent)}`,
   };
 }
@@ -52,7 +52,7 @@ export function tooManyStores(store: StoreKey): Problem {
 export function unsealable(store: StoreKey, key: string): Problem {
   return {
     code: "internal",
-    message: `the secret value ${storeName(store)}/${key} was sealed by another fleet, or is damaged`,
+    message: `the secret value ${storeName(store)}/${key} cannot be decrypted: it was sealed by another fleet, or is damaged`,
     next: "set it again",
   };
 }

@@ -201,7 +201,7 @@ export class StoreRoute {
       // its log responds only that it is not the leader.
       mayBeDone ||= response.kind === "uncopied" || response.kind === "not-steward";
       return response.kind === "uncopied"
-        ? { kind: "failed", reason: "the second machine has no copy" }
+        ? { kind: "failed", reason: "the write has not been replicated to a second machine" }
         : response;
     };
     const response = await callStewardForUser(this.#ports, charter, sendWrite);

@@ -53,7 +53,7 @@ export class PersistedRecord<T> {
       this.#written = bytes?.toHex() ?? "";
       return value;
     } catch (error) {
-      this.#ports.logger.warn("cannot read a stored record; continuing without it", {
+      this.#ports.logger.warn("cannot read a record from this node's local database; continuing without it", {
         subject,
         error: String(error),
       });
@@ -105,7 +105,7 @@ export class PersistedRecord<T> {
     } catch (error) {
       const { subject } = this.#options;
       if (!this.#isFailing)
-        this.#ports.logger.warn("cannot write a record to the store; retrying", {
+        this.#ports.logger.warn("cannot write to this node's local database; retrying", {
           subject,
           error: String(error),
         });

@@ -22,7 +22,9 @@ export function scheduleDiskReserve({ clock, logger, store }: ReservePorts): () 
     try {
       store.setAside();
     } catch (error) {
-      logger.warn("cannot reserve disk space for the store", { error: String(error) });
+      logger.warn("cannot reserve disk space for this node's local database; retrying in a minute", {
+        error: String(error),
+      });
     }
     cancel = clock.at(clock.now() + intervalMs, attempt);
   };

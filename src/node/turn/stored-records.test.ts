@@ -44,5 +44,9 @@ test("unreadable records are logged and moved aside unchanged, and the others ar
 test("a full disk does not prevent the node from starting", async () => {
   const { ports, said } = rig(async () => Promise.reject(new Error("full")));
   expect(await readableRecords(ports, "members", schema)).toEqual(new Map([["charter:1", { name: "a" }]]));
-  expect(said.at(-1)).toMatchObject({ message: "records could not be set aside", table: "members" });
+  expect(said.at(-1)).toMatchObject({
+    message:
+      "cannot quarantine unreadable records in this node's local database; skipping them until the next start",
+    table: "members",
+  });
 });

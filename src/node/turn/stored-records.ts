@@ -22,12 +22,15 @@ export async function readableRecords<Schema extends v.GenericSchema>(
     try {
       values.set(key, decodeAs(schema, value));
     } catch (error) {
-      logger.error("a stored record cannot be read; it is set aside", {
-        table,
-        key,
-        bytes: value.length,
-        error: String(error),
-      });
+      logger.error(
+        "a record in this node's local database cannot be read; quarantining it and continuing without it",
+        {
+          table,
+          key,
+          bytes: value.length,
+          error: String(error),
+        },
+      );
       writes.push(
         { kind: "put", table: "set-aside", key: `${table}/${key}`, value },
         { kind: "delete", table, key },
@@ -38,7 +41,10 @@ export async function readableRecords<Schema extends v.GenericSchema>(
     if (writes.length > 0) await store.commit(writes);
   } catch (error) {
     // Continue without these records. The next start retries the move.
-    logger.warn("records could not be set aside", { table, error: String(error) });
+    logger.warn(
+      "cannot quarantine unreadable records in this node's local database; skipping them until the next start",
+      { table, error: String(error) },
+    );
   }
   return values;
 }

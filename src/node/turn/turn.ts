@@ -75,7 +75,7 @@ export class Turn {
   async unlessStoreFails<T>(work: () => Promise<T>): Promise<T> {
     const refused = Promise.withResolvers<never>();
     const refuse = (reason: string): void =>
-      refused.reject(new Error(`the store of this node cannot be written: ${reason}`));
+      refused.reject(new Error(`this node's local database cannot be written: ${reason}`));
     if (this.#failure !== undefined) refuse(this.#failure);
     else this.#refusalListeners.add(refuse);
     try {
@@ -182,10 +182,13 @@ export class Turn {
         this.#failure = String(error);
         for (const listener of this.#refusalListeners) listener(this.#failure);
         if (this.#isClosing) return false;
-        this.#ports.logger.error("store commit failed; this node is stalled until a retry succeeds", {
-          attempt,
-          error: String(error),
-        });
+        this.#ports.logger.error(
+          "cannot commit to this node's local database; the node is stalled until a retry succeeds",
+          {
+            attempt,
+            error: String(error),
+          },
+        );
         await new Promise<void>((resolve) =>
           this.#ports.clock.at(this.#ports.clock.now() + commitRetryMs, resolve),
         );

@@ -180,7 +180,7 @@ export class WatchDriver {
       return this.#machine.step(input, this.#ports.clock.now());
     } catch (error) {
       const stack = error instanceof Error ? error.stack : undefined;
-      this.#ports.logger.error("watch failed; closing its streams so that readers reconnect", {
+      this.#ports.logger.error("the watch API failed; closing its streams so that clients reconnect", {
         error: stack ?? String(error),
       });
       queueMicrotask(() => this.close());

@@ -246,7 +246,7 @@ function assertSameDeployment(spec: DeploymentKey, key: DeploymentKey): void {
   if (spec.namespace === key.namespace && spec.name === key.name) return;
   throw new ProblemError({
     code: "invalid-request",
-    message: `the body declares ${spec.namespace}/${spec.name}, the path names ${key.namespace}/${key.name}`,
+    message: `the body declares ${spec.namespace}/${spec.name}, but the path names ${key.namespace}/${key.name}`,
   });
 }
 
@@ -283,7 +283,7 @@ async function basisOf(
   if (basis !== undefined) return { basis };
   throw new ProblemError({
     code: "invalid-request",
-    message: "If-Match must be the ETag of the deployment as it was read",
+    message: "If-Match is not a valid deployment ETag; send the ETag header of a GET response unchanged",
   });
 }
 

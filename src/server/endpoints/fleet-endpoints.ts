@@ -177,7 +177,7 @@ export const fleetEndpoints = [
     path: "/v1/down",
     needs: "operate",
     summary:
-      "Leave the fleet; keep stops only the agent; halt also stops the containers, and the node stays a member",
+      "Leave the fleet. With keep, only the agent stops. With halt, the containers stop too, and the node stays a member",
     takes: body(downSchema),
     response: json("empty"),
     async handle({ api, given }) {

@@ -81,7 +81,7 @@ function conditionsOf(headers: Headers): ValueConditions {
   if (ifHeld !== undefined) return { ...versionConditionsOf(headers), ifHeld };
   throw new ProblemError({
     code: "invalid-request",
-    message: "If-Held must be one lock and its fence, such as order=593",
+    message: "If-Held must be a lock's name and its fencing token, such as order=593",
   });
 }
 

@@ -51,7 +51,7 @@ const kindsSchema = v.pipe(
 function versionsBy(name: v.GenericSchema<string, string>) {
   const version = v.pipe(
     v.string(expected("a version")),
-    v.maxLength(1_000, "expected a version from an earlier watch line"),
+    v.maxLength(1_000, "expected a version from an earlier watch response"),
   );
   return v.exactOptional(
     v.pipe(
@@ -180,7 +180,9 @@ function programOf(caller: Caller, named: string | undefined): string {
   const program = named === undefined ? own : programName(named);
   if (program !== undefined && (program === own || hasRole(caller, "operator"))) return program;
   if (hasRole(caller, "operator"))
-    throw invalid("outside a replica, the kind route requires program, such as program=entrance");
+    throw invalid(
+      "the kind route requires the parameter program, such as program=entrance, unless the caller is a replica",
+    );
   throw new ProblemError({
     code: "forbidden",
     message: `${caller.name} may not watch these routes: only the program itself or an operator may`,

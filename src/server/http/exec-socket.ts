@@ -73,7 +73,10 @@ export class ExecSocket {
       return;
     this.#refuse(
       peer,
-      new ProblemError({ code: "invalid-request", message: "this message is not expected here" }),
+      new ProblemError({
+        code: "invalid-request",
+        message: "unexpected WebSocket message for the current state of this session",
+      }),
     );
   }
 

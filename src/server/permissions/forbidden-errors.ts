@@ -21,7 +21,7 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 const rules: Readonly<Record<Need, string>> = {
   look: "viewing requires the viewer role",
   change: "a change requires the editor role",
-  enter: "entering a container requires the editor role",
+  enter: "exec, attach, port forwarding and file copies require the editor role",
   reveal: "reading a value requires the editor role",
   operate: "this request affects machines or the whole fleet, which requires the operator role",
 };
@@ -37,7 +37,7 @@ export function requirePermission(caller: Caller, need: Need, namespace?: string
     throw new ProblemError(
       refusalFor(caller, {
         code: "forbidden",
-        message: `the namespace ${systemNamespace} holds the fleet's add-ons, and a grant for all namespaces can only view it`,
+        message: `the namespace ${systemNamespace} holds the fleet's add-ons, and changing it requires the operator role or a grant that names it`,
       }),
     );
   const role = hasRequiredRole ? caller.role : least;

@@ -257,7 +257,7 @@ function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"]
       // A name in another namespace gets the same response as a name that does not exist.
       return refused({
         code: "not-found",
-        message: `no deployment of ${caller.namespaces.join(", ")} has the name ${query} for replicas of ${from}`,
+        message: `${query} is not the name of a deployment in ${caller.namespaces.join(", ")}, for replicas in the namespace ${from}`,
         ...advise`${{ kind: "list-deployments" }} lists the deployments`,
       });
     },

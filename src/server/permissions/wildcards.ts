@@ -26,7 +26,7 @@ export async function refuseNewWildcards(
   if (added.length === 0) return;
   throw new ProblemError({
     code: "forbidden",
-    message: `${deploymentName(spec)} asks for the wildcard host ${added.join(", ")}, which needs an operator's consent`,
+    message: `${deploymentName(spec)} uses the wildcard host ${added.join(", ")}, which an operator must allow first`,
     next: `list single names, or ask an operator to run: muster namespace quota ${spec.namespace} --wildcards '${[...listed, ...added].join(",")}'`,
   });
 }

@@ -29,7 +29,7 @@ export function orderIn(headers: Headers, { after = {} }: DeploymentSpec): Decla
   if (other === undefined) return orderOf(order);
   throw new ProblemError({
     code: "invalid-request",
-    message: `Muster-Order names ${JSON.stringify(other)}, which is not in the spec's after`,
-    next: "add it to after with its milestone, or remove it from the header",
+    message: `Muster-Order names ${JSON.stringify(other)}, which is not in the spec's "after" field`,
+    next: 'add it to "after" with the state to wait for, or remove it from the header',
   });
 }

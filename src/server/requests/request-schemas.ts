@@ -432,6 +432,9 @@ export function checkedJson<Schema extends v.GenericSchema>(
     );
   }
   if (reserved !== undefined)
-    throw new ProblemError({ code: "invalid-request", message: `${reserved} cannot be used as a name` });
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `${reserved} is a reserved word and cannot be used as a name`,
+    });
   return checked(schema, value, "body", { isFirstEnough: values > fullReportValuesMax });
 }

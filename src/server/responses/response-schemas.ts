@@ -148,7 +148,7 @@ const node: Checked<NodeView> = strictObject({
   condition: exactOptional(
     described(
       picklist(memberConditions),
-      "The condition that the node reports, such as that it is about to leave, or that writes to its store are failing or have failed for a long time.",
+      "The condition that the node reports, such as that it is about to leave, or that writes to its local database are failing or have failed for a long time.",
     ),
   ),
   addresses: texts,
@@ -246,7 +246,10 @@ export const responses = {
   ),
   gaugeReceipt: strictObject({}),
   problemReceipt: strictObject({
-    isShown: described(boolean(), "False while a machine of the fleet runs 0.2.0."),
+    isShown: described(
+      boolean(),
+      "False while a machine of the fleet runs 0.2.0, because reported problems are not displayed until all are upgraded.",
+    ),
   }),
   nodes: of<readonly NodeView[]>(array(node)),
   invite: of<Awaited<ReturnType<FleetApi["invite"]>>>(
@@ -363,7 +366,7 @@ export const responses = {
       alike: exactOptional(
         described(
           texts,
-          "Namespaces whose packets cannot be distinguished from this namespace's, and are therefore still admitted.",
+          "Namespaces whose names hash to the same network ID as this one. Their packets cannot be told apart, so they are still admitted.",
         ),
       ),
       withinMs: described(count, "Time within which every reachable machine enforces the change."),

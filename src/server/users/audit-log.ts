@@ -45,7 +45,7 @@ export class AuditLog {
 
   constructor(logger: Logger, name: string, kind: "person" | "program" = "person") {
     this.#logger = logger.child({ [kind]: name });
-    this.#subject = `a ${kind}`;
+    this.#subject = kind === "person" ? "a user" : "a program";
   }
 
   served({ route: { needs, method, path }, request, given, problem, person: user }: LoggedCall): void {
@@ -60,21 +60,21 @@ export class AuditLog {
     };
     if (isRefused) return this.refused(problem, fields);
     const outcome = problem?.code ?? "ok";
-    if (needs === "enter") this.#logger.info(`${this.#subject} enters a container`, { ...fields, outcome });
+    if (needs === "enter") this.#logger.info(`${this.#subject} accessed a container`, { ...fields, outcome });
     else if (method !== "GET")
-      this.#logger.info(`${this.#subject} asked for a change`, { ...fields, outcome });
+      this.#logger.info(`${this.#subject} requested a change`, { ...fields, outcome });
   }
 
   refused({ message }: Problem, fields: LogFields = {}): void {
     this.#windowTimer ??= setTimeout(() => this.flush(), refusalWindowMs).unref();
     if (++this.#refusals <= refusalsMax)
-      this.#logger.info(`${this.#subject} was refused`, { ...fields, reason: message.slice(0, 2 * textMax) });
+      this.#logger.info(`${this.#subject}'s request was denied`, { ...fields, reason: message.slice(0, 2 * textMax) });
   }
 
   /** Logs how many refusals were suppressed, and resets the rate limit. */
   flush(): void {
     if (this.#refusals > refusalsMax)
-      this.#logger.info(`${this.#subject} was refused more often`, { times: this.#refusals - refusalsMax });
+      this.#logger.info(`${this.#subject} had more requests denied than were logged`, { times: this.#refusals - refusalsMax });
     clearTimeout(this.#windowTimer);
     this.#windowTimer = undefined;
     this.#refusals = 0;

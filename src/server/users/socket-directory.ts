@@ -92,7 +92,7 @@ export class UserSocketDirectory {
     const entries = readdirSync(path);
     // Refuse a directory that Muster did not create, because all sockets in it are about to be removed.
     if (entries.length > 0 && !entries.includes(privateName))
-      throw new Error(`${path} has other files in it`);
+      throw new Error(`${path} contains files that Muster did not create`);
     mkdirSync(this.#private, { recursive: true, mode: 0o700 });
     ensureSafeDirectory(this.#private, { isShared: false });
     chmodSync(this.#private, 0o700);
@@ -103,7 +103,7 @@ export class UserSocketDirectory {
   }
 
   #socketOf(name: string): string {
-    if (basename(name) !== name) throw new Error("the name is not a valid file name");
+    if (basename(name) !== name) throw new Error("the user's name is not a valid file name");
     return userSocket(this.#path, name);
   }
 

@@ -308,7 +308,7 @@ describe("the socket directory", () => {
     writeFileSync(join(used, "file"), "");
     expect(await refusalOf(join(link, "people"))).toBe(`${link} is a link`);
     expect(await refusalOf(join(open, "people"))).toBe(`${open} is writable by users other than root`);
-    expect(await refusalOf(used)).toBe(`${used} has other files in it`);
+    expect(await refusalOf(used)).toBe(`${used} contains files that Muster did not create`);
     expect([readdirSync(open), readdirSync(used)]).toEqual([[], ["file"]]);
   });
 });

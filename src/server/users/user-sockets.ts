@@ -109,9 +109,13 @@ export class UserSockets {
     clearTimeout(this.#timer);
     this.#lookUp = "running";
     const names = this.#accountGrants().map(({ name }) => name);
-    await this.#logFailureOnce("", "the machine's accounts cannot be looked up", async () => {
-      this.#uids = names.length === 0 ? new Map() : await this.#accounts.lookUp(names);
-    });
+    await this.#logFailureOnce(
+      "",
+      "cannot look up this machine's user accounts; using the last known ones",
+      async () => {
+        this.#uids = names.length === 0 ? new Map() : await this.#accounts.lookUp(names);
+      },
+    );
     await this.#reconcile();
     const pauseMs = this.#lookUp === "running" ? this.#accounts.pauseMs : 0;
     this.#lookUp = "idle";
@@ -130,7 +134,7 @@ export class UserSockets {
       if (uid !== undefined) wanted.set(caller.name, { caller, uid });
     }
     const steps = [...new Set([...wanted.keys(), ...this.#sockets.keys()])].map((name) =>
-      this.#logFailureOnce(name, "cannot maintain a user's socket", () =>
+      this.#logFailureOnce(name, "cannot create a user's API socket; retrying", () =>
         this.#reconcileSocket(name, wanted.get(name)),
       ),
     );

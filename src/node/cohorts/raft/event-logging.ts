@@ -28,7 +28,7 @@ export function logConsensus(
     );
   else if (event.kind === "self-forgot")
     logger.warn(
-      "this disk is older than the log entries that this node acknowledged; resetting the local cohort member",
+      "this node's disk has lost log entries that it had acknowledged; it rejoins the cohort and fetches the log again",
       {
         ...about,
         acknowledged: event.acknowledged,

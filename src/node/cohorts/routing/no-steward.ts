@@ -1,6 +1,5 @@
 /** Errors and fallback views for a cohort whose leader does not respond. */
 import { advise, briefly } from "../../../model/problems/advice-text.ts";
-import type { Advice } from "../../../model/problems/advice.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -50,15 +49,19 @@ export function noSteward(
   const mayBeDone = failure?.mayBeDone === true;
   const list = briefly({ kind: "list-deployments", namespace: charter.namespace });
   const later = advise`this change may still take effect once the voters reconnect: check with ${list}`;
-  const recover: Advice = { kind: "recover", deployment: deploymentName(charter) };
+  const deployment = deploymentName(charter);
+  const recover =
+    charter.declaration?.spec.guarantee === "exclusive"
+      ? advise`power off the lost machines and run ${{ kind: "recover-exclusive", deployment }}`
+      : advise`recover from the remaining members: ${{ kind: "recover", deployment }}`;
   return {
     code,
     message:
       code === "no-quorum"
-        ? `${charter.namespace}/${charter.name} cannot be changed: ${up} of its ${charter.voters.length} voters are up and ${needed} are needed (${formatVoters(charter, view)})`
+        ? `${charter.namespace}/${charter.name} cannot be changed: ${up} of its ${charter.voters.length} voters ${up === 1 ? "is" : "are"} up, and a quorum needs ${needed} (${formatVoters(charter, view)})`
         : `no leader of ${charter.namespace}/${charter.name} responded in time${reasons === "" ? "" : ` (${reasons})`}`,
     ...(code === "no-quorum"
-      ? advise`bring a voter back, or recover from the remaining members: ${recover}; ${mayBeDone ? later : "existing replicas keep running"}`
+      ? advise`bring a voter back, or ${recover}; ${mayBeDone ? later : "existing replicas keep running"}`
       : advise`try again in a moment${mayBeDone ? advise`; ${later}` : ""}`),
   };
 }

@@ -391,11 +391,14 @@ function noLossNote(
 ): string {
   const namesOf = (ids: readonly NodeId[]): string => ids.map((id) => nodeNameOf(fleet, id)).join(" and ");
   const isExclusive = guarantee === "exclusive";
-  if (spare < 0)
+  const verb = down.length === 1 ? "is" : "are";
+  if (spare < 0) {
+    const needed = -spare < down.length ? `${-spare} of ${namesOf(down)}` : namesOf(down);
     return isExclusive
-      ? `changes are blocked: ${namesOf(down)} must come back; existing replicas keep running`
-      : `changes are blocked until ${namesOf(down)} is back or declared lost; existing replicas keep running`;
+      ? `changes are blocked: ${needed} must come back; existing replicas keep running`
+      : `changes are blocked until ${namesOf(down)} ${verb} back or declared lost; existing replicas keep running`;
+  }
   const howLong = isExclusive ? "until a voter is back" : "for a few seconds";
-  if (down.length > 0) return `${namesOf(down)} is down: losing one more voter blocks changes ${howLong}`;
+  if (down.length > 0) return `${namesOf(down)} ${verb} down: losing one more voter blocks changes ${howLong}`;
   return `losing one voter blocks changes ${howLong}: the log is on ${namesOf(voters)}; three nodes are needed to survive a failure without a pause`;
 }

@@ -63,7 +63,10 @@ export class DataLocations {
   ): Promise<void> {
     const entry = { node, ...omitUndefined({ replica }), atMs: Math.round(atMs), isGone };
     await this.#ports.directory.put(refOf(deployment), entry).catch((error: unknown) => {
-      this.#ports.logger.warn("failed to publish a data location", { deployment, error: String(error) });
+      this.#ports.logger.warn(
+        "failed to record which node has a deployment's data; retrying when the replica or agent next starts",
+        { deployment, error: String(error) },
+      );
     });
   }
 }

@@ -265,7 +265,10 @@ export class Directory {
 
   #warnOnFailure(publishing: Promise<unknown>, { group }: Charter): void {
     publishing.catch((error: unknown) => {
-      this.#ports.logger.warn("failed to publish a directory record", { group, error: String(error) });
+      this.#ports.logger.warn("failed to publish a deployment's directory record", {
+        group,
+        error: String(error),
+      });
     });
   }
 
@@ -344,7 +347,7 @@ export class Directory {
         this.#resolve(this.#puts, effect.requestId, effect.record);
         return;
       case "put-refused":
-        this.#ports.logger.warn("directory record refused", { reason: effect.reason });
+        this.#ports.logger.warn("this node refused to store a directory record", { reason: effect.reason });
         this.#resolve(this.#puts, effect.requestId, undefined);
         return;
       case "reply":

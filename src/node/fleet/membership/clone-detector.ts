@@ -98,7 +98,7 @@ export class CloneDetector {
       return;
     }
     logger.warn(
-      "another machine runs with this node's identity: it is a copy of this one, and is told to shut down",
+      "a clone of this machine runs with the same node identity; the clone has been told to shut down",
       {
         at: other,
       },

@@ -75,7 +75,9 @@ export class MemberCache {
       ])
       .catch((error: unknown) => {
         if (this.#unwritten.size === 0)
-          logger.warn("failed to write the member cache", { error: String(error) });
+          logger.warn("failed to save the member list in this node's local database; retrying", {
+            error: String(error),
+          });
         if (this.#written.get(id) !== durableFields) return;
         this.#unwritten.set(id, member);
         this.#writeLater();

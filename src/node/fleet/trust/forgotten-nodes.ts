@@ -214,7 +214,7 @@ export class ForgottenNodes {
     if (changesIn(meta.keys) > changesIn(keyring.mark)) void this.#catchUp();
     else if (changesIn(meta.keys) === changesIn(keyring.mark))
       logger.error(
-        "a member has keys from a different rotation than this node: one of the two must join the fleet again",
+        "this node and another member have conflicting fleet keys, from separate key rotations: one of the two must join the fleet again",
         {
           member: name,
         },
@@ -267,7 +267,7 @@ function minorityProblem(alive: readonly MemberRecord[], staying: readonly Membe
   const away = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
   return {
     code: "no-quorum",
-    message: `only ${alive.length} of the ${staying.length} remaining machines are up, and the others may be running in another network partition: ${away.join(", ")} would have to join again if they also rotated their keys`,
+    message: `only ${alive.length} of the ${staying.length} remaining machines are up, and changing the fleet's keys needs a majority: ${away.join(", ")} may be running in another network partition, and would have to join again if the keys changed there too`,
     next: "start more of them, or add --force if they are all gone",
   };
 }
@@ -275,7 +275,7 @@ function minorityProblem(alive: readonly MemberRecord[], staying: readonly Membe
 const concurrentRotationProblem: Problem = {
   code: "conflict",
   message:
-    "nothing was changed: too few of the other machines agreed; another key rotation may be in progress",
+    "nothing was changed: too few machines agreed to change the fleet's keys; another node may be changing them",
   next: "run the command again in a few seconds",
 };
 

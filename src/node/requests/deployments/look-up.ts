@@ -87,7 +87,7 @@ export function absenceProblem(
   if (names.length === 0) return notFound(key);
   return {
     code: "no-quorum",
-    message: `${key.namespace}/${key.name} is not known here, and ${names.join(", ")}, which would know it, cannot be reached`,
+    message: `cannot determine whether ${key.namespace}/${key.name} exists: the nodes that would store its record cannot be reached (${names.join(", ")})`,
     ...advise`try another machine, or run the command again when these respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
   };
 }

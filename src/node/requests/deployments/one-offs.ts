@@ -52,7 +52,7 @@ export async function withSource(
   )
     return refused({
       code: "conflict",
-      message: `no machine has data of replica ${replica} of ${namespace}/${from}, so its volumes cannot be mounted`,
+      message: `replica ${replica} of ${namespace}/${from} has no volumes on any machine yet, so they cannot be mounted`,
       next: "start that replica once, or make the volume shared",
     });
   return sealedSpec(spec, source.value.spec, seal, confinement);

@@ -45,7 +45,7 @@ export interface NetworkRequestsOptions {
   readonly fleetPrefix: string;
 }
 
-const localOnlyReason = "its agent connects the replicas of its own machine only";
+const localOnlyReason = "its agent only connects replicas on the same machine";
 
 export class NetworkRequests implements NetworkApi {
   readonly #ports: NetworkRequestsPorts;

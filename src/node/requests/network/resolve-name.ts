@@ -45,7 +45,7 @@ export async function resolveName(
   if (isUnavailable)
     return refused({
       code: "unreachable",
-      message: `cannot resolve ${query}: the nodes that would know it do not respond`,
+      message: `cannot resolve ${query}: the nodes that store its record do not respond`,
       ...advise`${{ kind: "list-nodes" }} shows which machines are missing`,
     });
   const [owner, ...others] = ownersOf(ports.names, name, records);
@@ -179,7 +179,7 @@ function unknownProblem(
     };
   return {
     code: "not-found",
-    message: `the fleet has no name ${query} for replicas of the namespace ${from}`,
+    message: `${query} is not a fleet name for replicas in the namespace ${from}`,
     ...advise`their query is forwarded to the machine's resolvers; ${{ kind: "list-deployments" }} lists the deployments`,
   };
 }

@@ -105,10 +105,13 @@ export class QuotaGate {
       const { charter } = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
       if (charter !== undefined) await directory.confirm(charter);
     } catch (error) {
-      logger.warn("failed to add a new deployment to the namespace index", {
-        name: deploymentName(key),
-        error: String(error),
-      });
+      logger.warn(
+        "failed to add a new deployment to its namespace's index; quota checks may not count it yet",
+        {
+          name: deploymentName(key),
+          error: String(error),
+        },
+      );
     }
   }
 }
@@ -151,7 +154,7 @@ function demandAfter(
   if (rollout !== undefined && former === undefined) return ok(undefined);
   return refused({
     code: "no-steward",
-    message: `${key.namespace} has a quota, and no leader of ${deploymentName(key)} responds with the limits of its earlier versions; nothing was changed`,
+    message: `cannot check the rollback against the quota of ${key.namespace}: the leader of ${deploymentName(key)} did not report the limits of earlier versions; nothing was changed`,
     next: "try again in a moment, or apply the earlier version's manifest",
   });
 }
