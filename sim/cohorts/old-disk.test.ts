@@ -55,7 +55,7 @@ test.each(seeds(2, 6))(
         world.settle(defined(steward.agent, "its agent").deployments.cohort(key), 5_000);
       expect(await cohort()).toMatchObject({ ok: true, value: { tolerates: 1 } });
       expect(output.filter((line) => line.includes(`${victim.name} warn`)).join("\n")).toContain(
-        "older than the log entries that this node acknowledged",
+        "has lost log entries that it had acknowledged",
       );
       world.powerOff(defined(other, "another voter"));
       await world.run(3_000);

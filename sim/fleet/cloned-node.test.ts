@@ -46,7 +46,7 @@ test.each([
       expect(copy.originalAt).toBe(original.address);
       expect(original.originalAt).toBeUndefined();
       expect(world.running().filter(({ node }) => node === copy)).toEqual([]);
-      expect(output.some((line) => line.includes("runs with this node's identity"))).toBe(true);
+      expect(output.some((line) => line.includes("runs with the same node identity"))).toBe(true);
     }
     const here = isMoved ? copy : original;
     for (const node of world.live.filter((one) => one !== copy || isMoved)) {

@@ -293,7 +293,7 @@ test("a machine that was unknown during the rotation rejoins with an invite and 
     );
   const refusals: string[] = [];
   expect((await comeBack("n3")).identity).toEqual(n3.identity);
-  expect(refusals).toEqual([expect.stringContaining("the fleet has forgotten this machine")]);
+  expect(refusals).toEqual([expect.stringContaining("this machine was removed from the fleet permanently")]);
   saveIdentity(join(directory, "x"), await createFleet({ name: "home", nowMs: Date.now() }));
   expect(await comeBack("x").catch(String)).toContain("the invite appears to be for a different fleet");
   const { identity } = await comeBack("n2");

@@ -116,8 +116,8 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
       /declared +user [^]*declared +bob /,
     );
     const log = readFileSync((await fleet.status())[1]?.log ?? "", "utf8");
-    expect(log).toMatch(/a person asked for a change.*bob.*shop\/cart\/restart/);
-    expect(log).toMatch(/a person was refused.*bob/);
+    expect(log).toMatch(/a user requested a change.*bob.*shop\/cart\/restart/);
+    expect(log).toMatch(/a user's request was denied.*bob/);
   });
 
   test("containers that an editor can enter cannot create device files, which the editor's shell could open", async () => {

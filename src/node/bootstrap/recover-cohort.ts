@@ -96,7 +96,10 @@ export async function recoverCohort(
     left: { state, cause },
   });
   if (outcome.ok)
-    ports.logger.info("recovered after quorum loss", { deployment: deploymentName(charter), cause: formatCause({ kind: "founded", cause }) });
+    ports.logger.info("recovered after quorum loss", {
+      deployment: deploymentName(charter),
+      cause: formatCause({ kind: "founded", cause }),
+    });
   return outcome;
 }
 

@@ -103,7 +103,10 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
     case "exclusive-waits":
       return logger.warn("an exclusive deployment is waiting for a majority of its voters", about);
     case "nothing-left":
-      return logger.error("a deployment cannot be recovered: all machines that had its spec are lost", about);
+      return logger.error(
+        "all machines that had a deployment's spec are lost; it cannot be recovered",
+        about,
+      );
     case "not-founded":
       return logger.warn("recovery after quorum loss has not succeeded yet", {
         ...about,

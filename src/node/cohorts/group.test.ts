@@ -131,7 +131,7 @@ test("the outdated-disk warning is logged only by a member that started with a l
   expect(info).toHaveBeenCalledWith(expect.stringContaining("joins the cohort again"), expect.anything());
   expect(warn).not.toHaveBeenCalled();
   await answersTo(initialState(), heartbeat);
-  expect(warn).toHaveBeenCalledWith(expect.stringContaining("this disk is older"), expect.anything());
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining("disk has lost log entries"), expect.anything());
 });
 
 test.each(["vote", "pre-vote"] as const)("a member without state does not grant a %s", async (kind) => {

@@ -68,13 +68,18 @@ export class AuditLog {
   refused({ message }: Problem, fields: LogFields = {}): void {
     this.#windowTimer ??= setTimeout(() => this.flush(), refusalWindowMs).unref();
     if (++this.#refusals <= refusalsMax)
-      this.#logger.info(`${this.#subject}'s request was denied`, { ...fields, reason: message.slice(0, 2 * textMax) });
+      this.#logger.info(`${this.#subject}'s request was denied`, {
+        ...fields,
+        reason: message.slice(0, 2 * textMax),
+      });
   }
 
   /** Logs how many refusals were suppressed, and resets the rate limit. */
   flush(): void {
     if (this.#refusals > refusalsMax)
-      this.#logger.info(`${this.#subject} had more requests denied than were logged`, { times: this.#refusals - refusalsMax });
+      this.#logger.info(`${this.#subject} had more requests denied than were logged`, {
+        times: this.#refusals - refusalsMax,
+      });
     clearTimeout(this.#windowTimer);
     this.#windowTimer = undefined;
     this.#refusals = 0;

@@ -243,11 +243,11 @@ describe("auditing", () => {
     const own = lines.filter(({ person: user }) => user === "eve");
     const db = "/v1/deployments/shop/db";
     expect(own.slice(0, 5)).toMatchObject([
-      { message: "a person asked for a change", request: `PUT ${db}`, outcome: "ok" },
-      { message: "a person enters a container", request: `GET ${db}/exec`, outcome: "ok" },
-      { message: "a person enters a container", outcome: "not-found" },
-      { message: "a person asked for a change", request: `PUT ${db}/scale`, replicas: "0" },
-      { message: "a person was refused", request: "GET /v1/deployments/blog/db/exec" },
+      { message: "a user requested a change", request: `PUT ${db}`, outcome: "ok" },
+      { message: "a user accessed a container", request: `GET ${db}/exec`, outcome: "ok" },
+      { message: "a user accessed a container", outcome: "not-found" },
+      { message: "a user requested a change", request: `PUT ${db}/scale`, replicas: "0" },
+      { message: "a user's request was denied", request: "GET /v1/deployments/blog/db/exec" },
     ]);
     expect([own.length, own.at(-1)?.["times"]]).toEqual([25, 10]);
     expect(JSON.stringify(lines)).not.toContain("hunter2");

@@ -1,8 +1,10 @@
 import { expect, test } from "bun:test";
 import { initialCohortState } from "../../../core/cohort/bootstrap.ts";
+import { charterWithDeclaration } from "../../../core/cohort/charter.ts";
 import type { CohortState, PromiseRecord } from "../../../core/cohort/state.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { GroupStatus } from "../raft/group-status.ts";
+import { noSteward } from "../routing/no-steward.ts";
 import { cohortView, deploymentView, nodeNameOf, type FleetView } from "./deployment-views.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 
@@ -166,4 +168,25 @@ test("a cohort view has a note when it tolerates no more failures", () => {
   expect([tolerated("steward"), tolerated("member")]).toEqual([1, 0]);
   const hurt = fleetOf(member(a, "alive"), member(b, "alive"), member(c, "dead"));
   expect(cohortView(stateWith(1, []), statusOf([a, b, c]), hurt, freshness).tolerates).toBe(0);
+});
+
+const minority = fleetOf(member(a, "alive"), member(b, "dead"), member(c, "dead"));
+
+test("the note of an exclusive cohort without quorum says how many voters must come back", () => {
+  const state = stateWith(1, []);
+  const exclusive = { ...state, spec: { ...state.spec, guarantee: "exclusive" } } as const;
+  expect(cohortView(exclusive, statusOf([a, b, c]), minority, freshness).note).toContain(
+    "1 of node-b and node-c must come back",
+  );
+});
+
+test("the no-quorum error suggests --may-run-twice only for an exclusive deployment", () => {
+  const state = stateWith(1, []);
+  const problemOf = (spec: CohortState["spec"]) =>
+    noSteward(charterWithDeclaration({ ...state, spec }), minority, new Map());
+  expect(problemOf(state.spec).message).toContain("1 of its 3 voters is up, and a quorum needs 2");
+  expect(problemOf(state.spec).next).not.toContain("--may-run-twice");
+  expect(problemOf({ ...state.spec, guarantee: "exclusive" }).next).toMatch(
+    /power off the lost machines and run muster recover .*--may-run-twice/,
+  );
 });

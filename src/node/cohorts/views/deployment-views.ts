@@ -399,6 +399,7 @@ function noLossNote(
       : `changes are blocked until ${namesOf(down)} ${verb} back or declared lost; existing replicas keep running`;
   }
   const howLong = isExclusive ? "until a voter is back" : "for a few seconds";
-  if (down.length > 0) return `${namesOf(down)} ${verb} down: losing one more voter blocks changes ${howLong}`;
+  if (down.length > 0)
+    return `${namesOf(down)} ${verb} down: losing one more voter blocks changes ${howLong}`;
   return `losing one voter blocks changes ${howLong}: the log is on ${namesOf(voters)}; three nodes are needed to survive a failure without a pause`;
 }

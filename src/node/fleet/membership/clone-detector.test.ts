@@ -37,7 +37,7 @@ test.each([
   await first.twins.check(["b:1"]);
   const [ended, stays] = copy === "first" ? [first, second] : [second, first];
   expect(ended.said).toEqual([`copy of ${copy === "first" ? "b:1" : "a:1"}`]);
-  expect(stays.said).toEqual([expect.stringContaining("it is a copy of this one"), "original"]);
+  expect(stays.said).toEqual([expect.stringContaining("a clone of this machine"), "original"]);
 });
 
 test("nothing is reported when no other machine responds", async () => {

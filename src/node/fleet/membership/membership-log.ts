@@ -34,9 +34,12 @@ export function logMembership(logger: Logger, event: MembershipEvent, nameOf: (i
       });
       return;
     case "self-paused":
-      logger.warn("this agent's timers ran late: the machine was suspended or is overloaded", {
-        lateMs: Math.round(event.lateMs),
-      });
+      logger.warn(
+        "this node was paused: its timers ran late, so the machine was suspended or is overloaded",
+        {
+          lateMs: Math.round(event.lateMs),
+        },
+      );
       return;
     case "message-rejected":
       logger.debug("message rejected", { from: event.from, reason: event.reason });
