@@ -21,7 +21,7 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 const rules: Readonly<Record<Need, string>> = {
   look: "viewing requires the viewer role",
   change: "a change requires the editor role",
-  enter: "exec, attach, port forwarding and file copies require the editor role",
+  enter: "container access (exec, attach, port-forward, cp) requires the editor role",
   reveal: "reading a value requires the editor role",
   operate: "this request affects machines or the whole fleet, which requires the operator role",
 };
