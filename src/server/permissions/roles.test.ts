@@ -105,7 +105,7 @@ test("a viewer reads a redacted spec, is told that it is redacted, and the spec 
   expect((await viewer.muster("port-forward shop/keyed :80")).errors).toContain("requires the editor role");
   const entered = await viewer.muster("exec shop/keyed exit 0");
   expect(entered.errors).toContain(
-    "ann is viewer of shop, and entering a container requires the editor role",
+    "ann is viewer of shop, and container access (exec, attach, port-forward, cp) requires the editor role",
   );
   expect(entered.errors).toContain("muster access add ann --role editor -n shop");
 });
@@ -165,7 +165,7 @@ test("an editor of all namespaces can wait for an add-on, but cannot keep it off
   const waiting = await deployments.sealed({ ...specOf("new"), after: { "muster/entrance": "ready" } });
   expect(waiting.ok).toBe(true);
   const apart = deployments.sealed({ ...specOf("new"), place: { on: ["runs!=muster/entrance"] } });
-  expect(await refusalOf(apart)).toContain("a grant for all namespaces can only view it");
+  expect(await refusalOf(apart)).toContain("requires the operator role or a grant that names it");
 });
 
 test("an error never suggests editor access to the namespace muster", async () => {
