@@ -32,7 +32,9 @@ export type Values = Readonly<Record<string, string>>;
 /** Fields in manifest notation (docs/reference/manifest.md). */
 export type ManifestFields = Readonly<Record<string, unknown>>;
 
-/** One deployment of an add-on. Its store has the same namespace and name. */
+/**
+ * One deployment of an add-on. The add-on keeps its state in the store that has the same namespace and name.
+ */
 export interface Instance {
   readonly namespace: string;
   readonly name: string;
@@ -72,8 +74,8 @@ export interface Addon {
   readonly fault?: (context: InstallContext) => string | undefined;
   /**
    * Returns the deployment's manifest without name, namespace and labels, such as `{ ...container, api:
-   * "read" }`. `container` has the fields that make a container call `run`: `image`, `command`, `files`,
-   * `user`, `readOnlyRoot` and `capabilities`.
+   * "read" }`. `container` has the manifest fields for a container that executes this add-on's `run` method:
+   * `image`, `command`, `files`, `user`, `readOnlyRoot` and `capabilities`.
    */
   manifest(context: InstallContext, container: ManifestFields): ManifestFields;
   /**

@@ -1,14 +1,16 @@
 /**
- * Checks out the repository through a sidecar container that runs the real git.
+ * Checks out the GitOps repository through a sidecar container that runs the git binary.
  *
- * Git supports ssh and every server. Only the sidecar has the credentials, so the container that parses the
- * repository's files cannot leak them.
+ * The git binary works with ssh and with any git server. Only the sidecar has the credentials, so the
+ * container that parses the repository's files cannot leak them.
  *
- * The containers communicate through an in-memory folder:
- * - A request is a line in the named pipe `ask`, and the response is a file named after that line.
- * - The file `patterns` selects the files to check out into `tree`.
+ * The containers communicate through a shared in-memory folder:
+ * - The add-on writes a request ID to the named pipe `ask`. The sidecar responds with a file named after that
+ *   ID.
+ * - The file `patterns` selects the files to check out into the folder `tree`.
  *
- * The script is stored in the deployment, so the two sides may come from different releases.
+ * The sidecar's script is stored in the deployment's spec, so it may come from a different Muster release
+ * than this code.
  */
 import { constants } from "node:fs";
 import { open, readFile, rename, rm, writeFile } from "node:fs/promises";
@@ -17,7 +19,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parentsOf } from "../../applying/needed-paths.ts";
 
 export const exchangeFolder = "/dev/shm/gitops";
-/** Size limit of the checkout. Git's packed copy has a separate limit of the same size. */
+/** Size limit of the checked-out files. The fetched git repository has a separate limit of the same size. */
 export const checkoutMiBMax = 256;
 const fetchSecondsMax = 120;
 
@@ -79,7 +81,10 @@ export interface Checkout {
   readonly folder: string;
 }
 
-/** Returns the patterns of a sparse checkout. A parent of a path is included only if it is a symlink. */
+/**
+ * Returns the sparse-checkout patterns for `paths`. Each parent of a path gets a pattern that matches a
+ * symlink but not a directory, so the parent's other files are not checked out.
+ */
 function patternsOf(paths: readonly string[]): string {
   const escaped = paths.map((path) =>
     path === "." ? "*" : path.replace(/[\\*?[ ]/g, "\\$&").replace(/[\r\n]/g, "?"),

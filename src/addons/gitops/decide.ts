@@ -1,11 +1,13 @@
-/** Decides which of a commit's deployments to apply now, and which to skip. */
+/**
+ * Decides which of a git commit's deployments the GitOps add-on applies in this round, and which it skips.
+ */
 import type { SyncStatus } from "../../applying/deployments/sync-status.ts";
 
 export interface DesiredDeployment extends SyncStatus {
   readonly name: string;
   /** The names in the deployment's `after` field. */
   readonly after: readonly string[];
-  /** The deployments that take over some of this deployment's hosts. */
+  /** The deployments to which the commit moves some of this deployment's ingress host names. */
   readonly newHostOwners: readonly string[];
   /** Whether the deployment exists but lacks a ready replica. */
   readonly isDown: boolean;
@@ -32,7 +34,8 @@ export interface Decision {
 
 /**
  * Returns the deployments to apply.
- * - `remembered` holds earlier failures, because the fleet forgets a failure on the next apply.
+ * - `remembered` holds the failed rollouts of earlier rounds. The add-on tracks them because the next apply
+ *   clears a deployment's own failure status.
  * - `isNew` is true until the commit has been fully applied.
  */
 export function decide(
@@ -41,7 +44,8 @@ export function decide(
   isNew: boolean,
 ): Decision {
   const failed = all.flatMap(({ name, version, has, failure }) => {
-    // If the fleet has the failed version again, a user has retried it, so the remembered failure is dropped.
+    // If the deployment runs the failed version again, a user has retried it, so the remembered failure is
+    // dropped.
     const isAway = has === "other-version" || has === "nothing" || has === "unknown";
     const before = remembered.find((one) => isAway && one.name === name && one.version === version);
     const cause = before?.cause ?? failure;
@@ -53,8 +57,8 @@ export function decide(
     blocked.add(name);
     waiting.push(`${name} waits: its leader does not respond`);
   }
-  // `apply` keeps a host on its old deployment until the new owner runs, but only if both are applied
-  // together.
+  // When a host name moves, `apply` keeps it on the old deployment until the new one runs, but only if both
+  // are applied together. So the old deployment must wait while the new one is blocked or down.
   const cannotServe = all.filter(({ name, has, isDown }) => blocked.has(name) || (has === "same" && isDown));
   for (const { name, newHostOwners } of all.filter((one) => !blocked.has(one.name))) {
     const newOwner = cannotServe.find((one) => newHostOwners.includes(one.name));
@@ -62,8 +66,9 @@ export function decide(
     blocked.add(name);
     waiting.push(`${name} keeps its host names until ${newOwner.name} runs`);
   }
-  // Iterating a Set also visits entries added during the loop. Only updates are blocked here, because a new
-  // deployment waits for its prerequisites automatically.
+  // Block the updates that depend on a blocked deployment, transitively: iterating a Set also visits entries
+  // added during the loop. New deployments need no blocking, because they wait for their `after` list before
+  // they start.
   for (const other of blocked)
     for (const { name, has, after } of all)
       if (has === "other-version" && after.includes(other) && !blocked.has(name)) {

@@ -1,4 +1,6 @@
-/** Reads the deployments that a commit declares, and finds those that it has removed. */
+/**
+ * Reads the deployments that a git commit declares, and finds the deployments that the commit has removed.
+ */
 import { normalize } from "node:path";
 import { withImagePort } from "../../applying/deployments/image-ports.ts";
 import { usageError } from "../../applying/failures.ts";
@@ -12,15 +14,15 @@ import type { RunContext, Values } from "../addon.ts";
 export const pathsOf = (values: Values): readonly string[] => (values["path"] ?? ".").split(",");
 
 /**
- * Returns a string that identifies the source. Spaces are a safe separator, because URLs and branch names
- * contain none.
+ * Returns a string that identifies the configured repository, branch and path. Spaces are a safe separator,
+ * because URLs and branch names contain none.
  */
 export const sourceOf = (values: Values): string =>
   [values["repository"], values["branch"], values["path"]].join(" ");
 
 /**
- * Reads the specs of a commit. Each spec is assigned to the application named after the add-on, which marks
- * it as owned by the add-on.
+ * Reads the deployment specs of a commit. Sets each spec's `application` to the add-on's name, which is how
+ * the add-on later recognizes the deployments that it manages.
  */
 export async function readCommit(
   { self, values, signal }: Pick<RunContext, "self" | "values" | "signal">,
@@ -45,8 +47,8 @@ export async function readCommit(
 }
 
 /**
- * Returns the projects with the host ports that `apply` would infer, so that these ports do not count as
- * drift.
+ * Fills in the container port of each ingress host that names none, as `apply` would infer it. Otherwise the
+ * inferred ports would count as drift.
  */
 export async function withHostPorts(
   client: MusterClient,
@@ -68,8 +70,9 @@ export async function withHostPorts(
 }
 
 /**
- * Returns the deployments to prune. Throws if one is missing for any reason other than its removal from the
- * repository. `sourceBefore` is the source of the last accepted commit.
+ * Returns the managed deployments that the commit no longer declares, so that they can be pruned. Throws if
+ * one may be missing for another reason, such as a changed `path` parameter or a file that was not read.
+ * `sourceBefore` is `sourceOf()` for the last accepted commit.
  */
 export function removedFrom(
   { specs, off, coverage }: Projects,

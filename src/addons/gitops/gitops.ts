@@ -37,8 +37,8 @@ export function fetchVariables({ repository = "", branch, user = "", ca = "", ..
 }
 
 /**
- * Throws if a token would be sent over http://. Release 0.2.0 accepted that combination, and its stored
- * script would send the token on any request.
+ * Throws if a token would be sent over http://. Release 0.2.0 accepted a token with an http:// URL, and the
+ * sidecar script that it stored in the deployment would send the token unencrypted.
  */
 export async function refusePlainToken({ client, self, values }: RunContext): Promise<void> {
   if (!values["repository"]?.startsWith("http:")) return;
@@ -116,8 +116,9 @@ export const gitops: Addon = {
       ? undefined
       : "an ssh URL requires key= and host-key=";
   },
-  // The deployment is not exclusive. The store already fences a second instance, and the add-on must run
-  // without quorum to report how to recover.
+  // The deployment is not `exclusive`, for two reasons. A compare-and-set in the store already stops a second
+  // instance from applying an older commit. Also, an exclusive replica stops without quorum, when the add-on
+  // must keep running to report how to recover.
   manifest: ({ values }, { files, ...container }) => ({
     api: "namespace",
     sharedMemory: `${checkoutMiBMax}Mi`,

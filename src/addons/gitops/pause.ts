@@ -1,6 +1,7 @@
 /**
- * Pausing the add-on. A pause is a value in the add-on's store, which editors may set. Between two rounds the
- * add-on copies the value's version into its status, which confirms that no apply is in flight.
+ * Pausing the GitOps add-on. A user with the editor role pauses it by setting a value in the add-on's store.
+ * Between two reconcile rounds, the add-on copies that value's version into its status, which confirms that
+ * no apply is in flight.
  */
 import { sleep } from "../../client/sleep.ts";
 import { pauseKey } from "../../model/storage/store.ts";
@@ -15,7 +16,7 @@ export async function readPause({ client, self }: Pick<RunContext, "client" | "s
 
 /**
  * Calls `onChange` after each pause and resume, until the signal aborts. Store errors are ignored here,
- * because the rounds report them.
+ * because the reconcile rounds report them.
  */
 export async function watchPause(running: RunContext, onChange: () => void): Promise<void> {
   for (let seen: number | undefined; !running.signal.aborted;) {

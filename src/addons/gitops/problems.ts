@@ -1,13 +1,17 @@
 /**
- * The add-on's problems, for `muster ps`, the metrics and notify. Viewers and webhooks receive these
- * messages, so they never quote git's output or the repository's files.
+ * The problems that the GitOps add-on reports to `muster ps`, the metrics and the notify add-on. Users with
+ * the viewer role and webhooks receive these messages, so they never quote git's output or the repository's
+ * files.
  */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Instance } from "../addon.ts";
 import type { Status } from "./status.ts";
 
-/** How long pruning may wait for the commit's deployments before that is reported as a problem. */
+/**
+ * Removed deployments are pruned only after the commit's other deployments run. A wait longer than this is
+ * reported as a problem.
+ */
 const pruneWaitMs = 5 * 60_000;
 
 /** Returns the current problems. `status` is undefined after a round that could not access the store. */

@@ -1,10 +1,12 @@
 /**
- * One reconcile round: reads the store, the repository and the fleet, in that order, and applies the
- * differences.
+ * One reconcile round of the GitOps add-on. A round reads the status from the add-on's store, fetches the
+ * repository, reads the fleet's deployments, and applies the differences, in that order.
  *
- * Every change begins with a compare-and-set on the status that was read before the fetch. If two instances
- * run, the one with the older commit therefore loses, and an instance without quorum does nothing. The
- * remaining work is derived from the fleet's state, so a round may crash at any point.
+ * Before it changes a deployment, a round does a compare-and-set on the status that it read before the fetch.
+ * If two instances run, the write fails for the one that fetched an older commit. It also fails if the store
+ * has no quorum.
+ *
+ * A round may crash at any point, because the next round derives the remaining work from the fleet's state.
  */
 import { apply } from "../../applying/apply.ts";
 import { hostMovesOf, type HostMove } from "../../applying/deployments/host-moves.ts";
@@ -64,7 +66,10 @@ export async function round(running: RunContext, checkOut: () => Promise<Checkou
   return status;
 }
 
-/** Saves a status change. With `isFence`, writes even if nothing changed, to fence other instances. */
+/**
+ * Saves a status change. With `isFence`, writes even if nothing changed, so that the compare-and-set of any
+ * concurrent instance fails.
+ */
 type Save = (change: Partial<Status>, isFence?: boolean) => Promise<void>;
 
 async function applyCommit(
@@ -107,8 +112,9 @@ async function applyCommit(
     const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
     const faults = [...waiting];
     let { putBack } = before;
-    // A renamed deployment is kept until a later round sees its replacement running. `apply` deletes it
-    // immediately only if it blocks the replacement.
+    // A rename looks like one removed and one new deployment. The old one is pruned only after a later round
+    // sees the new one running, unless it prevents the new one from starting: then `apply` deletes it
+    // immediately.
     const up = views.filter((view) => isRunning(view, commit.seenMs, Date.now())).map(({ name }) => name);
     const starting = wanted
       .filter(({ name, has }) => has !== "same" || !up.includes(name))
@@ -118,7 +124,8 @@ async function applyCommit(
     if (declared.length > 0 || (prune && starting.length === 0)) {
       const isRetry = known !== undefined && before.outcome === "refused";
       await save(isNew && !isRetry ? { commit, outcome: "applying", faults: [], failed, notes } : {}, true);
-      // `apply` moves hosts without downtime only to deployments that are part of the same apply.
+      // `apply` can move a pruned deployment's host names without downtime only if their new deployment is
+      // part of the same apply. So include every deployment that has a route.
       const movesHosts =
         prune && starting.length === 0 && removed.some(({ spec }) => spec.programs !== undefined);
       const declarations = specs

@@ -1,4 +1,4 @@
-/** The add-on's main loop, which runs one reconcile round per polling interval. */
+/** The GitOps add-on's main loop, which runs one reconcile round per polling interval. */
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
 import type { RunContext } from "../addon.ts";

@@ -1,6 +1,7 @@
 /**
- * A sparse checkout of only the files that `path` needs. Dry-run reads of the commit discover the needed
- * files outside `path`.
+ * A sparse checkout of only the files that the `path` parameter needs. Manifests can refer to files outside
+ * `path`, so the commit is parsed after each fetch, and fetched again if the parser accessed a path that is
+ * missing.
  */
 import { join, normalize } from "node:path";
 import { isCovered, neededPaths, outermost } from "../../applying/needed-paths.ts";
@@ -21,13 +22,14 @@ export function sparseCheckOut(
   return async (signal) => {
     for (let fetches = 1; ; fetches++) {
       const checkout = await checkOut(exchange, signal, wanted).catch((error: unknown) => {
-        // Start over, because the next commit may not need the path that was too large.
+        // Reset to the configured paths. The fetch may have failed because an added path was too large, and
+        // the next commit may not need that path.
         [wanted, completeCommit] = [given, undefined];
         throw error;
       });
       if (checkout.commit === completeCommit || given.includes(".")) return checkout;
       const accessed = given.map((path) => join(checkout.folder, path));
-      // Errors are ignored here. The round reads the commit again and reports them.
+      // Errors are ignored here. The reconcile round parses the commit again and reports them.
       await readCommit(running, checkout.folder, (path) => accessed.push(path)).catch(() => {});
       const [needed, fetched] = [neededPaths(checkout.folder, accessed), new Set(wanted)];
       if (needed.every((path) => isCovered(path, fetched))) {

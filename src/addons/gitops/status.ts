@@ -1,6 +1,6 @@
 /**
- * The add-on's status, saved in its store. It is both the add-on's persistent state and what `muster gitops`
- * shows.
+ * The GitOps add-on's status, saved in its store. The status is the add-on's persistent state, and `muster
+ * gitops` prints it.
  */
 import * as v from "valibot";
 import { formatAge } from "../../format/duration.ts";
@@ -13,7 +13,10 @@ export const statusKey = "status";
 const statusSchema = v.object({
   /** The last seen head of the branch. */
   commit: v.optional(v.object({ id: v.string(), subject: v.string(), seenMs: v.number() })),
-  /** `refused` means that nothing from the commit was applied. For `partly`, see `faults` and `failed`. */
+  /**
+   * `refused` means that nothing from the commit was applied. With `partly`, the fields `faults` and `failed`
+   * say what was not applied.
+   */
   outcome: v.optional(v.picklist(["applying", "applied", "partly", "refused"])),
   faults: v.array(v.string()),
   failed: v.array(v.object({ name: v.string(), version: v.string(), cause: v.string() })),
@@ -21,13 +24,16 @@ const statusSchema = v.object({
   isOnlyWaiting: v.optional(v.boolean()),
   /** Warnings about the commit's files, which do not prevent it from being applied. */
   notes: v.optional(v.array(v.string()), []),
-  /** The drift that was reverted, oldest first. */
+  /** Changes made outside the repository (drift) that the add-on reverted, oldest first. */
   putBack: v.array(v.object({ atMs: v.number(), what: v.string() })),
   /** The reason why the last round could not fetch the repository or update the fleet. */
   trouble: v.optional(v.object({ sinceMs: v.number(), why: v.string(), isOfFetch: v.optional(v.boolean()) })),
   /** The repository, branch and path that the managed deployments came from. */
   source: v.optional(v.string()),
-  /** The version of the pause that the add-on has confirmed. See pause.ts. */
+  /**
+   * The store version of the pause value that the add-on has seen. Confirms to the user who paused it that no
+   * apply is in flight (see pause.ts).
+   */
   pauseVersion: v.optional(v.number()),
 });
 
@@ -36,8 +42,8 @@ export type Status = v.InferOutput<typeof statusSchema>;
 export async function readStatus(client: MusterClient, self: Instance, stale: boolean) {
   const stored = await client.stores.get(self, statusKey, { stale });
   const text = new TextDecoder().decode(stored?.bytes);
-  // An invalid value is treated as missing. That is safe, because the fleet is compared with the commit
-  // anyway.
+  // An invalid status is treated as missing. That is safe, because every round compares the fleet with the
+  // commit regardless of the status.
   const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), text);
   const status: Status = read.success ? read.output : { faults: [], failed: [], notes: [], putBack: [] };
   return { status, version: stored?.version };

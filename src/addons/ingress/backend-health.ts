@@ -1,9 +1,12 @@
-/** The health of each replica of a site, as HAProxy reports it. */
+/** The health of the replicas behind each ingress host, from HAProxy's health checks. */
 import type { BackendStatus, NameStatus } from "../../model/ingress/status.ts";
 import type { ServerState } from "./haproxy/master.ts";
 import type { Backend } from "./desired-state.ts";
 
-/** Keeps the status small for a deployment with many hosts and replicas. */
+/**
+ * Maximum number of replicas listed per host. Keeps the status small for a deployment with many hosts and
+ * replicas.
+ */
 const listedMax = 64;
 
 export interface SiteHealth {
@@ -12,8 +15,8 @@ export interface SiteHealth {
 }
 
 /**
- * Returns the health of each backend's replicas. `workerBackends` maps each desired backend to its name in the running
- * worker. A replica that the worker does not have yet is `unchecked`.
+ * Returns the health of each backend's replicas. `workerBackends` maps each desired backend to its name in
+ * the running HAProxy worker process. A replica that HAProxy does not have yet is `unchecked`.
  */
 export function healthOf(
   backends: readonly Backend[],

@@ -1,9 +1,11 @@
 /**
  * The ACME client for a certificate authority (CA).
  *
- * acme-client implements the protocol, but its HTTP requests are replaced with `fetch`. The library's own
- * requests sleep through any Retry-After and cannot be aborted when the lock is lost. They also have no
- * timeout, and they discard that header and the ACME error type.
+ * The library acme-client implements the protocol, but its HTTP layer is replaced with `fetch`, because the
+ * library's own requests:
+ * - sleep through a Retry-After of any length, and have no timeout
+ * - cannot be aborted when this replica loses the lock for ordering certificates
+ * - discard the Retry-After header and the ACME error type
  */
 import type { Client } from "acme-client";
 import { readAtMost } from "../../../client/bounded-input.ts";
@@ -115,7 +117,8 @@ export class Authority {
       accountKey: this.#accountKey,
       ...omitUndefined({ externalAccountBinding: binding }),
     });
-    // In the pinned version of acme-client, every request goes through this method.
+    // Replace the library's HTTP layer. In the pinned version of acme-client, every request goes through
+    // `http.request`.
     Object.assign(Reflect.get(client, "http"), { request: this.#request.bind(this) });
     await client.createAccount({
       termsOfServiceAgreed: true,

@@ -18,14 +18,20 @@ export const nothingCertified: Certified = { uploaded: [], current: [] };
 
 const isForChallenges = (site: Site): boolean => site.kind === "web" && `${site.path}/` === challengePath;
 
-/** Returns the hosts whose TLS is passed through on port 443. */
+/**
+ * Returns the hosts whose TLS connections on port 443 are passed through to the backend without being
+ * terminated.
+ */
 export function passedHosts(sites: readonly Site[]): ReadonlySet<string> {
   return new Set(
     sites.flatMap((site) => (site.kind === "tls" && site.listen === httpsPort ? site.host : [])),
   );
 }
 
-/** Returns the hosts whose TLS the ingress terminates. A site that only routes challenges needs no certificate. */
+/**
+ * Returns the hosts whose TLS the ingress terminates. A host whose only route is the ACME challenge path
+ * needs no certificate.
+ */
 export function hostsNeedingCertificates(sites: readonly Site[]): ReadonlySet<string> {
   const passed = passedHosts(sites);
   return new Set(
@@ -36,9 +42,11 @@ export function hostsNeedingCertificates(sites: readonly Site[]): ReadonlySet<st
 }
 
 /**
- * Returns the hosts whose challenges are routed like any other request, because the ingress requests no
- * certificate for them. If both the ingress and the backend need a certificate, the ingress handles the
- * challenges only while its own certificate is missing or due for renewal.
+ * Returns the hosts whose HTTP-01 challenge requests are forwarded to the backend like any other request,
+ * because the ingress is not requesting a certificate for them.
+ *
+ * A backend may run its own ACME client for a host that also needs a certificate in the ingress. In that case
+ * the ingress answers the challenges only while its own certificate is missing or due for renewal.
  */
 export function hostsForwardingChallenges(sites: readonly Site[], certified: Certified): ReadonlySet<string> {
   const needed = hostsNeedingCertificates(sites);

@@ -1,5 +1,7 @@
 /**
- * Decides the next step for a host's certificate, from the stored state and the result of the self-check.
+ * Decides the next step in obtaining a host's certificate, from the stored state and the result of the
+ * self-check. In the self-check, the ingress tests whether the host name points to this fleet before it asks
+ * the certificate authority (CA) to validate it.
  *
  * The constants stay below Let's Encrypt's rate limits: 300 new orders per account in 3 hours, and 5 failed
  * validations per host per hour.
@@ -20,13 +22,14 @@ const backoffMs = [minuteMs, 5 * minuteMs, 30 * minuteMs, 2 * hourMs, 6 * hourMs
 const blindBackoffMs = [hourMs, 6 * hourMs, dayMs];
 const checkIntervalMaxMs = 30_000;
 /**
- * Grace period before falling back to DNS-01. A new host fails the self-check until every proxy has its
- * route.
+ * Grace period before a new host falls back to DNS-01. The self-check fails briefly for any new host, until
+ * every ingress replica has its route.
  */
 const settleMs = 5_000;
 /**
- * Limits the short backoff to about a day, because Let's Encrypt suspends a host after too many consecutive
- * failures.
+ * A host with an address of a dead node fails validation at random, so it is retried every 20 minutes. This
+ * limit ends those fast retries after about a day, because Let's Encrypt suspends a host after too many
+ * consecutive failures.
  */
 const randomFailuresMax = 72;
 
@@ -35,8 +38,8 @@ export interface SelfCheck {
   readonly obstacle?: CertificateObstacle;
   readonly hasAddress: boolean;
   /**
-   * Set if the host passes the self-check but one of its addresses belongs to a dead node, so HTTP-01 fails
-   * at random.
+   * Set if the host passes the self-check but one of its DNS addresses belongs to a dead node. HTTP-01 then
+   * fails whenever the CA picks that address.
    */
   readonly deadAddress?: CertificateObstacle;
 }
@@ -66,7 +69,10 @@ export interface OrderContext {
   readonly placedMs: readonly number[];
   /** The reason why all requests to the CA are paused, if they are. */
   readonly pause?: CertificateObstacle | undefined;
-  /** Set if the store's remaining capacity is reserved for renewals. */
+  /**
+   * Set if the certificate store is nearly full. Its remaining capacity is reserved for renewals, so new
+   * hosts must wait.
+   */
   readonly full?: CertificateObstacle | undefined;
 }
 
@@ -79,7 +85,7 @@ export interface OrderContext {
 export type Method = "order" | "blind" | "dns";
 
 export interface Step {
-  /** `check` runs the self-check. A method starts an order or resumes the pending one. */
+  /** `look` runs the self-check. A validation method starts an order or resumes the pending one. */
   readonly action?: "look" | Method;
   readonly obstacle?: CertificateObstacle;
   /** Set if the wait is a normal part of ordering and should not be reported as a problem. */
@@ -100,7 +106,8 @@ export function nextStep(facts: NameFacts, all: OrderContext): Step {
   // a DNS hook.
   if (host.startsWith("*.") || (attempt?.pending !== undefined && !all.hasHook)) return step;
   if (selfCheck === undefined) return { action: "look" };
-  // The first checks repeat quickly, because the proxies may not have the account thumbprint yet.
+  // Repeat a failed self-check quickly at first. It may have failed only because the ingress replicas do not
+  // yet have the ACME account's thumbprint, which they need to answer it.
   const everyMs =
     selfCheck.obstacle === undefined
       ? checkIntervalMaxMs
@@ -139,16 +146,16 @@ function methodOf({ host, ordered, attempt, selfCheck }: NameFacts, { hasHook }:
 }
 
 /**
- * Returns whether a failed self-check should be ignored: the host can use DNS-01, or it got its last
- * certificate behind a CDN or router.
+ * Returns whether a failed self-check should be ignored. That is the case if the host can use DNS-01, or if
+ * its last certificate was issued despite a failed self-check, as happens behind a CDN or a NAT router.
  */
 function isCheckIgnored({ ordered, selfCheck }: NameFacts, { hasHook }: OrderContext): boolean {
   return hasHook || (ordered?.isBlind === true && selfCheck?.hasAddress === true);
 }
 
 /**
- * Adds the self-check result to the step. It is reported before the step's own reason, because the domain's
- * owner can fix it.
+ * Adds a failed self-check to the step's reason for waiting. The self-check's message comes first, because
+ * the domain's owner can act on it.
  */
 function withCheck(step: Step, name: NameFacts, all: OrderContext): Step {
   const { obstacle: checked, deadAddress, hasAddress } = name.selfCheck ?? {};
@@ -174,8 +181,9 @@ function withCheck(step: Step, name: NameFacts, all: OrderContext): Step {
 }
 
 /**
- * Returns the time at which the host's backoff ends. A failed self-check only delays an order, because a node
- * behind a router may be unable to reach its own public address.
+ * Returns the time at which the host's backoff ends. A failed self-check delays an order but does not prevent
+ * it, because a node behind a NAT router may be unable to reach its own public address even though the CA
+ * can.
  */
 function backoffEndMs(name: NameFacts, all: OrderContext): number {
   const { ordered, attempt, selfCheck } = name;
@@ -196,8 +204,9 @@ function backoffEndMs(name: NameFacts, all: OrderContext): number {
 }
 
 /**
- * Returns whether a wildcard makes orders for its subdomains unnecessary, because it has a certificate or is
- * about to get its first. `isProblem` is the flag in the wildcard's note.
+ * Returns whether a wildcard host makes orders for its subdomains unnecessary, because it has a certificate
+ * or is about to get its first. `isProblem` is true if the wildcard's order has been failing long enough to
+ * be reported as a problem.
  */
 export function coversNames(
   { host, ordered, attempt }: NameFacts,
@@ -209,8 +218,8 @@ export function coversNames(
 }
 
 /**
- * Returns a reason to wait if the order rate limit is reached. Blind orders may use only half of the limit,
- * so misconfigured hosts cannot starve the others.
+ * Returns a reason to wait if the order rate limit is reached. Orders for hosts that fail the self-check
+ * (`isBlind`) may use only half of the limit, so misconfigured hosts cannot starve the others.
  */
 function queued(placedMs: readonly number[], isBlind: boolean): CertificateObstacle | undefined {
   const oldestMs = placedMs.at(isBlind ? -ordersMax / 2 : -ordersMax);
@@ -274,8 +283,9 @@ export function renewalMs(
 }
 
 /**
- * Returns whether to mark a certificate as unused, unmark it or remove it. An unused certificate is kept for
- * a week in case its host returns, because a CA limits duplicate certificates.
+ * Returns whether to mark a certificate as unused, clear that flag, or remove the certificate. An unused
+ * certificate is kept for a week (an hour if the store is nearly full) in case its host is added again,
+ * because a CA rate-limits duplicate certificates.
  */
 export function cleanupActionOf(
   { unwantedSinceMs }: Stored["ordered"],

@@ -1,6 +1,7 @@
 /**
- * The DNS hook client, which sets and removes TXT records. It uses the default request format of lego's
- * `httpreq` provider, for which servers exist for many DNS services.
+ * The client for the user's DNS hook: an HTTP endpoint that sets and removes the TXT records of ACME DNS-01
+ * challenges. Requests have the default format of the `httpreq` provider of the ACME client lego, so existing
+ * servers for that provider work.
  */
 import { unescape } from "node:querystring";
 import { codeOf } from "./dns.ts";

@@ -1,6 +1,6 @@
 /**
- * DNS lookups. Resolvers cache negative responses for a long time, so fresh results come from the zone's
- * authoritative servers.
+ * DNS lookups for certificate validation. Recursive resolvers cache negative responses for a long time, so
+ * lookups that must be fresh go to the zone's authoritative servers.
  */
 import { Resolver } from "node:dns/promises";
 

@@ -1,6 +1,7 @@
 /**
- * Keeps each ingress controller's certificates in sync with the store. Without quorum it reads a member's
- * stale copy, and keeps serving the certificates that it has.
+ * Keeps each ingress controller's certificates in sync with the ingress's store. If the store has no quorum,
+ * the controller reads possibly stale values from one of its voters, and keeps serving the certificates that
+ * it has.
  */
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
@@ -15,14 +16,17 @@ import { settingsOf } from "./parameters.ts";
 import { pairsOf, type Served } from "./served.ts";
 import { keyPrefix, thumbprintOf } from "./stored.ts";
 
-/** Polling interval. The watch reports changes, but only a listing shows that quorum was lost or regained. */
+/**
+ * Interval for listing the store's keys. The watch reports changed values, but only a list request shows that
+ * the store has lost or regained quorum.
+ */
 const listMs = 5_000;
 const tickMs = 100;
 
 /**
  * Calls `onServed` after the first read and after each change, until the signal aborts. Until the store has
- * been read once, `Served` has a `fault` and no pairs, and the caller should keep the files of the previous
- * controller.
+ * been read once, `Served` has a `fault` and no certificates. The caller should then keep the certificate
+ * files that an earlier controller process wrote.
  */
 export async function followCertificates(
   { client, self, values, signal }: Pick<RunContext, "client" | "self" | "values" | "signal">,

@@ -1,4 +1,4 @@
-/** The problems and gauges that each replica reports about the certificates that it serves. */
+/** The problems and gauges that each ingress replica reports about the certificates that it serves. */
 import type { Site } from "../../../model/ingress/site.ts";
 import type { ProgramProblem } from "../../../model/problems/reported-problems.ts";
 import type { Gauge } from "../../../model/usage/program-gauge.ts";
@@ -95,7 +95,7 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
           message: `the uploaded certificate of ${name} ${expiry}`,
           next: `upload a new one with ${certificateCommand(name)} < FILE, or switch to ACME with --remove`,
         };
-  // If the wildcard has a note, that note is reported instead, because it has more detail.
+  // If the wildcard's own renewal is already reported as a problem, skip this less detailed one.
   if (!isOverdue(pair, nowMs) || served.notes.get(name)?.isProblem === true) return undefined;
   return {
     id,

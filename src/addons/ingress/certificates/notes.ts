@@ -1,14 +1,15 @@
 /**
- * The notes that the lock holder publishes: why each host is waiting for a certificate, and whether that has
- * become a problem.
+ * Per-host certificate status ("notes"): why a host is still waiting for a certificate, and whether to report
+ * that as a problem. The ingress replica that holds the lock for ordering certificates writes the notes to
+ * the store, and all replicas read them.
  */
 import { valueBytesMax } from "../../../model/storage/store.ts";
 import type { Step } from "./decide.ts";
 import type { Note } from "./served.ts";
 
 /**
- * Time after which a failure is reported as a problem. A shorter one, such as a single failed request, is
- * not.
+ * A failure is reported as a problem only after it has lasted this long, so a single failed request is not
+ * reported.
  */
 export const problemAfterMs = 30_000;
 
@@ -17,7 +18,10 @@ type Entry = [host: string, note: Note];
 export class Notes {
   #byHost: ReadonlyMap<string, { readonly note: Note; readonly sinceMs: number }>;
 
-  /** `stored` holds the previous lock holder's notes, so that its problems continue without a gap. */
+  /**
+   * `stored` holds the notes of the replica that ordered certificates before, so that reported problems stay
+   * visible after a failover.
+   */
   constructor(stored: readonly Entry[], nowMs: number) {
     this.#byHost = new Map(stored.map(([host, note]) => [host, { note, sinceMs: nowMs }]));
   }
@@ -46,7 +50,8 @@ export class Notes {
   }
 
   /**
-   * Returns the notes, shortened to fit in one store value. Hints are dropped first, and then the last hosts.
+   * Returns the notes, shortened to fit in one store value. If they are too large, drops the hints and
+   * truncates the messages to 120 characters, then drops hosts, starting with those that have no problem.
    */
   fitted(): Entry[] {
     const fits = (some: readonly Entry[]) => Buffer.byteLength(JSON.stringify(some)) < valueBytesMax - 100;

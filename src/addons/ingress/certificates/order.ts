@@ -1,8 +1,9 @@
 /**
- * Runs one ACME order for one host, starting from its current state.
+ * Runs one ACME order for one host, or resumes an unfinished one.
  *
- * The order's URL and key are saved in the store before validation, and every later step follows from the
- * order's status at the CA. The next lock holder can therefore resume by calling `order` again.
+ * The order's URL and private key are saved in the store before validation, and every later step follows from
+ * the order's status at the certificate authority (CA). So if another ingress replica takes over the lock for
+ * ordering certificates, it resumes by calling `order` again.
  */
 import { generateKeyPairSync } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -69,7 +70,8 @@ export async function order(host: string, method: Method, ordering: OrderDepende
   };
   try {
     const client = await ordering.authority.client();
-    // Write to the store first, so that no order is wasted if the store is unwritable or the lock is lost.
+    // Write to the store before contacting the CA. The write fails if the store is unwritable or this replica
+    // has lost the ordering lock, and then no rate-limited order is wasted.
     if (attempt.pending === undefined) await saveAttempt({ isBlind });
     const pending = attempt.pending ?? (await createOrder(host, client, ordering));
     if (attempt.pending === undefined) {
@@ -111,7 +113,7 @@ export function afterFailure(attempt: Attempt, error: Error, atMs: number): Atte
   const { host, pending, failed } = attempt;
   const refusal = error instanceof AuthorityError ? error : undefined;
   const details = error instanceof OrderFailure ? error.details : undefined;
-  // An order that the CA cannot find is retried once.
+  // An order that the CA cannot find (404) is retried once, because the CA's database replicas may lag.
   const isMissing = refusal?.status === 404 && pending !== undefined && pending.isMissing !== true;
   // The order stays pending after a rate limit, a server error of the CA or a failure of the DNS hook.
   const isRefused = refusal !== undefined && refusal.status < 500 && refusal.status !== 429 && !isMissing;
@@ -147,8 +149,8 @@ async function createOrder(
   const replaces = old?.authority === settings.authority ? certificateId(old.pem) : undefined;
   if (replaces === undefined || (await authority.renewalInfoUrl()) === undefined) return create({});
   return create({ replaces }).catch((error: unknown) => {
-    // Retry without `replaces`. A lost order may have `alreadyReplaced` the old certificate, or the
-    // certificate may belong to another account or be unknown to the CA.
+    // Retry without `replaces`. The CA rejects that field if an earlier, abandoned order already named the
+    // old certificate (`alreadyReplaced`), or if the certificate is unknown or belongs to another account.
     const isRefused = error instanceof AuthorityError && !error.isOfAll && error.status !== 429;
     if (!isRefused) throw error;
     return create({});
