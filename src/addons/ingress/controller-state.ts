@@ -1,8 +1,8 @@
 /**
- * The ingress controller's state: routes, host owners and certificates.
+ * The ingress controller's state: routes, certificates, and the deployment that owns each host name.
  *
- * A copy is saved next to the proxy's files. A restarted controller loads it, so that nothing is dropped
- * while the agent or the store is unavailable.
+ * The state is also saved next to the proxy's files. A restarted controller loads it, so that the proxy keeps
+ * serving all hosts while the agent or the store is unavailable.
  */
 import { existsSync, readFileSync } from "node:fs";
 import type { InvalidItem } from "../../model/ingress/status.ts";
@@ -31,13 +31,22 @@ export class ControllerState {
   readonly #settings: ProxySettings;
   readonly #routes: Map<DeploymentName, Route>;
   readonly #claimsCache = new WeakMap<Route, ReturnType<typeof claimsOf>>();
-  /** Routes loaded from the previous controller that the agent has not sent yet. */
+  /**
+   * Deployments whose routes were loaded from the saved state, and that the agent has not sent since the
+   * restart.
+   */
   readonly #inherited: Set<DeploymentName>;
-  /** Deployments whose routes the agent is unsure about. Undefined until the initial sync is complete. */
+  /**
+   * Deployments whose routes may be stale or missing, according to the agent's watch. Undefined until the
+   * initial sync is complete.
+   */
   #unsure: readonly DeploymentName[] | undefined;
   #keys: Keys;
   owners: Owners;
-  /** Whether a previous controller has already configured the proxy. */
+  /**
+   * Whether saved state was loaded, which means that an earlier controller process has already configured the
+   * proxy.
+   */
   readonly isInherited: boolean;
 
   constructor(directory: string, listening: Listening, settings: ProxySettings) {
@@ -46,8 +55,8 @@ export class ControllerState {
     this.#settings = settings;
     const readSaved = (name: string) =>
       existsSync(`${directory}/${name}`) ? readFileSync(`${directory}/${name}`, "utf8") : undefined;
-    // These files need no versioning. The directory is deleted with the replica, so the same executable
-    // writes and reads them.
+    // These files need no format version. The directory is deleted with the replica, so they are always read
+    // by the same executable that wrote them.
     const [routes, keys] = [readSaved("routes.json"), readSaved("keys.json")];
     this.#routes = new Map(JSON.parse(routes ?? "[]") as [DeploymentName, Route][]);
     this.#inherited = new Set(this.#routes.keys());
@@ -96,7 +105,10 @@ export class ControllerState {
     return this.#parsedRoutes().flatMap(({ invalid }) => invalid);
   }
 
-  /** Recomputes and returns the host owners. `stored` is undefined if the store has not been read yet. */
+  /**
+   * Recomputes and returns which deployment owns each host. `stored` holds the owners from the store, and is
+   * undefined if the store has not been read yet.
+   */
   settle(stored: Owners | undefined, nowMs: number): Owners {
     const base = stored ?? this.owners;
     const doubtful = this.#unsure ?? [...base.values()].flatMap(({ places }) => Object.values(places));
@@ -105,7 +117,10 @@ export class ControllerState {
     return this.owners;
   }
 
-  /** Returns the desired proxy state, and saves the routes and owners for the next controller. */
+  /**
+   * Returns the desired proxy state, and saves the routes and host owners so that they survive a controller
+   * restart.
+   */
   wanted(): DesiredState {
     writeAtomically(this.#directory, "owners.json", ownersText(this.owners));
     writeAtomically(this.#directory, "routes.json", JSON.stringify([...this.#routes]));

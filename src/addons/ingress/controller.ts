@@ -1,6 +1,7 @@
 /**
- * The ingress controller, which runs next to each proxy. Routes, certificates, the store and the proxy each
- * have their own loop, so that none blocks another.
+ * The ingress controller, which runs next to HAProxy in each ingress replica and configures it. Separate
+ * loops follow the routes, follow the certificates, save the host owners and update HAProxy, so that none
+ * blocks another.
  */
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/streams/watch-fleet.ts";
@@ -38,12 +39,15 @@ export interface ControllerOptions {
 /** Reconcile intervals: `idleIntervalMs` while the proxy is up to date, and `pendingIntervalMs` while a change is pending. */
 const idleIntervalMs = 2_000;
 const pendingIntervalMs = 50;
-/** How long a new replica waits for an unreadable store before it serves without it. */
+/**
+ * How long a new replica waits for an unreadable store. After that, it serves without the stored certificates
+ * and host owners.
+ */
 const storeTimeoutMs = 20_000;
 const rereadMs = 30_000;
 /**
- * Shorter poll interval while a claim is blocked, because an operator may release or transfer its host in the
- * store.
+ * Shorter interval for rereading the host owners, used while a deployment requests a host that another
+ * deployment owns. An operator may release or transfer that host in the store at any time.
  */
 const blockedRereadMs = 900;
 
@@ -69,7 +73,7 @@ class IngressController {
   #isOrdering = false;
   #wanted: DesiredState | undefined;
   #isStale = true;
-  /** The last event of the current watch stream, until it is acked with `ack`. */
+  /** The latest route event of the current watch stream that has not been acked yet. */
   #unacked: { readonly n: number } | undefined;
   #breaks = 0;
   #wake = new AbortController();
@@ -167,8 +171,8 @@ class IngressController {
 
   async #ack(n: number, breaks: number): Promise<void> {
     await this.#driver.drained();
-    // A failed ack can be ignored. The stream then breaks too, and the agent does not wait for a disconnected
-    // watcher.
+    // A failed ack can be ignored. If the ack fails, the watch stream breaks too, and the agent does not wait
+    // for acks from a disconnected client before it stops a replica.
     if (breaks === this.#breaks) await this.#running.client.ack(n).catch(() => {});
   }
 
@@ -182,8 +186,9 @@ class IngressController {
   }
 
   /**
-   * Keeps the host owners in sync with the store. Reads are infrequent: another controller's write matters
-   * only if this one computes different owners, and then this one's write fails and triggers a read.
+   * Keeps the host owners in sync with the store. The store is read only rarely, because another controller's
+   * write matters only if this controller computes different owners. In that case this controller's
+   * compare-and-set fails, which triggers a read.
    */
   async #syncOwners(): Promise<void> {
     const { signal } = this.#running;
@@ -219,7 +224,7 @@ class IngressController {
     this.#lastLogged.set(subject, fault);
   }
 
-  /** Returns the sites whose deployment owns the host. */
+  /** Returns the sites to serve. A site is omitted if another deployment owns its host. */
   #sites(): readonly Site[] {
     const { claims, owners } = this.#state;
     return claims.filter((claim) => has(owners, claim)).map(({ site }) => site);
@@ -243,7 +248,7 @@ class IngressController {
     };
   }
 
-  /** Returns the hosts whose newest certificate HAProxy does not load. */
+  /** Returns the hosts whose newest certificate HAProxy rejected. */
   #refusedHosts(): readonly string[] {
     const { certificates = [] } = this.#wanted ?? {};
     return certificates.flatMap(({ file, host = [] }) => (this.#driver.hasRefused(file) ? host : []));

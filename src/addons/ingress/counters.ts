@@ -5,7 +5,7 @@
 import type { Counters } from "../../model/ingress/status.ts";
 
 export interface ProxyCounters {
-  /** The worker's uptime. Each reload starts a new worker, which counts from zero. */
+  /** Uptime of the HAProxy worker process. Each reload starts a new worker, whose counters start at zero. */
   readonly countedMs: number;
   readonly byBackend: ReadonlyMap<string, Counters>;
 }

@@ -1,4 +1,8 @@
-/** Computes the proxy's desired state as a pure function of routes, host owners and certificates. */
+/**
+ * Computes HAProxy's desired state as a pure function of the routes, the certificates, and which deployment
+ * owns each host. A site is one host and path (or TLS port) that a deployment serves, and gets one HAProxy
+ * backend.
+ */
 import { createHash } from "node:crypto";
 import { isIP } from "node:net";
 import { formatSiteError, httpsPort, readSites, type Site } from "../../model/ingress/site.ts";
@@ -20,17 +24,23 @@ import type { Listening } from "./listening.ts";
 import { has, placeOf, wildcardOver, type Claim, type Owners } from "../../model/ingress/owners.ts";
 
 export interface Backend extends Claim {
-  /** The key of the backend's map entry. */
+  /** The key of the backend's entry in HAProxy's routing map. */
   readonly key: string;
-  /** `KIN-RULES`, where both parts are hashes. Changed options therefore yield a new backend. */
+  /**
+   * `poolGroup`, a hyphen, and a hash of `rules`. Changing a site's options therefore creates a backend with
+   * a new name.
+   */
   readonly name: string;
   /**
-   * Hash of the site, deployment and access restrictions. Backends with the same hash can substitute for each
-   * other.
+   * Hash of the site, deployment and access restrictions. Until HAProxy is reloaded, an existing backend with
+   * the same hash can safely serve this backend's requests.
    */
   readonly poolGroup: string;
   readonly rules: readonly string[];
-  /** Whether the rules equal those of a spare backend. */
+  /**
+   * Whether the site has only default options. Such a site needs no reload, because it can use one of the
+   * spare backends that every configuration predefines.
+   */
   readonly isPlain: boolean;
   readonly servers: readonly Server[];
 }
@@ -38,7 +48,11 @@ export interface Backend extends Claim {
 export interface Entry {
   /** The target backend, or a literal map value. */
   readonly to: Backend | string;
-  /** Set only for a host with path routes. The decoded and normalized path must map to the same mark. */
+  /**
+   * Set only for a host with path routes. HAProxy looks up both the raw and the normalized request path, and
+   * rejects the request unless both entries have the same `mark`. This stops paths such as `//admin` from
+   * bypassing access rules.
+   */
   readonly mark?: string;
 }
 
@@ -58,7 +72,7 @@ export interface DesiredState {
   readonly entries: ReadonlyMap<string, Entry>;
   /** The certificates, with the fallback first. */
   readonly certificates: readonly Certificate[];
-  /** The running instances, by the hash of their deployment's name. */
+  /** The IDs of the running replica instances, keyed by the hash of their deployment's name. */
   readonly running: ReadonlyMap<string, ReadonlySet<string>>;
 }
 
@@ -153,7 +167,10 @@ function flagEntries({
   ].map((key) => [key, { to: "-" }]);
 }
 
-/** Returns the map key for a path or port of a host. The map is searched by longest prefix. */
+/**
+ * Returns the key in HAProxy's routing map for a path (`/api`) or TLS port (`:993`) of a host. HAProxy
+ * searches the map by longest prefix.
+ */
 function keyOf(host: string, place: string): string {
   return place.startsWith(":") ? `${place}:${host}/` : `${host}${place}`;
 }
@@ -189,7 +206,10 @@ export function accessRestrictionsOf(site: Site): readonly unknown[] {
   return site.kind === "closed" ? [] : [...site.addresses, ...(site.kind === "tls" ? [] : site.users)];
 }
 
-/** Returns the wildcard that covers a host, if it is in the same namespace and may share the host. */
+/**
+ * Returns the wildcard whose sites also apply to `host`. The wildcard must be owned by the same namespace,
+ * with at least the host's priority.
+ */
 function ownWildcard(host: string, owners: Owners): string | undefined {
   const wildcard = wildcardOver(host);
   const [own, wide] = [owners.get(host), owners.get(wildcard)];
@@ -203,15 +223,16 @@ function ownWildcard(host: string, owners: Owners): string | undefined {
  */
 function pathEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Backend>): [string, Entry][] {
   const placesOf = (name: string) => Object.keys(owners.get(name)?.places ?? {});
-  // A path with an owner but no backend is closed, because its site is invalid or its deployment's route is
-  // unknown.
+  // If a deployment owns a path but has no backend for it, because its site is invalid or its route is
+  // unknown, the path responds with 503.
   const pathsOf = (name: string) =>
     placesOf(name)
       .filter((place) => place.startsWith("/"))
       .map((prefix) => [prefix, byKey.get(keyOf(name, prefix)) ?? fixedBackends.closed] as const);
   const isPassed = placesOf(host).includes(`:${httpsPort}`);
   const own = pathsOf(host);
-  // The sites of a TLS passthrough host serve only plain HTTP, so no other host inherits them.
+  // Nothing is inherited if the host or its wildcard uses TLS passthrough, because the web sites of such a
+  // name serve only plain HTTP.
   const over = isPassed ? undefined : ownWildcard(host, owners);
   const wildcard = over !== undefined && placesOf(over).includes(`:${httpsPort}`) ? undefined : over;
   const inherited = (wildcard === undefined ? [] : pathsOf(wildcard)).filter(
@@ -237,8 +258,8 @@ function portEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Ba
   const isOwn = ownWildcard(host, owners) !== undefined;
   const isTerminated = (port: string) =>
     port === `:${httpsPort}` && places.some((one) => one.startsWith("/"));
-  // A passthrough wildcard must not capture a host of another namespace, or a host whose TLS is terminated
-  // here.
+  // A wildcard with TLS passthrough must not capture the connections of a host that belongs to another
+  // namespace, or whose TLS the ingress terminates. Such hosts get explicit entries.
   const shielded = Object.keys(owners.get(wildcardOver(host))?.places ?? {}).filter(
     (port) => port.startsWith(":") && (!isOwn || isTerminated(port)),
   );

@@ -53,8 +53,9 @@ export const ingress: Addon = {
           readOnlyRoot,
           capabilities,
           files: [{ path: startFile, content: bootstrapConfigOf(directory) }],
-          // Delay the stop signal, because it also closes the inner socket, which the last clients reach only
-          // after their TLS ClientHello.
+          // Delay the stop signal. The signal also closes the Unix socket between the TLS passthrough
+          // frontend and the HTTP frontend, and a client that has just connected is forwarded to that socket
+          // only after its TLS ClientHello arrives.
           preStop: { exec: ["sleep", "2"] },
           // SIGTERM would abort all open requests.
           stopSignal: "SIGUSR1",

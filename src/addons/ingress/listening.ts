@@ -6,7 +6,7 @@ import type { Parameter, Values } from "../addon.ts";
 
 export interface Listening {
   readonly http: number;
-  /** The HTTPS port. A site always refers to it as 443. */
+  /** The HTTPS port. Manifests always refer to this port as 443, even if it is configured differently. */
   readonly https: number;
   /** Additional ports for TLS passthrough by SNI. */
   readonly further: readonly number[];

@@ -1,4 +1,7 @@
-/** The proxy's problems that the ingress reports to its agent, so that `muster ps`, the alerts and notify show them. */
+/**
+ * The HAProxy problems that the ingress reports to its agent, so that `muster ps`, the alerts and the notify
+ * add-on show them.
+ */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import { placeOfSite } from "../../model/ingress/site.ts";
 import { ingressName } from "../../model/ingress/status.ts";
@@ -6,14 +9,17 @@ import type { SiteHealth } from "./backend-health.ts";
 import type { Driver } from "./haproxy/driver.ts";
 
 /**
- * How long checks must fail before a problem is reported. A busy or starting replica can fail them for a few
- * seconds.
+ * How long HAProxy's health checks must fail before a problem is reported. A busy or starting replica can
+ * fail them for a few seconds.
  */
 export const failingMs = 10_000;
 
 interface Failure {
   readonly sinceMs: number;
-  /** Set once the failure is reported, and then kept, so that the report's text does not change. */
+  /**
+   * The reason for the failed checks. Set when the problem is first reported and then left unchanged, so that
+   * the message is stable.
+   */
   readonly reason: string | undefined;
 }
 
@@ -55,7 +61,7 @@ export class ProxyProblems {
     this.#failures = new Map();
     return sites.flatMap(({ backend, replicas }): ProgramProblem[] => {
       const { site, deployment } = backend;
-      // A site without ready replicas is already reported by its deployment.
+      // Skip a site without ready replicas, because the deployment's own status already reports that.
       if (!("port" in site) || replicas.length === 0) return [];
       const id = `backends:${placeOfSite(site)}`;
       const known = before.get(id);

@@ -1,4 +1,4 @@
-/** The loop that reports one replica's problems and gauges to its agent. */
+/** The loop that reports an ingress replica's problems and gauges to the agent on its node. */
 import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
 import { gaugeTtlMs, type Gauge } from "../../model/usage/program-gauge.ts";
@@ -12,8 +12,8 @@ export interface Report {
 const pollMs = 1_000;
 
 /**
- * Reports until the signal aborts. While `current` returns undefined, the agent keeps the previous process's
- * report.
+ * Reports until the signal aborts. Nothing is sent while `current` returns undefined, so after a controller
+ * restart the agent keeps the last report until the new one is ready.
  */
 export async function keepReporting(
   { client, signal, log }: Pick<RunContext, "client" | "signal" | "log">,
@@ -30,7 +30,8 @@ export async function keepReporting(
     if (sent !== undefined && atMs - sent.atMs < gaugeTtlMs / 4 && Bun.deepEquals(gauges, sent.gauges))
       continue;
     sent = { gauges, atMs };
-    // Errors are ignored. A restarting agent gets the next report, and a 0.2.0 agent does not support gauges.
+    // Errors are ignored. An agent that is restarting gets the next report, and agents of release 0.2.0 do
+    // not support gauges.
     await client.reportGauges(gauges).catch(() => {});
   }
 }

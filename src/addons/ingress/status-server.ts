@@ -1,9 +1,10 @@
 /**
- * The status server that `muster ingress` reads. It responds to each newline with the status as one line of
- * JSON.
+ * The TCP server from which `muster ingress` reads an ingress replica's status. The server responds to each
+ * newline with the status as one line of JSON.
  *
- * Nothing is stored, so it costs nothing when idle and works while the store has no quorum. The deployment is
- * `private`, so only its own replicas and the API's `forward` can reach the port.
+ * The status is computed on request, so it costs nothing when idle and is available while the store has no
+ * quorum. The ingress deployment is `private`, so only its own replicas and the API's port forwarding can
+ * reach the port.
  */
 import { createServer, type Socket } from "node:net";
 import { statusPort, type IngressControllerStatus } from "../../model/ingress/status.ts";

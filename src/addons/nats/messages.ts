@@ -68,7 +68,8 @@ export function nodeMessage(prefix: string, event: NodeEvent, machine: NodeView 
 }
 
 /**
- * The position that a stream has reached: a bookmark for each deployment, and the last state of each node.
+ * The resume position of a NATS stream: for each deployment, the bookmark (watch version) of its last
+ * published event, and for each node, its last published state.
  */
 export class StreamPosition {
   readonly bookmarks = new Map<string, string>();

@@ -1,9 +1,10 @@
 /**
  * The main loop of the NATS add-on.
  *
- * The stream is the only persistent state. Each message records the add-on's position, so after a restart or
- * reconnect the add-on reads the last messages and resumes. While the server is down, the deployments'
- * histories act as the queue.
+ * The JetStream stream is the add-on's only persistent state. Each message includes a resume position, so
+ * after a restart or reconnect the add-on reads the last message of each subject and resumes from there.
+ * Deployment events need no queue while the NATS server is down, because they are replayed from each
+ * deployment's event history.
  */
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
@@ -78,8 +79,8 @@ async function publishDeploymentEvents(
   for await (const line of watchFleet(client, request, { signal })) {
     if (!("event" in line) || namespaces?.includes(line.event.split("/")[0] ?? "") === false) continue;
     const bookmark = bookmarks.get(line.event);
-    // Skip events that were already published, but that the stream's retention limits have dropped along with
-    // their bookmark.
+    // A deployment has no bookmark if the stream's retention limits have dropped all its messages. Skip its
+    // events from before that cutoff, because they were already published.
     if (bookmark === undefined && "is" in line && line.is.atMs < stream.keptSinceMs) continue;
     const message = deploymentMessage(values["prefix"] ?? "", line, bookmark);
     if (message === undefined) continue;
@@ -98,8 +99,9 @@ async function publishQueued({ signal }: RunContext, stream: Stream, queue: Mess
 }
 
 /**
- * Queues node events. They are computed against the stream's last state of each node, so the death of the
- * previous replica's node is published too.
+ * Queues node events, by comparing each node's current state with its last state in the NATS stream. So
+ * changes that happened while the add-on was down are published too, such as the death of the node that it
+ * ran on.
  */
 async function watchMachines(
   { client, values, signal, log }: RunContext,

@@ -86,8 +86,8 @@ export async function openStream(values: Values): Promise<Stream> {
     await connection.close();
     const isDisabled = error instanceof Error && error.name === "JetStreamNotEnabled";
     const cause = isDisabled ? error.cause : error;
-    // This error is retried. A cluster member or leaf node without JetStream may route to a server that has
-    // it, and that route may be down temporarily.
+    // Throw a retryable error. A NATS cluster member or leaf node without JetStream may route to a server
+    // that has it, and that route may be down only temporarily.
     if (isDisabled && !(cause instanceof JetStreamApiError) && connection.info?.jetstream !== true)
       throw new Error(
         "JetStream is not enabled on this server or on any server that it routes to: start nats-server with --jetstream",

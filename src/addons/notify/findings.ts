@@ -1,4 +1,7 @@
-/** Derives the health of each node and deployment, worded as in the CLI and dashboards. No I/O. */
+/**
+ * Derives the health of each node and deployment for the notify add-on, with the same wording as the CLI and
+ * dashboards. No I/O.
+ */
 import { details, formatPlainSymptom, formatProblem } from "../../format/deployment-status.ts";
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
@@ -17,8 +20,8 @@ export interface Finding {
    */
   readonly state: "well" | "unsettled" | "unwell";
   /**
-   * Coarse identifiers of the problems. All phases of a crash loop share one mark. A new mark triggers a
-   * notification.
+   * Coarse identifiers of the problems. For example, all phases of a crash loop share one identifier. An
+   * identifier that has not been reported yet triggers a notification.
    */
   readonly marks: readonly string[];
   /**
@@ -32,17 +35,17 @@ export interface Finding {
 }
 
 /**
- * Number of restarts from which a replica is reported. One or two restarts need no attention if it runs
- * again.
+ * A replica that is running again is reported only after this many restarts. One or two restarts need no
+ * attention.
  */
 const restartsReportedMin = 3;
 
-/** Prefix of the mark for a problem that a program reports. */
+/** Prefix in `Finding.marks` for a problem that a program, such as the ingress, reports about itself. */
 export const reportedMark = "reported ";
 
 /**
- * Returns the findings by subject (deployment name or node ID). `sinceMs` returns the time after which a
- * node's deaths have not been reported yet.
+ * Returns the findings, keyed by deployment name or node ID. `sinceMs` returns the time up to which a node's
+ * deaths have already been reported.
  */
 export function findingsOf(
   state: FleetState,

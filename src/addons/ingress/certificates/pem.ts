@@ -6,7 +6,7 @@ import { sanitize } from "../../../model/sanitize.ts";
 import { namesCovering, formatUtcTime } from "./served.ts";
 
 export interface ReadPair {
-  /** The key in PKCS#8, followed by the host's certificate and then each issuer. */
+  /** The private key in PKCS#8, followed by the host's certificate and then each issuer's certificate. */
   readonly pem: string;
   readonly notBeforeMs: number;
   readonly notAfterMs: number;

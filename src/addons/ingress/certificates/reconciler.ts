@@ -1,6 +1,8 @@
 /**
- * The certificate manager. The ingress controller that holds the lock runs the steps that decide.ts chooses,
- * for several hosts at a time. All state is in the store, so the next lock holder can resume.
+ * The certificate manager, which orders and renews ACME certificates for the ingress. It runs only in the
+ * ingress controller that holds the `order` lock, and executes the steps that decide.ts chooses, for several
+ * hosts at a time. All state is in the ingress's store, so another controller can resume when it acquires the
+ * lock.
  */
 import { withLock, type HeldLock } from "../../../client/locks/with-lock.ts";
 import { sleep } from "../../../client/sleep.ts";
@@ -36,18 +38,22 @@ export interface ManagerOptions {
 
 const tickMs = 250;
 const refreshMs = 3_000;
-/** Pause in renewal info polling after the directory had no `renewalInfo` or could not be read. */
+/**
+ * Time to wait before polling ACME renewal info (RFC 9773) again, if the CA's directory has no `renewalInfo`
+ * URL or could not be read.
+ */
 const pollsPauseMs = 15 * 60_000;
 /**
- * Concurrency limit for each kind of job. DNS-01 and blind orders are slow, so they have separate limits and
- * do not block other hosts.
+ * Concurrency limit for each kind of job: self-checks (`look`), HTTP-01 orders (`order`), HTTP-01 orders for
+ * hosts that fail the self-check (`blind`), DNS-01 orders (`dns`) and renewal info requests (`poll`). `blind`
+ * and `dns` jobs are slow, so separate limits keep them from blocking other hosts.
  */
 const concurrencyLimits = { look: 64, order: 4, blind: 2, dns: 4, poll: 1 };
 type Job = keyof typeof concurrencyLimits;
 
 /**
- * Orders and renews certificates until the signal aborts. Every controller reads the resulting notes through
- * `followCertificates`.
+ * Orders and renews certificates while this controller holds the `order` lock, until the signal aborts. Every
+ * controller reads the results from the store through `followCertificates`.
  */
 export async function manageCertificates(running: RunContext, options: ManagerOptions): Promise<void> {
   const { client, self, signal, log } = running;
@@ -80,8 +86,8 @@ async function manageWhileLocked(
   const account = mirror.get("account") ?? { key: newKey() };
   if (mirror.get("account") === undefined) {
     await mirror.put("account", account, held);
-    // Wait for the proxies to get the thumbprint. Until then the self-check would report that they belong to
-    // another fleet.
+    // Wait until every proxy has the new account's thumbprint. A proxy without it fails the self-check, which
+    // would then report that the host points to another fleet.
     await sleep(refreshMs, held.signal);
   }
   log(`managing certificates, with the CA ${settings.authority}`);
@@ -97,7 +103,8 @@ async function manageWhileLocked(
     for (let freshMs = -Infinity; !held.signal.aborted; await sleep(tickMs, held.signal)) {
       if (performance.now() - freshMs >= refreshMs) {
         await manager.refresh();
-        // The store was deleted or restored, so the proxies respond with another thumbprint.
+        // A different account key means that the store was deleted or restored. The proxies then answer
+        // challenges with that key's thumbprint, so start over.
         if (mirror.get("account")?.key !== account.key) return;
         freshMs = performance.now();
       }
@@ -267,7 +274,8 @@ class CertificateManager {
     const { mirror, settings, authority } = this.#ordering;
     const attempt = mirror.get("attempt", host);
     if (attempt?.pending === undefined || attempt.authority !== settings.authority) {
-      // Count the order before the first await, so that the next host in this tick sees it.
+      // Count the order against the rate limit before the first await, so that the next host in this tick
+      // sees the new count.
       const nowMs = Date.now();
       this.#placedMs = [...this.#placedMs, nowMs];
       await authority.client().catch((error: unknown) => {
@@ -281,8 +289,9 @@ class CertificateManager {
   }
 
   /**
-   * Pauses all orders with exponential backoff. The pause is saved immediately only if the CA requested it,
-   * because the next lock holder may have corrected parameters.
+   * Pauses all orders with exponential backoff. The pause is written to the store immediately only if the CA
+   * sent Retry-After. Other failures may be caused by wrong parameters, and a replica that starts with
+   * corrected parameters should not have to wait.
    */
   async #pauseAll(error: unknown): Promise<void> {
     const { held, log } = this.#ordering;

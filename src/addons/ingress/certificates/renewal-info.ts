@@ -75,8 +75,9 @@ export function withRenewalInfo(
 }
 
 /**
- * Returns the earliest renewal time for the new certificate. This prevents an order loop if the CA always
- * requests immediate renewal.
+ * Returns the earliest renewal time for a new certificate, or undefined for no limit. There is a limit if the
+ * CA asked to renew the `replaced` certificate soon after issuing it. This prevents an order loop with a CA
+ * that always asks for immediate renewal.
  */
 export function earliestRenewalMs(replaced: Ordered | undefined, nowMs: number): number | undefined {
   if (replaced?.renewalInfo?.window === undefined || replaced.renewalInfo.window.startMs > nowMs)

@@ -1,11 +1,14 @@
 /**
- * The self-check, which tests whether a host name points to this fleet.
+ * The self-check, which tests whether a host name points to this fleet before a certificate is ordered for
+ * it.
  *
- * Every proxy responds to any challenge token with `TOKEN.THUMBPRINT`, so the controller can send the same
- * request as the CA without using up the host's few allowed validations.
+ * Every ingress proxy answers any HTTP-01 challenge token with `TOKEN.THUMBPRINT`. So the controller can send
+ * the same request as the certificate authority (CA) would, without using up the few failed validations that
+ * the CA allows per host.
  *
- * Anyone can point a name at any address. Responses are therefore never quoted, and the only redirect
- * followed is a CDN's redirect to HTTPS with the same address, host and path.
+ * A name's owner can point it at any address, including internal ones. To avoid server-side request forgery,
+ * messages never quote a response, and only one redirect is followed: a CDN's redirect to HTTPS with the same
+ * address, host and path.
  */
 import { randomBytes } from "node:crypto";
 import { BlockList, connect, isIP, type Socket } from "node:net";
@@ -16,8 +19,13 @@ import type { SelfCheck } from "./decide.ts";
 import { codeOf, type Dns, type LookupResult } from "./dns.ts";
 
 /**
- * The result of probing one address. `unknown` means that this replica has no route to it, for example
- * without IPv6. `unfit` means that the CA cannot reach such an address.
+ * The result of probing one address:
+ * - `ours`: this fleet responded
+ * - `stranger`: another server responded
+ * - `refused`: the connection was refused
+ * - `silent`: there was no response
+ * - `unknown`: this replica has no route to the address, for example without IPv6
+ * - `unfit`: the CA cannot reach such an address, so it was not probed
  */
 export type ProbeResult = "ours" | "stranger" | "refused" | "silent" | "unknown" | "unfit";
 
@@ -87,7 +95,7 @@ async function probeAddress(address: string, host: string, options: SelfCheckOpt
   if (!isProbeable(address, isPublic)) return "unfit";
   const plain = await request(connect({ host: address, port }), host, thumbprint);
   if (plain !== "redirected") return plain;
-  // The CA does not verify the certificate here either.
+  // Like the CA during HTTP-01 validation, do not verify the certificate after a redirect to HTTPS.
   const socket = connectTls({ host: address, port: securePort, servername: host, rejectUnauthorized: false });
   return (await request(socket, host, thumbprint)) === "ours" ? "ours" : "stranger";
 }
@@ -147,7 +155,8 @@ export function evaluateProbes(
           };
     return { hasAddress: failure !== undefined, obstacle };
   }
-  // A dead node's address stays in DNS for a while, and certificates must still be renewed during that time.
+  // Tolerate a dead node's address if another address works. The address stays in DNS for a while, and
+  // certificates must still be renewed during that time.
   const pointsHere = [...results.values()].includes("ours");
   const failing = [...results]
     .filter(([, result]) => result !== "ours" && !(pointsHere && result === "unknown"))
@@ -191,8 +200,9 @@ export function evaluateProbes(
 const inFront = `. A CDN, tunnel or router in front of the fleet must forward ${challengePath}`;
 
 /**
- * Returns a reason if the address may belong to a dead node. A node behind NAT does not know its public
- * address, so an unknown, unresponsive address next to working ones also counts.
+ * Returns a warning if the address may belong to a dead node. A node behind NAT does not know its public
+ * address. So while any node is dead, an address that no node reports and that does not respond is attributed
+ * to it, provided that another address works.
  */
 function deadMachineAt(
   address: string,

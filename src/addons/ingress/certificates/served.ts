@@ -13,12 +13,15 @@ export interface Pair {
 }
 
 export interface Note extends CertificateObstacle {
-  /** Set if the failure has persisted and is not a normal part of ordering. */
+  /**
+   * Set if the failure has lasted long enough to be reported as a problem. Never set for a normal wait during
+   * an order.
+   */
   readonly isProblem?: boolean;
 }
 
 export interface Served {
-  /** The ACME account thumbprint. Absent until the first lock holder has created the account key. */
+  /** The ACME account thumbprint. Absent until an ingress controller has created the account key. */
   readonly thumbprint?: string;
   /**
    * Certificates by host, which may begin with `*.`. A certificate may list more names, but must be served
@@ -28,7 +31,7 @@ export interface Served {
   readonly certified: Certified;
   /** The reason, by host, why a certificate has not been issued or renewed. */
   readonly notes: ReadonlyMap<string, Note>;
-  /** A store error that blocks all orders and renewals, with a suggested command. */
+  /** Set if the ingress's store is unavailable, which blocks all orders and renewals. */
   readonly fault?: StoreFault;
 }
 
@@ -47,8 +50,8 @@ export function namesCovering(host: string): readonly string[] {
 }
 
 /**
- * Returns whether less than a sixth of the lifetime is left. Renewal is due at the latest when a quarter is
- * left.
+ * Returns whether less than a sixth of the certificate's lifetime is left. Renewal starts no later than when
+ * a quarter is left, so an overdue certificate has failed to renew for some time.
  */
 export function isOverdue(
   { notBeforeMs, notAfterMs }: Pick<Pair, "notBeforeMs" | "notAfterMs">,
@@ -58,8 +61,9 @@ export function isOverdue(
 }
 
 /**
- * Returns the certificates to serve. A certificate that a wildcard has superseded is omitted, because HAProxy
- * would prefer the exact name.
+ * Returns the certificates to serve, by host. An ACME certificate is omitted if an uploaded certificate
+ * covers its host, or if it is no longer renewed because a wildcard covers its host. Otherwise HAProxy would
+ * prefer it to the wildcard.
  */
 export function pairsOf(
   own: readonly Stored["own"][],

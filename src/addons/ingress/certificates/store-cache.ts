@@ -1,6 +1,6 @@
 /**
- * An in-memory cache of the certificate values in the store. Reads and writes are serialized, so a listing
- * never overwrites a later write.
+ * An in-memory cache of the certificate values in the ingress's store. Refreshes and writes are serialized,
+ * so a slow refresh never overwrites a later write.
  */
 import { sleep } from "../../../client/sleep.ts";
 import type { StoreClient } from "../../../client/store-client.ts";
@@ -18,9 +18,9 @@ export class Mirror {
   #last: Promise<unknown> = Promise.resolve();
   /** A counter that increases whenever a refresh changes the cache. */
   changes = 0;
-  /** Whether the last listing came from a member without quorum. */
+  /** Whether the last refresh was answered by a voter without quorum, and so may be outdated. */
   isStale = false;
-  /** Usage of the whole store, as of the last listing. */
+  /** Number of keys and bytes in the whole store, as of the last refresh. */
   used = { keys: 0, bytes: 0 };
 
   constructor(stores: Values, store: StoreKey) {
@@ -40,8 +40,8 @@ export class Mirror {
   }
 
   /**
-   * Reloads the values of the given kinds. With `stale`, a read from a member without quorum is accepted.
-   * Such a read only adds newer values and removes none.
+   * Reloads the values of the given kinds. With `stale`, accepts a response from a voter that has no quorum.
+   * Such a response may be outdated, so it only adds newer values to the cache and removes none.
    */
   refresh(wanted: readonly Kind[], reading: { readonly stale?: boolean } = {}): Promise<void> {
     return this.#serialized(async () => {
@@ -79,8 +79,9 @@ export class Mirror {
   }
 
   /**
-   * Updates a certificate's record. If another writer, such as `--renew`, has changed it since the last
-   * refresh, reloads the record instead.
+   * Updates the stored value of an ACME certificate with a compare-and-set. If another writer, such as
+   * `muster ingress certificate --renew`, has changed it since the last refresh, skips the update and reloads
+   * the value.
    */
   updateOrdered(
     host: string,

@@ -6,7 +6,10 @@ import { createHash, createPublicKey } from "node:crypto";
 import * as v from "valibot";
 import { valueKeyLengthMax } from "../../../model/storage/store.ts";
 
-/** The lock whose holder is the only controller that contacts the CA. */
+/**
+ * Name of the lock for ordering certificates. Only the ingress controller that holds it contacts the
+ * certificate authority (CA).
+ */
 export const orderLock = "order";
 
 const obstacle = v.object({
@@ -29,7 +32,10 @@ const schemas = {
     placedMs: v.array(v.number()),
     pause: v.optional(v.object({ untilMs: v.number(), why: v.string(), next: v.optional(v.string()) })),
   }),
-  /** The reason why each host is waiting. The lock holder writes this, and all controllers read it. */
+  /**
+   * The reason why each host is waiting for a certificate. The controller that holds `orderLock` writes this,
+   * and all controllers read it.
+   */
   notes: v.object({ byHost: v.array(v.tuple([v.string(), obstacle])) }),
   /** An uploaded certificate (secret). `pem` is the key followed by the chain, without empty lines. */
   own: v.object({ host: v.string(), pem: v.string(), notBeforeMs: v.number(), notAfterMs: v.number() }),
@@ -69,7 +75,10 @@ const schemas = {
         key: v.string(),
         record: v.optional(v.string()),
         placedAtMs: v.optional(v.number()),
-        /** Set if the CA responded with 404 throughout the last try. */
+        /**
+         * Set if the CA responded with 404 for this order throughout the last attempt. A second such attempt
+         * abandons the order.
+         */
         isMissing: v.optional(v.boolean()),
       }),
     ),

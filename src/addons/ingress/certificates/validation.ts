@@ -1,5 +1,6 @@
 /**
- * ACME validation of one host, by HTTP-01 (the proxies respond) or DNS-01 (the DNS hook sets a TXT record).
+ * ACME validation of one host, by HTTP-01 (the ingress proxies answer the challenge) or DNS-01 (the user's
+ * DNS hook sets a TXT record).
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Authorization, Client, Order } from "acme-client";
@@ -9,11 +10,17 @@ import { callDnsHook } from "./dns-hook.ts";
 import type { OrderDependencies } from "./order.ts";
 import type { ChallengeType, Stored } from "./stored.ts";
 
-/** Time slice of an order. A slower order yields to another host and resumes later. */
+/**
+ * Maximum time to wait for one order. A slower order is suspended so that other hosts can proceed, and
+ * resumes later.
+ */
 export const timeSliceMs = 120_000;
 
 interface FailureDetails {
-  /** Whether the order has ended, having used up a validation or a certificate. */
+  /**
+   * Whether the order has failed permanently. It then counts against the CA's rate limits, and a retry needs
+   * a new order.
+   */
   readonly isOver: boolean;
   readonly next?: string;
   /** The challenge type that failed. */
@@ -62,8 +69,9 @@ export async function startValidation(
     });
   if (type === "dns-01")
     await setRecord(validation, await client.getChallengeKeyAuthorization(challenge), ordering);
-  // The previous lock holder may already have responded. Pebble rejects a second response as malformed, and
-  // Let's Encrypt as a conflict.
+  // Ignore the error for a repeated response, because the ingress replica that managed certificates before
+  // may already have responded. The test CA Pebble returns `malformed` in that case, and Let's Encrypt
+  // returns 409.
   await client.completeChallenge(challenge).catch((error: unknown) => {
     const isRepeated =
       error instanceof AuthorityError &&
@@ -84,8 +92,8 @@ async function setRecord(
   await saveRecord(value);
   const name = await recordName(host, dns);
   const fault = await callDnsHook(settings.hook ?? "", "present", { name, value }, held.signal);
-  // Check DNS even if the hook failed, because it may reject a record that it already set for the previous
-  // lock holder.
+  // Check DNS even if the hook failed. The hook may reject a record that already exists because another
+  // ingress replica set it before a failover.
   for (const endMs = performance.now() + timeSliceMs; !(await dns.hasTxtRecord(name, value));) {
     if (fault !== undefined)
       throw new OrderFailure(fault, { isOver: false, next: checkHook, challenge: "dns-01" });

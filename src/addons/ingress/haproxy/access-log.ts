@@ -15,7 +15,10 @@ export const accessLogParameter: Parameter = {
 export const accessLogOf = (values: Values): AccessLog =>
   modes.find((mode) => mode === values[accessLogParameter.name]) ?? "off";
 
-/** HAProxy truncates lines above this length. The fields below fit even if every byte is escaped. */
+/**
+ * HAProxy truncates log lines that exceed `len`. The fields below fit into this length even if every byte is
+ * escaped.
+ */
 const target = "log stdout len 16384 format raw local0";
 
 /**
@@ -49,7 +52,7 @@ export function requestLogRules(mode: AccessLog): readonly string[] {
   return when(
     mode !== "off",
     target,
-    // The readiness probe connects every second, and sends nothing.
+    // Do not log empty connections: the readiness probe connects every second and sends nothing.
     "option dontlognull",
     `log-format ${formatOf([...fields, '"status":%ST', '"ms":%Ta', ...outcome])}`,
     errorFormat,

@@ -11,21 +11,24 @@ import type { Header, Site } from "../../../model/ingress/site.ts";
 export const headerBytesMax = 64 * 1024;
 export const headerCountMax = 200;
 
-/** HAProxy's overhead per header, and per message with the maximum number of headers. */
+/**
+ * HAProxy's buffer overhead for each header (`entryBytes`), and for a message that has the maximum number of
+ * headers (`messageOverheadBytes`).
+ */
 const entryBytes = 8;
 const messageOverheadBytes = 1024;
 /** Reserve for the headers that the proxy itself adds. */
 const ownBytes = 1024;
 const reserveStepBytes = 2048;
-/** A site adds up to 32 headers, and the proxy fewer than 24. */
+/** Maximum number of added headers: a site's options add up to 32, and the proxy itself fewer than 24. */
 const addedCountMax = 56;
 
 const bytesOf = (headers: readonly Header[]): number =>
   headers.reduce((sum, { name, value }) => sum + name.length + value.length + entryBytes, 0);
 
 /**
- * Returns the maximum number of bytes that a site adds to one message. The size limit of a deployment's
- * `programs` field bounds it.
+ * Returns the maximum number of header bytes that a site adds to one request or response. The result is
+ * bounded, because a site's options are part of the deployment's size-limited `programs` field.
  */
 export function addedBytesOf(site: Site): number {
   if (site.kind === "closed" || site.kind === "tls") return 0;
@@ -45,8 +48,8 @@ export function bufferSettings(addedBytes: number): readonly string[] {
     `tune.bufsize ${headerBytesMax + messageOverheadBytes + reserveBytes}`,
     `tune.maxrewrite ${reserveBytes}`,
     `tune.http.maxhdr ${headerCountMax + addedCountMax}`,
-    // These buffers are four times the default size, so each thread's cache is enlarged to hold the same
-    // number of them.
+    // `tune.bufsize` is four times HAProxy's default, so each thread's memory cache is enlarged to hold as
+    // many buffers as by default.
     ...since34("tune.bufsize.small 4096", `tune.memory.hot-size ${2 * 1024 * 1024}`),
   ];
 }

@@ -35,15 +35,19 @@ export const fixedBackends = {
   refusing: "refusing",
 } as const;
 
-/** The map key that tells an old worker that a newer worker is listening. */
+/**
+ * The routing map key that is set in an old HAProxy worker process once a newer worker is listening. The old
+ * worker then forwards its requests to the new one.
+ */
 export const replacedKey = "!replaced";
 
 export const spares = Array.from({ length: 32 }, (_, index) => `spare-${index}`);
 
 /**
- * Returns the bootstrap configuration. The proxy starts with it and the shared directory, which may still be
- * empty. It listens on no port, and so is not ready, until the controller has written all files and reloaded
- * it. The stats socket is there because HAProxy does not start without a socket.
+ * Returns the bootstrap configuration. HAProxy starts with this file plus the shared directory, which may
+ * still be empty. HAProxy then listens on no port, and so fails its readiness probe, until the controller has
+ * written all files and reloaded it. The stats socket is there only because HAProxy does not start without a
+ * socket.
  */
 export function bootstrapConfigOf(directory: string): string {
   return section("global", [
@@ -62,7 +66,9 @@ export function argumentsOf(directory: string, startFile: string): readonly stri
 
 export const plainRules: readonly string[] = [toHttps];
 
-/** Overrides the defaults that require HTTP mode. */
+/**
+ * Backend settings for TCP mode. They override the options in the `defaults` section that require HTTP mode.
+ */
 const tcpBackend = ["mode tcp", "retry-on conn-failure", `no ${closeSilently}`];
 
 export interface BaseConfigOptions {
@@ -70,7 +76,8 @@ export interface BaseConfigOptions {
   readonly listening: Listening;
   readonly settings: ProxySettings;
   /**
-   * Whether any host uses TLS passthrough on the HTTPS port. Only then do the other hosts need an extra hop.
+   * Whether any host uses TLS passthrough on the HTTPS port. If so, a TCP frontend listens on that port, and
+   * forwards the other hosts' connections to the HTTP frontend through a Unix socket.
    */
   readonly passesHttps: boolean;
   /** The longest timeout of any site. HAProxy cannot set the client timeout per backend. */
@@ -158,8 +165,8 @@ export function baseConfigOf(options: BaseConfigOptions): string {
       pageOrText(directory, pages, 404, "no site has this host and path"),
     ]),
     section(`backend ${fixedBackends.closed}`, [pageOrText(directory, pages, 503, "this site is closed")]),
-    // An old worker accepts no server changes, but gets one more request on each keep-alive connection. It
-    // forwards those requests to the new worker.
+    // After a reload, the old worker process still gets one more request on each keep-alive connection, but
+    // its server list can no longer be updated. So it forwards those requests to the new worker.
     section(`backend ${fixedBackends.successor}`, [
       // The new worker logs the request.
       "http-request set-log-level silent",
@@ -169,7 +176,8 @@ export function baseConfigOf(options: BaseConfigOptions): string {
       `server http ${innerPlain} send-proxy-v2 weight 0`,
       `server https ${inner} send-proxy-v2 ssl verify none alpn h2,http/1.1`,
     ]),
-    // A browser may reuse one connection for all names of a certificate. Status 421 makes it open a new one.
+    // A browser may reuse a terminated TLS connection for any name in the certificate, including a TLS
+    // passthrough host. Status 421 makes the browser open a new connection for that host.
     section(`backend ${fixedBackends.passed}`, [
       toHttps,
       respondWith(421, "this host requires a separate connection"),
@@ -211,11 +219,13 @@ function challengeRules(lookUp: string): readonly string[] {
 }
 
 /**
- * Returns the rules that select a backend by host and path. A map entry is `BACKEND` or `BACKEND+MARK`.
+ * Returns the rules that select a backend by host and path. A map entry is `BACKEND` or `BACKEND+MARK`, where
+ * MARK identifies the matched path prefix if any path of the host has access rules.
  *
- * The replica receives the path unchanged, and may interpret `//admin` or `/%61dmin` as `/admin`. On a host
- * with path routes, the path is therefore also normalized as the most lenient server would. The result must
- * have the same mark and no dot segments.
+ * The replica receives the path unchanged, and may interpret `//admin` or `/%61dmin` as `/admin`, which would
+ * bypass the access rules of `/admin`. So on a host with path routes, the path is also normalized as the most
+ * lenient server would, and looked up again. The request is rejected if that yields a different MARK, or if
+ * the path has dot segments.
  */
 function routingRules(lookUp: string): readonly string[] {
   const find = `http-request set-var(txn.to) var(txn.host),concat(,txn.path,/),${lookUp}`;
@@ -299,7 +309,10 @@ function accessRules({
   ];
 }
 
-/** Bytes of a body to buffer before forwarding. HAProxy can hold at most one buffer. */
+/**
+ * Number of bytes to buffer from a request body of unknown length, to check its size. HAProxy can hold at
+ * most one buffer of a body.
+ */
 const bufferedBodyBytes = 8192;
 
 function proxyingRules(site: WebSite, id: string): readonly string[] {

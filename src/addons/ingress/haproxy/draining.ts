@@ -8,8 +8,9 @@ import { sleep } from "../../../client/sleep.ts";
 import type { ServerState } from "./master.ts";
 
 /**
- * Drain timeout, which is needed because a WebSocket ends only when the replica stops. It is well below
- * `tookMs`, which must also cover applying the change.
+ * Drain timeout. Without it a WebSocket would block the stop forever, because it stays open until the replica
+ * stops. The timeout is well below the time that the agent waits for a route ack (`tookMs`), which must also
+ * cover updating HAProxy.
  */
 export const drainMs = 3_000;
 const pollIntervalMs = 25;

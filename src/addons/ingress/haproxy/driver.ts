@@ -26,8 +26,8 @@ const reloadDebounceMs = 100;
 const reloadIntervalMinMs = 1_000;
 const reloadTimeoutMs = 60_000;
 /**
- * Retry delays: `retryMs` after a failed reload that no site caused, and `refusedMs` for a rejected site or
- * certificate.
+ * Retry delays: `retryMs` after a failed reload that cannot be attributed to one site or certificate, and
+ * `refusedMs` before a rejected site or certificate is tried again.
  */
 const retryMs = 10_000;
 const refusedMs = 300_000;
@@ -47,8 +47,8 @@ export class Driver {
   /** The backends and certificate files that caused a reload to fail, with the time of the failure. */
   readonly #refused = new Map<string, number>();
   /**
-   * The number of new backends and certificates to include in the next reload. Each failure halves it, to
-   * bisect for the bad one.
+   * The number of new backends and certificates to include in the next reload. Each failed reload halves it,
+   * which finds the item that HAProxy rejects by bisection.
    */
   #trialSize = Infinity;
   #isBroken = false;
@@ -132,7 +132,8 @@ export class Driver {
       performance.now() + (this.#isBroken ? retryMs : after.hasFailed ? 0 : reloadIntervalMinMs);
     this.#dueMs = undefined;
     if (after.hasFailed) {
-      // Remove the suspects from the files, or the proxy's next start would fail too.
+      // Remove the backends and certificates of the failed reload from the files, or HAProxy would also fail
+      // on its next start.
       this.#omitted = new Set([...this.#omitted, ...trial]);
       this.#write(wanted);
     }
@@ -156,7 +157,7 @@ export class Driver {
     const unloaded = isEmpty ? wanted.certificates.slice(1) : await this.#load(send, wanted);
     if (!isEmpty) await this.#runSteps(send, steps);
     this.homes = new Map([...steps.workerBackends].map(([{ name }, workerBackend]) => [name, workerBackend]));
-    // An old worker may exit at any time.
+    // Errors are ignored (`allSettled`), because an old worker may exit at any time.
     this.#endedMs = new Map(
       [...this.#endedMs].filter(([, atMs]) => performance.now() - atMs < 10 * lingerMs),
     );
@@ -194,7 +195,10 @@ export class Driver {
       if (due.has(server)) await send(`shutdown session ${id}`);
   }
 
-  /** Runs the steps. If HAProxy rejects a new server, the other steps still run. */
+  /**
+   * Sends the runtime API commands of `Steps`. If HAProxy rejects a new server, the remaining commands still
+   * run before the error is thrown.
+   */
   async #runSteps(send: SendCommand, { adding, entries, retiring, draining }: Steps): Promise<void> {
     const errors: unknown[] = [];
     const keep = (error: unknown) => void errors.push(error);

@@ -26,8 +26,8 @@ export const hostOfFile = (file: string): string => file.split("-")[0] ?? "";
 /**
  * Returns the file contents by name, ordered so that each file follows the files that it references.
  *
- * `omitted` lists backends and certificate files to omit. An omitted site is closed, and a host whose
- * certificate is omitted keeps the one in `loaded`.
+ * `omitted` lists backends and certificate files to skip. A skipped site refuses requests. A host whose
+ * certificate is skipped keeps its previous certificate from `loaded`.
  */
 export function filesOf(
   directory: string,
@@ -46,7 +46,8 @@ export function filesOf(
     ...certificates.map(({ file, pem }) => [file, `${pem.trim()}\n`] as const),
     [fileNames.certificates, certificates.map((one) => `${listLine(directory, one)}\n`).join("")],
     [fileNames.map, entries.join("")],
-    // The empty backend's name identifies the base configuration that a worker has loaded.
+    // The configuration includes an empty backend that is named after the base configuration's hash. `show
+    // backend` then reveals which base configuration a worker has loaded.
     [
       fileNames.configuration,
       [wanted.base.text, section(`backend ${wanted.base.name}`, []), ...backends].join(""),

@@ -42,8 +42,9 @@ export function clientRules({ trustedProxies = [] }: Listening): readonly string
 }
 
 /**
- * Returns the rules for one hop. Each trusted proxy vouches for one more address. The search ends at the
- * first untrusted or malformed address.
+ * Returns the rules for the `hop`-th address from the end of `X-Forwarded-For`. That address becomes the
+ * client address only if the previous one is a trusted proxy. So the search ends at the first untrusted or
+ * malformed address.
  */
 function hopRules(hop: number): readonly string[] {
   const address = `req.hdr_ip(x-forwarded-for,-${hop})`;
@@ -66,13 +67,14 @@ export function forwardingRules({
   const redirectTo = (port: number): string =>
     `http-request set-var(txn.secure) req.fhdr(host),field(1,:)${port === httpsPort ? "" : `,concat(:${port},,)`}`;
   const hostPort = "req.fhdr(host),field(2,:)";
-  // A load balancer or trusted proxy listens on the standard port, unless another is configured.
+  // Clients reach a load balancer or trusted proxy on port 443, unless `public-https-port` is set.
   const frontPort = publicHttps ?? httpsPort;
   return [
     `${redirectTo(publicHttps ?? (balancers.length > 0 ? frontPort : https))} unless ${isHttps}`,
     ...when(trustedProxies.length > 0, `${redirectTo(frontPort)} if proxied !${isHttps}`),
-    // Some servers treat `_` in a header name as `-`. X-Forwarded-Host and -Port are dropped too, because a
-    // CDN forwards the client's values.
+    // Delete all forwarding headers from the client, also when spelled with `_`, which some servers treat as
+    // `-`. X-Forwarded-Host and X-Forwarded-Port are deleted even behind a trusted proxy, because a CDN
+    // passes on the client's values.
     "http-request del-header '^(x[-_](forwarded|real[-_]ip$)|forwarded$)' -m reg",
     "http-request add-header X-Forwarded-For %[src]",
     "http-request add-header X-Real-IP %[src]",

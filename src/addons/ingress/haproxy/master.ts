@@ -48,8 +48,8 @@ export function senderAt(socket: string): SendCommand {
         )
         .on("data", (text: string) => {
           response += text;
-          // The worker has just exited or has not started. HAProxy 3.4 leaves the connection open in that
-          // case.
+          // This response means that the worker has just exited or has not started. HAProxy 3.4 leaves the
+          // connection open after it, so close it here.
           if (response.startsWith("Can't find the target PID"))
             connection.destroy(new Error(response.trim()));
         })
@@ -140,7 +140,10 @@ export async function sendChecked(send: SendCommand, command: string, expected =
   return response;
 }
 
-/** Replaces the map atomically, so that no request sees a new host's `/` without its protected `/admin`. */
+/**
+ * Replaces the routing map atomically. With incremental updates, a new host's entry for `/` could briefly
+ * exist without the entry for its password-protected `/admin`.
+ */
 export async function replaceMap(
   send: SendCommand,
   map: string,

@@ -12,8 +12,8 @@ export const guessesMax = 20;
 const periodS = 10;
 
 /**
- * The name and rules of the backend whose stick table holds the counts. A key is the client address plus the
- * site's map entry.
+ * The name and rules of the backend whose stick table counts wrong passwords. A key in that table is the
+ * client address plus the site's backend.
  */
 export const guesses = "guesses";
 export const guessesRules: readonly string[] = [

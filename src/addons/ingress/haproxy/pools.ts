@@ -1,20 +1,24 @@
 /**
- * Connection reuse between the proxy and replicas. A connection is reused except after two kinds of request:
+ * HAProxy settings for reusing connections to replicas. A connection is reused, except for two kinds of
+ * request:
  *
- * - A request with a body. A replica may respond before the body has ended. If an HTTP/2 client then ends its
- *   stream short of the Content-Length, HAProxy (2.6 to 3.4) treats the request as complete, and the next
- *   client's request becomes part of the body.
+ * - A request with a body. A replica may respond before it has read the whole body. If an HTTP/2 client then
+ *   ends its stream short of the Content-Length, HAProxy (2.6 to 3.4) treats the request as complete. On a
+ *   reused connection, the replica would read the next client's request as the rest of that body.
  * - A non-idempotent request, such as a POST. If a reused connection to a dead node fails, the request may or
  *   may not have arrived. A new connection fails before the request is sent, so the request can be retried on
  *   another replica.
  *
- * HAProxy has no rule for this, but it keeps connections in named pools. These requests use a separate pool,
- * which `Connection: close` keeps empty. HTTP/2 replicas do not get that header and do not need it, because
- * each request has its own stream.
+ * HAProxy cannot disable reuse per request, but it keeps idle connections in named pools. These requests use
+ * a separate pool, which stays empty because they get `Connection: close`. HTTP/2 replicas neither get nor
+ * need that header, because each request has its own stream.
  */
 const isIdempotent = "{ method GET HEAD OPTIONS PUT DELETE }";
 
-/** An HTTP/2 body with neither header is sent in chunks, and HAProxy reuses a connection only after the last chunk. */
+/**
+ * An HTTP/2 request can have a body without either header. That case is safe: HAProxy forwards such a body
+ * with chunked encoding, and reuses the connection only after the last chunk.
+ */
 const hasBody = "{ req.hdr(content-length) -m reg [1-9] } or { req.hdr(transfer-encoding) -m found }";
 
 /** Frontend rules. `add-header` preserves a request's `Connection: upgrade`. */
@@ -25,15 +29,15 @@ export const poolRules: readonly string[] = [
 ];
 
 /**
- * Option for the `defaults` section that makes HAProxy obey `Connection: close` without sending it. After an
- * early response, a replica that saw the header would close with the body unread, and the resulting TCP reset
- * would discard that response.
+ * Option for the `defaults` section that makes HAProxy close the connection for `Connection: close`, but not
+ * send that header to the replica. A replica that saw the header and responded before reading the whole body
+ * would close its socket with unread data. The resulting TCP reset would discard its response.
  */
 export const closeSilently = "option http-pretend-keepalive";
 
 /**
- * The pool defaults of a server in the configuration file. Without them, a server that HAProxy 2.6 adds at
- * run time keeps no idle connections.
+ * The idle pool settings that a server in the configuration file has by default. They must be explicit,
+ * because a server that HAProxy 2.6 adds at run time otherwise keeps no idle connections.
  */
 export const idlePoolOptions = "pool-max-conn -1 pool-purge-delay 5s";
 

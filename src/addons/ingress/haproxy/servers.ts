@@ -23,8 +23,8 @@ export interface Server {
 }
 
 /**
- * Muster's probes decide which replicas are listed. These checks only cover the time until a probe fails, so
- * they run rarely while a server is healthy.
+ * Muster's readiness probes decide which replicas are in the route. HAProxy's own health checks only bridge
+ * the time until a probe detects a failure, so they run rarely while a server is healthy.
  */
 const checkOptions =
   "check inter 30s fastinter 500ms downinter 1s fall 2 rise 1 observe layer4 error-limit 1 on-error mark-down";

@@ -1,6 +1,6 @@
 /**
- * Computes the runtime API commands that bring a worker to the desired state. The functions are pure, and the
- * worker's state is read again each time.
+ * Computes the runtime API commands that bring an HAProxy worker process to the desired state without a
+ * reload. The functions are pure: the caller reads the worker's actual state before each call.
  */
 import { accessRestrictionsOf, type Backend, type DesiredState } from "../desired-state.ts";
 import { fixedBackends, spares } from "./configuration.ts";
@@ -31,8 +31,8 @@ export interface Steps {
 
 /**
  * Grace period before the sessions of an exited replica are closed. After a graceful stop, the end of a
- * response may still be buffered. After a node failure, the network resets the sessions and HAProxy retries
- * the requests on other replicas; closing the sessions would fail them.
+ * response may still be buffered. After a node failure, Muster's network resets the connections and HAProxy
+ * retries the requests on other replicas. Closing the sessions first would make those requests fail.
  */
 export const lingerMs = 5_000;
 
@@ -51,8 +51,8 @@ export function stepsFor(
       !(one.isPlain && workerBackend !== undefined && spares.includes(workerBackend))
     );
   });
-  // Until the reload, a changed site keeps its old backend. For example, the old password stays valid for
-  // that moment.
+  // Until the reload, a site whose options changed keeps its old backend. For example, its old password stays
+  // valid until then.
   const taken = new Set(workerBackends.values());
   const waiting = new Map(
     missing.flatMap((one) => {
@@ -140,8 +140,8 @@ function assignBackends(
 }
 
 /**
- * Returns whether the server's replica has exited. False if the whole route is gone, because its replicas
- * then stop on their own or keep running.
+ * Returns whether the server's replica has exited. Returns false if the deployment no longer has a route,
+ * because the state of its replicas is then unknown: they may be stopping gracefully, or still running.
  */
 export function hasEnded(server: string, { running }: DesiredState): boolean {
   const [deployment = "", instance = ""] = server.split("_");
@@ -149,8 +149,8 @@ export function hasEnded(server: string, { running }: DesiredState): boolean {
 }
 
 /**
- * Returns the next commands for removing a server. Uses `maint` because `drain` still accepts clients with a
- * sticky cookie. Neither state closes sessions.
+ * Returns the next commands for removing a server. Uses the state `maint`, because `drain` would still accept
+ * clients with a sticky cookie. Neither state closes existing sessions.
  */
 function retire(
   path: string,
