@@ -1,4 +1,4 @@
-/** The fleet's state, built from watch events. No I/O. */
+/** The notify add-on's copy of the fleet's state, built from watch events. No I/O. */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentName, NodeId } from "../../model/ids.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -11,7 +11,10 @@ export class FleetState {
   readonly machines = new Map<NodeId, NodeView>();
   readonly deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly histories = new Map<DeploymentName, HistoryEvent[]>();
-  /** The deployments whose state no leader has confirmed. Undefined until the initial sync is complete. */
+  /**
+   * The deployments whose state may be stale, because their leader has not confirmed it. Undefined until the
+   * initial sync is complete.
+   */
   unsure: ReadonlySet<DeploymentName> | undefined;
   readonly #namespaces: readonly string[] | undefined;
 

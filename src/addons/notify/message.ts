@@ -1,4 +1,7 @@
-/** Combines items into one notification that is small enough for every service. No I/O. */
+/**
+ * Combines changes in the health of nodes and deployments into one notification that is small enough for
+ * every supported service, such as Slack or ntfy. No I/O.
+ */
 import { withheld } from "../../model/permissions/redaction.ts";
 import { sanitize } from "../../model/sanitize.ts";
 
@@ -35,8 +38,8 @@ function sizeOf(text: string): number {
 }
 
 /**
- * Matches the placeholder that the API returns instead of a probe's output or a command, because the add-on
- * only has the viewer role.
+ * Matches the placeholder that the API substitutes for a probe's output or a command line. The add-on gets
+ * this placeholder because it has only the viewer role, and removes it from notifications.
  */
 const withheldQuote = new RegExp(`:? ?${withheld}`, "g");
 

@@ -1,8 +1,9 @@
 /**
  * Decides which notifications to send, and when. No I/O.
  *
- * A notification reports the difference between the current state and the last reported state. A new replica
- * with the same ledger therefore sends whatever the previous one did not.
+ * A notification reports the difference between the current state and the last reported state, which is
+ * recorded in a `Ledger`. The ledger is saved, so after a failover the new replica sends whatever the
+ * previous one had not yet reported.
  */
 import { counted, joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -12,15 +13,18 @@ import type { FleetState } from "./fleet-state.ts";
 
 /** The last reported state of a subject, which is a node or a deployment. */
 export interface ReportedState {
-  /** The reported problems. Empty if the subject was reported as healthy. */
+  /** The identifiers of the reported problems. Empty if the subject was reported as healthy. */
   readonly marks: readonly string[];
   readonly atMs: number;
-  /** How often the subject was reported as unhealthy since its last quiet period. */
+  /**
+   * How often the subject was reported as unhealthy, for flap damping. Resets after `quietPeriodMs` without a
+   * report.
+   */
   readonly times: number;
 }
 
 export interface Ledger {
-  /** Deaths before this time are not reported. */
+  /** Node deaths before this time are not reported. */
   readonly sinceMs: number;
   /** The last reported state, by deployment name or node ID. */
   readonly told: Readonly<Record<string, ReportedState>>;
@@ -34,10 +38,11 @@ export interface Timing {
 }
 
 const holdMaxMs = 3_600_000;
-/** The flap count of a subject resets after this quiet period. */
+/** The flap count of a node or deployment resets after this long without a report. */
 const quietPeriodMs = 2 * holdMaxMs;
 /**
- * Maximum number of batching intervals that a death's notification waits for the replicas to run elsewhere.
+ * The notification of a node's death is delayed until its replicas run elsewhere, but by at most this many
+ * `gatherMs` intervals.
  */
 const batchIntervalsMax = 3;
 
@@ -65,8 +70,9 @@ export class Notifier {
   }
 
   /**
-   * Returns the first message for a new receiver. With `isFirst`, no receiver has had a message yet, so the
-   * current problems count as reported by this one.
+   * Returns the test message for a new receiver, which lists everything that is currently unhealthy.
+   * `isFirst` means that no receiver has had a message yet. The listed problems then count as reported, and
+   * are not sent again.
    */
   greeting(state: FleetState, nowMs: number, isFirst: boolean): Message {
     const unhealthy = [...this.#findings(state, nowMs)].filter(([, { state }]) => state === "unwell");
@@ -86,7 +92,8 @@ export class Notifier {
     for (const subject of this.#waiting.keys()) if (!found.has(subject)) this.#waiting.delete(subject);
     for (const [subject, { marks, atMs }] of this.#reported) {
       const about = found.get(subject)?.about;
-      // A node's entry is kept, because it records which of its deaths were reported.
+      // A node's entry is kept while the node exists, because its timestamp shows which of the node's deaths
+      // were already reported.
       if (
         about === undefined ||
         (about === "deployment" && marks.length === 0 && nowMs - atMs > quietPeriodMs)
@@ -141,11 +148,14 @@ export class Notifier {
       const sinceMs = before?.finding.state === change.state ? before.sinceMs : nowMs;
       this.#waiting.set(subject, { finding: change, sinceMs });
     };
-    // A problem that a program reports may last for weeks, and must not mask a crash loop.
+    // `attention` is the generic identifier, used for a crash loop for example. It is new only if all known
+    // problems were reported by a program about itself. Those may last for weeks, and must not mask a crash
+    // loop.
     const isNew = (mark: string): boolean =>
       mark === "attention" ? known.every((one) => one.startsWith(reportedMark)) : !known.includes(mark);
     if (finding.marks.some(isNew)) return wait(finding);
-    // If the node died and came back before it was observed, only the histories show the death.
+    // If the node died and came back between two checks, its status is healthy and only the deployments'
+    // event histories show the death.
     if (known.length === 0 && (finding.hit?.length ?? 0) > 0)
       return wait({ ...finding, ...death, headline: `${finding.name} was temporarily dead` });
     if (before?.finding.isIncident === true) return;
@@ -155,9 +165,9 @@ export class Notifier {
   }
 
   /**
-   * Returns whether a change is due, with flap damping. Each time a subject is reported as unhealthy, the
-   * hold time doubles. It delays both the recovery and further problems, but never the first problem after a
-   * recovery.
+   * Returns whether a change should be reported now. For flap damping, the hold time doubles each time a
+   * subject is reported as unhealthy. The hold time delays the report of a recovery, and of further problems
+   * while the subject is unhealthy. It never delays the first problem after a recovery.
    */
   #isDue(subject: string, { finding, sinceMs }: Waiting, nowMs: number): boolean {
     const { patienceMs } = this.#timing;

@@ -1,6 +1,6 @@
 /**
- * The queue of undelivered messages. It is plain data, so that it can be saved in the store for the next
- * replica.
+ * The notify add-on's queue of undelivered messages. The queue is plain data, so that it can be saved in the
+ * add-on's store and survive a failover.
  */
 import type { Message } from "./message.ts";
 
@@ -8,13 +8,16 @@ export interface Outbox {
   /** The pending messages with their remaining receivers, oldest first. */
   readonly letters: readonly { readonly message: Message; readonly to: readonly string[] }[];
   /**
-   * For each receiver that has been greeted, the number of messages dropped since its last successful
-   * delivery.
+   * For each receiver, the number of messages dropped since its last successful delivery. A receiver without
+   * an entry is new, and gets a test message.
    */
   readonly dropped: Readonly<Record<string, number>>;
 }
 
-/** Size limit of the queue, which leaves space for the ledger in the same store value. */
+/**
+ * Size limit of the queue. The record of reported problems (`Ledger`) is saved in the same store value, and
+ * needs the remaining space.
+ */
 const lettersMaxBytes = 48 * 1024;
 
 /** Returns the outbox with the message added. The oldest messages are dropped if the queue is full. */

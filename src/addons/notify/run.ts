@@ -1,6 +1,6 @@
 /**
- * The main loop of the notify add-on. The watch, each receiver and the store have separate loops, so that
- * none blocks another.
+ * The main loop of the notify add-on. Separate loops watch the fleet, deliver to each receiver and save the
+ * state, so that none blocks another.
  */
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -20,7 +20,7 @@ export interface Settings extends Timing {
 }
 
 interface SavedState {
-  /** Absent if the store could not be read. */
+  /** The problems that were already reported. Absent if the store could not be read. */
   readonly ledger?: Ledger;
   readonly outbox: Outbox;
 }
@@ -48,7 +48,10 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
   const receivers = new Map(settings.receivers.map((one) => [idOf(one), one]));
   const ids = [...receivers.keys()];
   const saved = await loadState(running);
-  /** Created at the first heartbeat, because history timestamps use the fleet's clock. */
+  /**
+   * Created at the watch's first heartbeat. The notifier compares times with event timestamps, so it must
+   * start from the agent's clock, which the heartbeat carries.
+   */
   let notifier: Notifier | undefined;
   let outbox = onlyFor(saved?.outbox ?? { letters: [], dropped: {} }, ids);
 
@@ -146,14 +149,14 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
   }
 }
 
-/** Returns the receiver's ID. A changed URL counts as a new receiver, which gets a greeting. */
+/** Returns the receiver's ID. A changed URL counts as a new receiver, which gets a test message. */
 function idOf({ service, url }: Receiver): string {
   return `${service}-${createHash("sha256").update(url).digest("hex").slice(0, 6)}`;
 }
 
 /**
  * Loads the saved state, or returns undefined on the first start. A stale read is accepted, because the
- * store's leader may have died with the previous replica.
+ * store's leader may have been on the node whose death caused this replica to start.
  */
 async function loadState({ client, self, log, signal }: RunContext): Promise<SavedState | undefined> {
   for (let tries = 1; ; tries += 1) {

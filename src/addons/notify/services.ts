@@ -51,7 +51,8 @@ export function postOf({ service, url: given, token }: Receiver, message: Messag
   const path = url.pathname.replace(/\/+$/, "");
   switch (formatOf(service, path)) {
     case "slack": {
-      // `plain_text` has no markup, mentions or links. `text` is what a notification shows.
+      // Slack does not interpret markup, mentions or links in a `plain_text` block. The top-level `text`
+      // field is shown in push notifications.
       const block = {
         type: "section",
         text: { type: "plain_text", text: escapeForSlack(text), emoji: false },

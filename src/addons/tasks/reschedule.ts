@@ -1,8 +1,9 @@
 /**
- * Reschedules tasks that have no restart policy.
+ * Reschedules the tasks add-on's tasks that have no restart policy, if their node dies.
  *
- * Such a task is a deployment with `restart: never`, which the fleet does not replace when its node dies. In
- * Orion the restart policy only covers the process's exit, so the add-on restarts the deployment.
+ * Such a task is a deployment with `restart: never`, which Muster does not replace when its node dies. In the
+ * orchestrator Orion, whose API the add-on implements, the restart policy applies only when the process
+ * exits, and tasks on a dead node are always rescheduled. So the add-on restarts the deployment.
  */
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/streams/watch-fleet.ts";
@@ -44,8 +45,9 @@ export async function rescheduleTasks(running: RunContext): Promise<void> {
 }
 
 /**
- * Restarts an interrupted task. Returns false if the deployment must be checked again, because only its
- * leader knows whether the process has exited in the meantime.
+ * Restarts a task whose node was lost. Returns false if the task must be checked again later, for example if
+ * the response did not come from the deployment's leader: only the leader knows whether the process has
+ * exited in the meantime.
  */
 async function reschedule({ client, self, log }: RunContext, name: string): Promise<boolean> {
   const view = await client.inspect({ namespace: self.namespace, name });

@@ -1,6 +1,7 @@
 /**
- * The request handlers of the task API. Like Orion, it returns errors as a line of text, and an empty task
- * list in `/raft` as `null`.
+ * The request handlers of the task API, which is compatible with the orchestrator Orion
+ * (github.com/bit2swaz/orion). Like Orion, the API returns errors as a line of text, and an empty task list
+ * in `/raft` as `null`.
  */
 import { createHash, timingSafeEqual } from "node:crypto";
 import { apply } from "../../applying/apply.ts";

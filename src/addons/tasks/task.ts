@@ -11,8 +11,8 @@ const states = { pending: 0, scheduled: 1, running: 2, completed: 3, failed: 4 }
 /** Go's zero time. */
 const never = "0001-01-01T00:00:00Z";
 /**
- * The label that stores the task's fields. The command is left out, because viewers of the namespace must not
- * see it.
+ * The label that stores the task's fields. The command is omitted, because users with the viewer role can
+ * read labels but must not see commands.
  */
 const taskLabel = "muster.task";
 const entriesMax = 64;
@@ -131,7 +131,10 @@ export function manifestOf({ Command, ...task }: Task): ManifestFields {
   };
 }
 
-/** Returns whether the task's node died while it ran, or came back without an exit code for it. */
+/**
+ * Returns whether the task was interrupted: its node died while the task ran, or its node restarted and has
+ * no exit code for the task.
+ */
 export function isInterrupted(view: Pick<DeploymentView, "desired" | "replicas" | "templateHash">): boolean {
   const current = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
   return view.desired > 0 && current.length > 0 && current.every(isLost);

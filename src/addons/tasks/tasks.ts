@@ -1,6 +1,7 @@
 /**
- * The tasks add-on, which implements Orion's task API. That API has no authentication, so by default the
- * add-on listens on each node's loopback. It has editor permissions in one namespace only.
+ * The tasks add-on, which implements the task API of the orchestrator Orion (github.com/bit2swaz/orion). That
+ * API has no authentication, so by default the add-on listens only on each node's loopback address. The
+ * add-on has editor permissions in its own namespace only.
  */
 import { isIP } from "node:net";
 import type { Addon } from "../addon.ts";
@@ -41,7 +42,8 @@ export const tasks: Addon = {
   manifest: ({ values: { address = loopback, port: published } }, container) => ({
     ...container,
     api: "namespace",
-    // Tasks run in the add-on's namespace, and must not be able to create more tasks.
+    // Block connections from other replicas. Tasks run in the add-on's namespace, and must not be able to
+    // call the task API to create more tasks.
     private: true,
     ports: [`${isIP(address) === 6 ? `[${address}]` : address}:${published}:${port}`],
     probes: { readiness: { tcp: port, period: "1s" } },

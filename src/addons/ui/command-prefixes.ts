@@ -5,8 +5,8 @@
 import { adviceCommands } from "../../model/problems/advice-text.ts";
 
 /**
- * Pairs of a command's start, such as `muster net`, and the replacement for its first word, such as `muster
- * --context prod `.
+ * Pairs of a command's start and the text that replaces `muster ` in that command. Example: `["muster net",
+ * "muster --context prod "]`.
  */
 export type CommandPrefixes = readonly (readonly [start: string, program: string])[];
 

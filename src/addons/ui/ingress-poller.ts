@@ -1,6 +1,6 @@
 /**
- * Polls the ingress controllers for their status, which the watch does not include. Polling runs only while
- * the dashboard shows the ingress or a deployment with hosts.
+ * Polls the ingress controllers for their status, which the API's watch stream does not include. Polling runs
+ * only while the dashboard shows the ingress or a deployment with hosts.
  */
 import { IngressControllers } from "../../client/ingress/controllers.ts";
 import { readIngress } from "../../client/ingress/reading.ts";
@@ -32,7 +32,10 @@ export class IngressPoller {
     this.#ingressControllers = new IngressControllers(client);
   }
 
-  /** Handles a watch event. Heartbeats drive the polling, so it stops while no agent responds. */
+  /**
+   * Handles a watch event. The watch's heartbeats trigger the polls, so polling stops while no agent
+   * responds.
+   */
   handle(line: WatchLine): void {
     if ("deployment" in line) {
       const { deployment } = line;

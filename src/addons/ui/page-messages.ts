@@ -26,7 +26,7 @@ export interface PageRequests {
   readonly restart: { readonly given: Named & { readonly replica?: number }; readonly answer: Notes };
 }
 
-/** Notes that the fleet returns with an accepted change. */
+/** Informational messages that the API returns with an accepted change. */
 type Notes = readonly string[];
 
 /** The current user, and the node that serves the requests. */
@@ -36,7 +36,7 @@ export interface DashboardUser extends SelfView {
   readonly aims: CommandPrefixes;
 }
 
-/** An event that updates a `Picture`. */
+/** An event that updates the page's `DashboardState`. */
 export type FleetLine = WatchLine | NetworkLine | IngressLine;
 
 /** A message on the `/watch` WebSocket. */
@@ -44,7 +44,10 @@ export type WatchMessage =
   /** A full snapshot, ending with `synced`. It replaces the page's state. */
   | { readonly whole: readonly FleetLine[]; readonly onlooker: DashboardUser }
   | { readonly lines: readonly FleetLine[] }
-  /** No agent responds. This is the only message, once per second, until the next `whole`. */
+  /**
+   * The server cannot reach any agent. It repeats this message once per second and sends nothing else, until
+   * the next full snapshot.
+   */
   | { readonly lost: Problem };
 
 /** The first message on the `/logs` WebSocket. */

@@ -53,8 +53,8 @@ export class Sessions {
 }
 
 /**
- * Returns the request's bearer token. It is never read from the URL, which gets logged, or from a cookie,
- * which a browser sends for any page.
+ * Returns the request's bearer token. The token is never read from the URL, because URLs get logged. Nor is
+ * it read from a cookie, because a browser would also send that with requests from other pages.
  */
 export function bearerOf({ headers }: Request): string | undefined {
   return (/^Bearer +(\S+)$/i.exec(headers.get("authorization") ?? "") ??
@@ -75,7 +75,7 @@ export function isLoopbackHost({ headers }: Request): boolean {
 
 /**
  * Returns whether the request is cross-origin. Another port on this machine counts as another origin, because
- * replicas publish such ports.
+ * any deployment may publish a web page on such a port.
  */
 export function isCrossOrigin({ headers }: Request, scheme: "http" | "https"): boolean {
   const origin = headers.get("origin");

@@ -1,13 +1,17 @@
 /**
- * Polls the network status, which the watch does not include. One poll serves all pages, and it runs only
- * while it could reveal a problem.
+ * Polls the fleet's network status for the web dashboard, because the API's watch stream does not include it.
+ * One poll serves all open pages. Polling runs only while a deployment publishes ports or a node has a
+ * firewall.
  */
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
 import type { WatchLine } from "../../../model/watch/stream.ts";
 import { networkEveryMs, DashboardState, type NetworkLine } from "../state/dashboard-state.ts";
 
-/** An empty status that clears an earlier reading. `undefined` would be lost in JSON. */
+/**
+ * An empty status, sent to clear the pages' previous network status. `undefined` cannot be used, because JSON
+ * drops it.
+ */
 const unknown: NetworkView = { nodes: [], unreachable: [] };
 
 export class NetworkPoller {
@@ -22,7 +26,10 @@ export class NetworkPoller {
     this.#emit = emit;
   }
 
-  /** Handles a watch event. Heartbeats drive the polling, so it stops while no agent responds. */
+  /**
+   * Handles a watch event. The watch's heartbeats trigger the polls, so polling stops while no agent
+   * responds.
+   */
   handle(line: WatchLine): void {
     if ("deployment" in line || "node" in line || "synced" in line) this.#state.apply(line);
     const isTick = "beat" in line || "synced" in line;

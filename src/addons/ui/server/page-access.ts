@@ -1,5 +1,6 @@
 /**
- * The part of the fleet that a server's pages may access. The agent additionally enforces the caller's role.
+ * Access control for the web dashboard's requests: the namespace limit and read-only mode. The agent also
+ * enforces the user's role.
  */
 import * as v from "valibot";
 import { AgentUnreachable } from "../../../client/failures.ts";

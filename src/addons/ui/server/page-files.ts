@@ -20,8 +20,8 @@ async function bundlePage(): Promise<PageFiles> {
     target: "browser",
     minify: true,
     splitting: true,
-    // Repeats the tsconfig settings, because tsconfig is ignored when npm installs the sources under
-    // node_modules.
+    // Repeats the JSX settings of tsconfig.json, because Bun ignores that file if the sources are installed
+    // under node_modules.
     jsx: { runtime: "automatic", importSource: "preact", development: false },
     define: { "process.env.NODE_ENV": '"production"' },
   });

@@ -55,7 +55,8 @@ export function servePage(access: PageAccess, files: PageFiles, port: number): P
   });
   return {
     port: server.port ?? port,
-    // The key is in the URL fragment, which a browser never sends.
+    // The key is in the URL fragment, which a browser does not include in requests, so it cannot end up in a
+    // log.
     newLink: () => `http://127.0.0.1:${server.port}/#key=${sessions.newKey()}`,
     stop: () => server.stop(true),
   };

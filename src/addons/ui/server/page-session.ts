@@ -16,7 +16,7 @@ export const firstMessageMs = 10_000;
 
 export interface PageSession {
   readonly reach: PageAccess;
-  /** The watch for this `reach` only. */
+  /** The fleet watch, shared only among sessions with the same access (`reach`). */
   readonly watch: SharedWatch;
   /** Aborts when the session ends, which closes its streams. */
   readonly ended: AbortSignal;
@@ -36,8 +36,8 @@ export interface SocketHandlers {
 
 export const socketHandler: WebSocketHandler<SocketHandlers> = {
   maxPayloadLength: pageBytesMax,
-  // A last resort, because the streams limit their own buffers. Above this limit Bun would drop messages
-  // silently, so the socket is closed instead.
+  // The streams apply their own backpressure, so this limit should never be reached. Above it Bun would drop
+  // messages silently, so the socket is closed instead.
   backpressureLimit: 256 * 1024 * 1024,
   closeOnBackpressureLimit: true,
   open: (socket) => socket.data.open(socket),

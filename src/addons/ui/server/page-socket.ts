@@ -3,8 +3,8 @@ import type { ServerWebSocket } from "bun";
 import type { StreamMessage, WatchMessage } from "../page-messages.ts";
 
 /**
- * Number of unsent bytes above which a page counts as behind. Log streams then wait, and the watch skips the
- * page.
+ * Number of unsent bytes above which a page counts as too slow (`isBehind`). Log streams then pause, and the
+ * page gets no watch events until it has caught up.
  */
 const behindBytes = 1024 * 1024;
 

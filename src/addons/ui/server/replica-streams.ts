@@ -35,7 +35,7 @@ export const streamLogs: ReplicaStream = async (access, page, first) => {
   try {
     for await (const line of access.client.logs(key, { ...query, follow, signal: page.closed })) {
       lines.push(line);
-      // Count 64 extra characters for the fields that even an empty line has.
+      // Count 64 extra characters per line for its other JSON fields, so that empty lines also fill a batch.
       characters += line.text.length + 64;
       if (characters > batchCharacters) flush();
       else timer ??= setTimeout(flush, batchMs);

@@ -1,8 +1,9 @@
 /**
- * One watch of the fleet that all pages share. It runs only while a page is open.
+ * One watch of the fleet that all open pages of the web dashboard share. The watch runs only while a page is
+ * open.
  *
- * A page gets a full snapshot first, and then the changes. While no agent responds, pages get only that
- * error, so that cached state is never shown as current.
+ * A page gets a full snapshot first, and then the changes. While no agent responds, pages get only the
+ * connection error, so that cached state is never shown as current.
  */
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
@@ -45,13 +46,13 @@ class WatchSession {
   /** The connected pages, and whether each has received all events so far. */
   readonly #pages = new Map<PageSocket, boolean>();
   #cache = new WatchCache();
-  /** Defined while an agent responds and the initial sync is complete. */
+  /** The current user. Defined only while an agent responds and the initial sync is complete. */
   #user: DashboardUser | undefined;
   #unsent: string[] = [];
   #lost: Problem | undefined;
   /**
-   * Sends heartbeats while no agent does, so that pages can distinguish a dead server from an unreachable
-   * fleet.
+   * Timer that sends heartbeats to the pages while no agent does, so that a page can tell a dead dashboard
+   * server from an unreachable fleet.
    */
   #beat: Timer | undefined;
 
@@ -82,7 +83,7 @@ class WatchSession {
         await this.#read();
       } catch (error) {
         this.#markDisconnected(problemFor(this.#access, error));
-        // Try another node next, which may accept the caller.
+        // Connect to another node next time, because this node may be the only one that refuses the user.
         const { client } = this.#access;
         await client.connection().then(
           (connection) => client.passOver(connection),

@@ -7,7 +7,7 @@ import type { FleetLine } from "../page-messages.ts";
 export const eventsKept = 100;
 
 export class WatchCache {
-  /** The events as JSON, by subject. */
+  /** The events as JSON, keyed by the deployment, node or other object that they describe. */
   readonly #lines = new Map<string, readonly string[]>();
 
   /** Records an event and returns it as JSON. */
@@ -19,7 +19,10 @@ export class WatchCache {
     return text;
   }
 
-  /** Drops the usage readings and the heartbeat, which came from the disconnected agent. */
+  /**
+   * Drops the usage readings and the heartbeat after a disconnect, because they are only valid for the agent
+   * that sent them.
+   */
   forgetReadings(): void {
     this.#lines.delete("usage");
     this.#lines.delete("beat");

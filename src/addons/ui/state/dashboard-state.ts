@@ -29,7 +29,10 @@ export interface NetworkLine {
 
 export const networkEveryMs = 15_000;
 
-/** The ingress controllers' status, which the watch does not include either. Null clears the last reading. */
+/**
+ * The ingress controllers' status, which the watch does not include, so the dashboards poll it. Null clears
+ * the previous status.
+ */
 export interface IngressLine {
   readonly entrance: IngressReading | null;
 }
@@ -59,8 +62,8 @@ export class DashboardState {
   #ingress: IngressReading | undefined;
 
   /**
-   * Applies an event, ignoring unknown kinds. Events may come from successive streams if the watch was
-   * resumed with `have`.
+   * Applies an event, ignoring unknown kinds. The state stays valid across a reconnect if the new watch
+   * resumes from the known versions (the request's `have` field).
    */
   apply(line: WatchLine | NetworkLine | IngressLine): void {
     if ("deployment" in line) this.#applyDeployment(line);
@@ -82,7 +85,10 @@ export class DashboardState {
     return this.#nodes;
   }
 
-  /** The deployments whose state no leader has confirmed. Some may have no state at all. */
+  /**
+   * The deployments whose state may be stale, because their leader has not confirmed it. Some may have no
+   * entry in `deployments`.
+   */
   get unsure(): ReadonlySet<DeploymentName> {
     return this.#unsure;
   }
@@ -97,7 +103,7 @@ export class DashboardState {
     return this.#connectedNode;
   }
 
-  /** That node's clock at its last heartbeat. */
+  /** The connected node's clock at its last heartbeat. */
   get beatMs(): number | undefined {
     return this.#beatMs;
   }

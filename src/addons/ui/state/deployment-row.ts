@@ -48,14 +48,17 @@ export interface DeploymentRow extends ResourceUsage {
   readonly isUnsure: boolean;
   /** Whether the deployment has a problem, as opposed to a change in progress. */
   readonly needsAttention: boolean;
-  /** The action that its most severe problem needs. */
+  /** The kind of action that the deployment's most severe problem needs. Undefined if it has no problem. */
   readonly needs: Need | undefined;
   /** Running and desired replicas, such as `2/3`, or `job` between the runs of a job. */
   readonly runs: string;
   readonly job: JobRow | undefined;
   /** The STATUS column of `muster ps`, in simpler wording. */
   readonly status: string;
-  /** The first problem of each kind and every reported problem, with the most severe first. */
+  /**
+   * The problems to show, most severe first: the first of each kind, and every problem that a program reports
+   * about itself.
+   */
   readonly problems: readonly ProblemRow[];
   readonly images: readonly string[];
   /** The PORTS column of `muster ps`. */
@@ -73,7 +76,7 @@ export interface DeploymentRow extends ResourceUsage {
   /** A description of the nodes that hold the deployment's data. Undefined if it has no data. */
   readonly dataText: string | undefined;
   readonly replicas: readonly ReplicaRow[];
-  /** One cell for each entry of the view model's `machines`, in the same order. */
+  /** The row's cells in the deployment-by-node matrix, in the order of the view model's `machines`. */
   readonly cells: readonly Cell[];
 }
 
@@ -87,7 +90,7 @@ export interface ProblemRow {
   readonly next: string;
   /** The same hint as structured data, for key bindings and buttons. */
   readonly helps: readonly Help[];
-  /** The command inside `next`. Set for ingress problems, which have no `helps`. */
+  /** The command that `next` suggests. Set only for ingress problems, whose `helps` is empty. */
   readonly command?: string;
 }
 
@@ -103,7 +106,10 @@ export interface ReplicaRow extends ResourceUsage {
   readonly mark: "runs" | "starts" | "fails" | "ends";
   /** The phase, such as `running`, `not ready`, `restarting` or `lost`. */
   readonly phase: string;
-  /** The promise's state, as in `muster promises`. */
+  /**
+   * The state of the replica's promise, as in `muster promises`: `kept` (ready or stopping), `late` (not
+   * ready) or `broken` (lost with its node).
+   */
   readonly assessment: "kept" | "late" | "broken";
   /** The time spent in that phase, such as `6m`. */
   readonly age: string;
@@ -114,7 +120,7 @@ export interface ReplicaRow extends ResourceUsage {
   readonly containers: readonly string[];
 }
 
-/** One cell of the matrix: a deployment's replicas and roles on one node. */
+/** One cell of the deployment-by-node matrix: a deployment's replicas and Raft roles on one node. */
 export interface Cell {
   readonly nodeName: string;
   readonly replicas: readonly ReplicaRow[];
@@ -200,8 +206,8 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
 }
 
 /**
- * Compares names in natural order, so `n2` sorts before `n10`. `Intl.Collator` would add its tables to the
- * executable.
+ * Compares names in natural order, so `n2` sorts before `n10`. `Intl.Collator` is avoided, because its
+ * collation tables would enlarge the executable.
  */
 export function byName(a: string, b: string): number {
   const [first = "", second = ""] = [a, b].map((name) =>

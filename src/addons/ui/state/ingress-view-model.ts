@@ -44,7 +44,10 @@ export function ingressViewModel(
   return { names, notes: notesOf(ingress), problems: ingressProblems(declarers, names, ingress, nowMs) };
 }
 
-/** Problems to skip. A row already reports missing replicas, and knows whether they are only starting. */
+/**
+ * Ingress problems to skip, because they mean that replicas are missing. The deployment's own row already
+ * reports that, and also knows whether the replicas are merely starting.
+ */
 const reportedByRow: ReadonlySet<IngressProblem["kind"]> = new Set(["no-replica", "no-feeder"]);
 
 export function withIngress(

@@ -36,9 +36,9 @@ export interface FleetViewModel {
   readonly attentionCount: number;
   /** The nodes sorted by name, without those that have left. */
   readonly machines: readonly NodeRow[];
-  /** The replicas of all deployments, with broken and late promises first. */
+  /** The replicas of all deployments, with lost and not-ready replicas first. */
   readonly promises: readonly ReplicaRow[];
-  /** Undefined if neither the ingress nor a deployment with hosts is visible. */
+  /** The ingress. Undefined if neither the ingress nor a deployment with hosts is visible. */
   readonly entrance: IngressViewModel | undefined;
 }
 
@@ -61,8 +61,8 @@ export interface NodeRow extends ResourceUsage {
   readonly cpuShare: Share;
   readonly memoryShare: Share;
   /**
-   * Counts over the visible deployments: the node's replicas that are not lost, the cohorts in which it
-   * votes, and the cohorts that it leads.
+   * The node's replicas that are not lost. Like `votes` and `leads` (the deployments of which the node is a
+   * voter or the leader), it counts only visible deployments.
    */
   readonly replicas: number;
   readonly votes: number;
@@ -75,8 +75,8 @@ export interface Share {
 }
 
 /**
- * Returns the view model. `localNowMs` is the local clock, which is used only until the first heartbeat because
- * it may be wrong.
+ * Returns the view model. `localNowMs` is the time on the user's machine. That clock may be wrong, so it is
+ * used only until the first heartbeat provides the node's time.
  */
 export function viewModelOf(state: DashboardState, localNowMs: number): FleetViewModel {
   const { isSynced, connectedNode } = state;

@@ -80,7 +80,8 @@ export class FleetWatcher {
           changed();
         },
         onReceived: () => {
-          // Reload the caller's identity, which may differ on the next node.
+          // After a reconnect, reload the user's identity and role, because the connection may now go to a
+          // different node.
           if (this.#disconnect !== undefined)
             client.self().then(
               (self) => (this.#self = self),

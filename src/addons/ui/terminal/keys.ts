@@ -96,8 +96,8 @@ export class KeyReader {
   }
 
   /**
-   * Turns a lone ESC into the Escape key. A longer partial sequence is kept, because a slow connection may
-   * deliver the rest later.
+   * Turns a buffered lone ESC byte into the Escape key. A longer partial escape sequence stays buffered,
+   * because a slow connection may deliver the rest later.
    */
   pause(): readonly Input[] {
     if (this.#rest !== esc || this.#pasted !== undefined) return [];

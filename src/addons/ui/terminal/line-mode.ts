@@ -20,7 +20,7 @@ export interface LinesOptions extends WatchOptions {
 }
 
 /**
- * Prints changes until the signal aborts. A slow reader gets the newest state and skips intermediate ones.
+ * Prints changes until the signal aborts. If the output is consumed slowly, intermediate states are skipped.
  */
 export async function showLines(options: LinesOptions): Promise<void> {
   const watching = new FleetWatcher(options);
@@ -46,8 +46,8 @@ export async function showLines(options: LinesOptions): Promise<void> {
 }
 
 /**
- * One statement about a subject. `text` is printed again only if `key` changes, which excludes ages and
- * restart counts.
+ * One statement about a node, deployment or host. `text` is printed again only if `key` changes. The key
+ * omits ages and restart counts, so that they do not cause new lines.
  */
 interface Fact {
   readonly key: string;
@@ -116,7 +116,10 @@ function factsOf({ viewModel, stories, aimed: withTarget }: Fleet): ReadonlyMap<
   return facts;
 }
 
-/** Describes a host. Traffic figures are omitted, because they would change with each reading. */
+/**
+ * Describes an ingress host. Traffic figures are omitted, because they would cause a new line after every
+ * poll.
+ */
 function nameFact(row: NameRow): Fact {
   const { name, deployment, certificate } = row;
   const endMs = certificate?.served?.notAfterMs;
@@ -144,7 +147,8 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
   }
   const wrong = problems.filter(({ needs }) => needs !== "time");
   const reasons = wrong.map(({ what, next }) => (next === "" ? what : `${what}. Next: ${aimed(next)}`));
-  // A crash loop cycles through these kinds, so they count as one.
+  // A crash loop cycles through `restarted`, `not-ready` and `backoff`. They count as one kind, so that the
+  // loop is printed only once.
   const kinds = new Set(
     wrong.map(({ kind, id = "" }) =>
       kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,

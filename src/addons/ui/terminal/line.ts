@@ -1,5 +1,5 @@
 /**
- * A screen line as data, with layout functions.
+ * A line of the terminal dashboard as a list of styled text spans, with layout functions.
  *
  * Styles are stored next to the text and never in it, and `span` sanitizes every text. User input therefore
  * cannot reach the terminal as an escape sequence. Widths are in columns, not characters.

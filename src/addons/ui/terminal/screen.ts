@@ -14,7 +14,10 @@ export interface Frame {
 
 const csi = "\u001b[";
 
-/** Red is the only colour, so any palette works. Without colour, a `!` conveys the same. */
+/**
+ * The SGR code of each style. Red is the only colour, so the dashboard is legible with any terminal palette.
+ * Problems also have a `!`, so they stand out without colour.
+ */
 const codes: Readonly<Record<Style, string>> = { bold: "1", dim: "2", chosen: "7", bad: "31" };
 
 export class Screen {
@@ -35,7 +38,8 @@ export class Screen {
   paint({ lines, cursor }: Frame, { columns, rows }: Size): string {
     const next = Array.from({ length: rows }, (_, row) => this.#bytesOf(truncate(lines[row] ?? [], columns)));
     const shown = this.#shown;
-    // Erase before writing, because `K` after the last column would erase that column's character.
+    // Erase the line before writing it. Erasing (`CSI K`) after a line that fills the screen's width would
+    // remove its last character.
     const changed = next.map((line, row) =>
       line === (shown?.[row] ?? "") ? "" : `${csi}${row + 1}H${csi}K${line}`,
     );

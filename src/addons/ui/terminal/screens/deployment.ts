@@ -102,7 +102,8 @@ const helpKeys: Readonly<Partial<Record<Help["kind"], string>>> = {
 };
 
 /**
- * Returns the hint for a problem. It names keys instead of a command if keys cover every suggested action.
+ * Returns the hint for a problem. If every suggested action has a key binding, the hint names those keys
+ * instead of a command.
  */
 function formatHint({ helps, next }: ProblemRow, { fleet, page }: State): string {
   const keys = helps.flatMap(({ kind }) => helpKeys[kind] ?? []);

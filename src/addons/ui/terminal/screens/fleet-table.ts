@@ -13,8 +13,8 @@ import { selectedRow, listedRows, type State } from "../state.ts";
 const dotsMax = 3;
 const machineNameMax = 16;
 /**
- * Minimum number of columns for showing a problem next to the matrix. With fewer, the problem replaces the
- * matrix row.
+ * Minimum number of free columns for showing a deployment's problem next to the matrix. With fewer, the
+ * problem is shown in place of the deployment's matrix cells.
  */
 const statusColumnsMin = 36;
 /** Number of rows below the table for the selected deployment's details. */
@@ -137,7 +137,8 @@ export function fleetTable(state: State, size: Size): Frame {
     0,
     rows.findIndex((row) => row === chosen),
   );
-  // Scroll by whole pages, so that most moves redraw only two rows. That matters on a slow connection.
+  // Scroll by whole pages, so that moving the selection usually redraws only two rows. That matters on a slow
+  // connection.
   const from = Math.max(0, Math.min(at - (at % available), rows.length - available));
   const lines = rows.slice(from, from + available).map((row) => {
     const own = leadOf((column) => column.of(row));

@@ -127,7 +127,10 @@ function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
   ];
 }
 
-/** Returns the footer. A long notice takes rows from the page, because its end says what to do. */
+/**
+ * Returns the footer. A long notice is wrapped over up to four rows instead of being truncated, because it
+ * usually ends with the suggested fix.
+ */
 function footerOf(state: State, columns: number, hasMore: boolean): readonly Line[] {
   const { prompt, notice, logs, find, fleet } = state;
   if (prompt?.kind === "scale" || prompt?.kind === "restart") {
