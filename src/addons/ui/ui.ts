@@ -30,8 +30,8 @@ export const ui: Addon = {
     ...container,
     api: "fleet",
     replicas: 2,
-    // No port is published, so only the ingress can connect, and no other client can claim that a request
-    // used HTTPS.
+    // The deployment is private and publishes no port, so only the ingress can connect. No other client can
+    // forge `X-Forwarded-Proto` to claim that a request used HTTPS.
     private: true,
     probes: { readiness: { tcp: port, period: "1s" } },
     programs: {
@@ -39,8 +39,9 @@ export const ui: Addon = {
         {
           host: hostIn(values),
           port,
-          // An image pull sends nothing until it finishes. The timeout is no longer than this, because the
-          // ingress applies its longest timeout to all clients.
+          // The timeout is long because an image pull through the API sends nothing until it finishes. It is
+          // not longer, because the ingress uses the longest timeout of any host as the client timeout for
+          // all hosts.
           timeout: "10m",
           headers: { "Strict-Transport-Security": "max-age=31536000" },
           ...(values["addresses"] === undefined ? {} : { addresses: listIn(values["addresses"]) }),

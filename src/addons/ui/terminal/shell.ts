@@ -40,7 +40,7 @@ export async function runShell(
   };
   const runSession = async (): Promise<number> => {
     await device.write(`\r\n${span(title).text}. Type "exit" to return to the dashboard.\r\n`);
-    // Any image that has terminfo at all has the entry for xterm.
+    // Use TERM=xterm, because any image that has a terminfo database has that entry.
     session = await client.exec(
       key,
       { replica },

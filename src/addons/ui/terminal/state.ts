@@ -17,7 +17,7 @@ export interface Fleet {
     hasGap(deployment: DeploymentName): boolean;
   };
   readonly self: SelfView;
-  /** The value of `-n`. */
+  /** The namespace given with `-n`, or undefined for all namespaces. */
   readonly namespace: string | undefined;
   /** Set while no node responds. `viewModel` then shows the last known state. */
   readonly silence: { readonly forMs: number; readonly reason: string } | undefined;
@@ -104,8 +104,8 @@ export function firstState(fleet: Fleet): State {
 }
 
 /**
- * Returns the state with new fleet data. The first row is selected once and then tracked by name, so that a
- * newly inserted row cannot receive the next key.
+ * Returns the state with new fleet data. The first row is selected once, and the selection then follows that
+ * deployment's name. So if a new row is inserted above it, the next key still acts on the same deployment.
  */
 export function withFleet(state: State, fleet: Fleet): State {
   const next = { ...state, fleet };

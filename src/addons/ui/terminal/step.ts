@@ -165,8 +165,8 @@ const actions: Readonly<Record<string, { readonly need: "change" | "enter"; read
 };
 
 /**
- * Handles an action key. The agent enforces permissions, and the role check here only avoids a pointless
- * confirmation.
+ * Handles a key that scales, restarts or opens a shell. The agent enforces permissions. The role check here
+ * only avoids asking the user to confirm an action that would be denied.
  */
 function handleAction(state: State, key: string, row: DeploymentRow | undefined): Stepped {
   const action = actions[key];

@@ -1,5 +1,8 @@
 /**
  * Controls the terminal while the dashboard runs: its modes, key input, and frame output with flow control.
+ *
+ * For flow control, each frame ends with a device status request. The terminal's response, called a receipt
+ * here, confirms that it has displayed the frame.
  */
 import { KeyReader, receiptRequest, type Input } from "./keys.ts";
 import { Screen, type Frame, type Size } from "./screen.ts";
@@ -16,7 +19,10 @@ export interface Device {
 }
 
 export interface TtyClient {
-  /** Called only when the connection can take a frame, so intermediate states are never drawn. */
+  /**
+   * Renders a frame. Called only when the terminal is ready for one, so a slow connection skips intermediate
+   * states.
+   */
   frame(size: Size): Frame;
   onInput(input: Exclude<Input, { kind: "receipt" }>): void;
   /** Called when the terminal is gone or drawing has thrown. */
@@ -32,22 +38,22 @@ export interface Guest {
 const csi = "\u001b[";
 /**
  * Switches to the alternate screen, disables line wrapping and enables bracketed paste. Also resets mouse
- * reporting, styles and the character set, which a guest may have changed.
+ * reporting, styles and the character set, which a shell in a replica may have changed.
  */
 const entering = `${csi}?1049h${csi}?7l${csi}?2004h${csi}?1000;1002;1003l${csi}r${csi}m\u001b(B`;
 const leaving = `${csi}?2026l${csi}m${csi}?2004l${csi}?7h${csi}?25h${csi}?1049l`;
 
 const escapeMs = 50;
 /**
- * Maximum number of frames in flight. ssh buffers megabytes, so an accepted write means little, and the
- * terminal itself must confirm each frame.
+ * Maximum number of frames that the terminal has not confirmed yet. A completed write does not mean that a
+ * frame was displayed, because ssh buffers megabytes.
  */
 const unconfirmedMax = 2;
-/** Time after which a receipt counts as lost. */
+/** Time after which the terminal's confirmation of a frame counts as lost, and drawing resumes. */
 const receiptMs = 10_000;
 /**
- * Timeout on exit for the last receipts, which the next program would read as keys, and separately for the
- * last write.
+ * Timeout for each of two waits on exit: for the terminal's outstanding confirmations, which the next program
+ * would otherwise read as keys, and for the last write.
  */
 const leavingMs = 1_000;
 
@@ -125,7 +131,7 @@ export class Tty {
     this.#show();
   }
 
-  /** Gives the main screen and all keys to the guest until `run` finishes. */
+  /** Gives the main screen and all key input to another program, such as a shell, until `run` finishes. */
   async lend<T>(guest: Guest, run: () => Promise<T>): Promise<T> {
     this.#guest = guest;
     try {
@@ -147,7 +153,8 @@ export class Tty {
   async #hide(): Promise<void> {
     if (!this.#isShown) return;
     this.#isShown = false;
-    // Wait for outstanding receipts, unless so many are missing that the terminal evidently never sends any.
+    // Wait for the terminal to confirm the last frames, unless so many confirmations are missing that it
+    // evidently never sends any.
     if (this.#unconfirmed > 0 && this.#unconfirmed <= unconfirmedMax)
       await withTimeout(new Promise((resolve) => (this.#confirmed = resolve)));
     this.#confirmed = undefined;
@@ -218,7 +225,7 @@ export class Tty {
   }
 }
 
-/** Converts a key back to text. Used for input typed between launching a guest and its start. */
+/** Converts a parsed key back to text. Used for keys that the user types ahead while a shell is starting. */
 function typedAhead(input: Exclude<Input, { kind: "receipt" }>): string {
   if (input.kind === "paste") return input.text;
   if (input.key === "enter") return "\r";

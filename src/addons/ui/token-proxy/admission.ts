@@ -1,6 +1,7 @@
 /**
- * Admission control for tokens. The agent authenticates every request, so this file only rate-limits unknown
- * tokens to protect it. A token that the agent has accepted is never delayed by unknown ones.
+ * Admission control for the bearer tokens that the ui add-on receives. The agent authenticates every request,
+ * so this file only protects the agent by rate-limiting tokens that have not been verified yet. Requests with
+ * a verified token are never delayed by this limit.
  */
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { tokenPattern } from "../../../model/permissions/token.ts";
@@ -10,7 +11,10 @@ import type { CreateTokenHolder, TokenHolder } from "./token-holder.ts";
 export const unknownTokenLimits = {
   /** Maximum number of unknown tokens being verified at the same time. */
   checks: 16,
-  /** Maximum number of rejected tokens per round, for one address and in total. */
+  /**
+   * Maximum number of rejected tokens in each `roundMs` window: `refusals` per client address, and
+   * `allRefusals` in total.
+   */
   refusals: 20,
   allRefusals: 1_000,
   roundMs: 10_000,
@@ -21,7 +25,10 @@ const idleMs = 10 * 60_000;
 
 export class TokenHolders {
   readonly #make: CreateTokenHolder;
-  /** This map and the next two are keyed by token hash. */
+  /**
+   * The verified tokens. This map, `#checks` (verifications in progress) and `#refused` are keyed by the
+   * token's hash.
+   */
   readonly #known = new Map<string, TokenHolder>();
   readonly #checks = new Map<string, Promise<TokenHolder>>();
   readonly #refused = new Map<string, Problem>();
@@ -33,7 +40,7 @@ export class TokenHolders {
     this.#make = make;
   }
 
-  /** Returns the holder of the request's token. Rejects with ProblemError. */
+  /** Verifies the request's token if necessary, and returns its `TokenHolder`. Rejects with ProblemError. */
   async admit(request: Request): Promise<TokenHolder> {
     const token = bearerOf(request);
     if (token === undefined || !tokenPattern.test(token))

@@ -3,8 +3,8 @@ import { securityHeaders } from "../server/authentication.ts";
 import type { TokenHolder } from "./token-holder.ts";
 
 /**
- * Allowlist of request headers. All others are dropped, in particular those with which a program acts on
- * behalf of another caller.
+ * Allowlist of request headers. All others are dropped, in particular the headers that would let a client use
+ * the add-on's permissions to act as another user.
  */
 export const requestHeaders: readonly string[] = [
   "accept",
@@ -29,8 +29,8 @@ const responseHeaders = [
 ];
 
 /**
- * Keep-alive data by content type, which a stream's reader ignores. Proxies and routers close a connection
- * that is idle for a minute.
+ * Keep-alive data by content type, which clients of such a stream ignore. It is needed because proxies and
+ * routers close a connection that is idle for a minute.
  */
 const keepAlives = new Map([
   ["application/x-ndjson", "\n"],

@@ -1,8 +1,9 @@
 /**
- * The holder of one token, with all their tabs and commands.
+ * The ui add-on's state for one access token, shared by all browser tabs and CLI commands that use the token.
  *
- * The add-on itself has operator permissions. Only this file therefore knows the path of its API socket, and
- * all three kinds of connection to it carry the holder's token.
+ * The add-on's API socket has operator permissions, so a request without a token would run as an operator. To
+ * prevent that, only this file knows the socket's path, and it attaches the token to every connection: the
+ * API client, proxied HTTP requests and proxied WebSockets.
  */
 import { withHostFlag } from "../../../client/connection/host-flag-hints.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";
@@ -72,7 +73,8 @@ class TokenHolder implements PageSession {
       isReadOnly: false,
       aimed: (advice) => withHostFlag(advice, { typed: `--host ${origin}`, reach: "fleet", commands }),
       explained: (problem) => {
-        // Deferred, so that the pages receive the reason first.
+        // End the session only after the current tick, so that the open pages receive the error before their
+        // streams close.
         if (problem.code === "unauthorized") setImmediate(() => this.end());
         return problem;
       },
@@ -119,8 +121,8 @@ class TokenHolder implements PageSession {
       const response = await this.fetch("/v1/self", { method: "GET", headers: {}, body: null, signal });
       const self: { readonly problem?: Problem; readonly api?: string } = JSON.parse(await response.text());
       if (self.problem !== undefined) throw new ProblemError(self.problem);
-      // Reject a response that describes the add-on itself. An agent that ignored the token header would give
-      // anyone the add-on's permissions.
+      // Reject a response that describes the add-on's own identity (`api` is set). That would mean that the
+      // agent ignored the token header, which would give anyone the add-on's permissions.
       if (!response.ok || self.api !== undefined) throw new ProblemError(unknownTokenProblem);
     } finally {
       release();

@@ -1,9 +1,9 @@
 /**
- * Serves the web dashboard and the API behind the ingress.
+ * The ui add-on's HTTP server, which serves the web dashboard and the API behind the ingress.
  *
- * Only the ingress can reach the port (see ui.ts), and it overwrites a client's `X-Forwarded-Proto` and
- * `X-Forwarded-For`. This file has no API client or socket of its own: every request goes through a
- * `TokenHolder`, which attaches the caller's token.
+ * `X-Forwarded-Proto` and `X-Forwarded-For` can be trusted, because only the ingress can reach the port (see
+ * ui.ts), and it overwrites both headers. This file has no API client or socket of its own: every request
+ * goes through a `TokenHolder`, which attaches the caller's token.
  */
 import type { Server } from "bun";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -57,7 +57,8 @@ export function serveTokenProxy({
     if (headers.get("x-forwarded-proto") !== "https") return errorResponse(notEncrypted(host));
     const path = new URL(request.url).pathname;
     const isOfApi = path.startsWith("/v1/") || path === "/metrics";
-    // As on the agent, the API rejects all requests from web pages, including the dashboard.
+    // Like the agent itself, reject every API request that comes from a web page. The dashboard uses its own
+    // endpoints, not /v1.
     if (isOfApi ? headers.has("origin") : isCrossOrigin(request, "https"))
       return errorResponse({ code: "forbidden", message: "cross-origin requests are not allowed" });
     const file = serveFile(request);
@@ -68,7 +69,7 @@ export function serveTokenProxy({
       if (path === "/session") return await holder.confirm().then(() => json(null));
       if (!isOfApi) return await handlePageRequest(holder, request, server);
       if (isSession(request) && (await proxySession(holder, request, server))) return undefined;
-      // The ingress enforces the idle timeout for both sides.
+      // Disable Bun's idle timeout for this request, because the ingress enforces its own.
       server.timeout(request, 0);
       return await proxyRequest(holder, request, beatMs);
     } catch (error) {
@@ -82,14 +83,15 @@ export function serveTokenProxy({
     reusePort: false,
     // Longer than the ingress's idle timeout, so that a connection is never closed just as a request arrives.
     idleTimeout: 120,
-    // Archives can have any size. No body is read before its token is verified, and the agent limits all
-    // other bodies.
+    // No size limit, because uploaded archives can have any size. No body is read before its token is
+    // verified, and the agent limits the size of all other bodies.
     maxRequestBodySize: Number.MAX_SAFE_INTEGER,
     fetch: (request, self) =>
       handle(request, self).catch((error: unknown) =>
         errorResponse(problemFor({ aimed: String, explained: (problem) => problem }, error)),
       ),
-    // Bun pings an idle WebSocket before this timeout, which keeps it open at the ingress.
+    // Bun pings an idle WebSocket before this timeout (in seconds), which also stops the ingress from closing
+    // the connection as idle.
     websocket: { ...socketHandler, idleTimeout: 48 },
   });
   return {

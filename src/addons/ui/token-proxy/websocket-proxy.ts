@@ -5,15 +5,15 @@ import { firstMessageMs, type SocketHandlers } from "../server/page-session.ts";
 import type { TokenHolder } from "./token-holder.ts";
 
 /**
- * Limit on buffered input. A well-behaved client has at most a quarter of this unacknowledged, and the agent
- * always reads its input.
+ * Limit on input that is buffered for the agent. Normal use never reaches it: the CLI keeps at most a quarter
+ * of this amount unacknowledged, and the agent always reads its input.
  */
 const unsentInputBytesMax = 1024 * 1024;
 const openingMs = 10_000;
 
 /**
- * Returns whether the request opens a session. The path is matched strictly, because it becomes part of a URL
- * that also names the agent's socket.
+ * Returns whether the request opens an `exec`, `attach` or `forward` WebSocket. The path is matched strictly,
+ * because it is appended to a `ws+unix:` URL that also contains the path of the agent's socket.
  */
 export function isSession({ headers, url }: Request): boolean {
   return (
@@ -23,8 +23,8 @@ export function isSession({ headers, url }: Request): boolean {
 }
 
 /**
- * Proxies the WebSocket. Returns false if the agent rejects it; repeating the request without the upgrade
- * then yields the reason.
+ * Proxies the WebSocket. Returns false if the agent rejects it. A rejected WebSocket carries no error, so the
+ * caller then repeats the request as plain HTTP to get the reason.
  */
 export async function proxySession(
   holder: TokenHolder,

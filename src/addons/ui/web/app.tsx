@@ -68,7 +68,8 @@ export function App() {
 }
 
 /**
- * Returns the summary for screen readers. It omits counts and ages, which would interrupt them constantly.
+ * Returns the summary for screen readers. It omits replica counts and ages, because each change would trigger
+ * another announcement.
  */
 function fleetAnnouncement(live: Live | undefined): string {
   const { headline = "", unresponsiveText = "" } = live?.viewModel ?? {};

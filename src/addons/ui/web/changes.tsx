@@ -38,8 +38,8 @@ export function Changes({ mayChange, rows, children }: Props) {
   const [done, setDone] = useState("");
   const row = mayChange ? rows.find(({ name }) => name === change?.deployment) : undefined;
   useEffect(() => {
-    // Clear only this message. A newer one may already be shown, because effects are cleaned up after
-    // rendering.
+    // Clear the message only if it is still the one shown. Effects are cleaned up after rendering, so this
+    // timer can fire after a newer message has appeared.
     const timer = setTimeout(() => setDone((shown) => (shown === done ? "" : shown)), doneShownMs);
     return () => clearTimeout(timer);
   }, [done]);

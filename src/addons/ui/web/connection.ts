@@ -1,8 +1,8 @@
 /**
- * The page's client for its server.
+ * The web dashboard's client for its server.
  *
- * Streams use WebSockets, because a browser allows only six HTTP connections per server across all tabs. A
- * seventh tab would wait forever.
+ * Streams use WebSockets, because a browser allows only six HTTP connections per server across all tabs. With
+ * HTTP streams, a seventh tab would wait forever.
  */
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { watchSilenceMs } from "../../../model/watch/stream.ts";
@@ -22,15 +22,17 @@ import {
 } from "../page-messages.ts";
 
 /**
- * Whether the `ui` add-on serves the page. It always uses HTTPS and accepts fleet tokens, whereas `muster ui
- * --web` does neither.
+ * Whether the page is served by the `ui` add-on through the ingress, as opposed to `muster ui --web`. Only
+ * the add-on uses HTTPS, and only it accepts tokens from `muster access add`.
  */
 export const isAtIngress = location.protocol === "https:";
 
 /**
- * Web storage is scoped to host and port, whereas a cookie would go to every port of the host. A fleet token
- * is long-lived, so it is stored per tab. Two tabs can then use different tokens, and a closed tab leaves
- * nothing behind.
+ * The token is kept in web storage, which is scoped to host and port. A cookie would be sent to every port of
+ * the host.
+ *
+ * A token for the `ui` add-on is long-lived, so it is stored per tab: a closed tab leaves nothing behind, and
+ * two tabs can use different tokens.
  */
 const storage = isAtIngress ? sessionStorage : localStorage;
 const tokenStorageKey = "muster-session";
@@ -60,8 +62,8 @@ export async function submitToken(given: string): Promise<Problem | undefined> {
 }
 
 /**
- * Signs in, and must be called first. Removes the key or token from the URL, and exchanges a key for a
- * session. Resolves with the reason for a failure, or with undefined.
+ * Signs in. Must be called before any other request. Removes the login link's key or token from the URL, and
+ * exchanges a key for a session. Resolves with the reason for a failure, or with undefined on success.
  */
 export async function signIn(): Promise<Problem | undefined> {
   // Pasting a link into this tab only changes the fragment, so reload explicitly.
@@ -74,7 +76,7 @@ export async function signIn(): Promise<Problem | undefined> {
     storage.setItem(tokenStorageKey, await request<string>("/session", { key }));
     return undefined;
   } catch (error) {
-    // The link may have been used by this browser, which then still has its session.
+    // A login link works only once. If this browser has already used it, the existing session is still valid.
     return (await sessionProblem()) === undefined ? undefined : problemOf(error);
   }
 }
@@ -120,8 +122,8 @@ export interface Watcher {
   /** Receives the changes since the snapshot, with at least one `beat` per second. */
   onLines(lines: readonly FleetLine[]): void;
   /**
-   * The page's state is stale until the next `onSnapshot`. May be called repeatedly. `unauthorized` means that a
-   * new link is needed.
+   * Called when the connection is lost, possibly repeatedly. The page's state is stale until the next
+   * `onSnapshot`. The code `unauthorized` means that the user needs a new login link or token.
    */
   onLost(problem: Problem): void;
 }
@@ -177,7 +179,8 @@ export function watch(watcher: Watcher): () => void {
       // A WebSocket does not expose why it was rejected, so ask with a plain request.
       const problem = socket === own ? await sessionProblem() : undefined;
       if (socket !== own) return;
-      // A revoked token never becomes valid again. A local session can, because another tab may sign in.
+      // Do not retry a rejected access token, because it never becomes valid again. With `muster ui --web`,
+      // keep retrying: tabs share their session, and another tab may sign in.
       if (isAtIngress && problem?.code === "unauthorized") disconnect();
       else reconnectLater();
       watcher.onLost(problem ?? serverGone);

@@ -15,7 +15,8 @@ export function Dialog({ title, onClose, children }: Props) {
     const element = dialog.current;
     element?.showModal();
     element?.querySelector("input")?.select();
-    // `close` fires a frame late, when the next dialog may already be open. `cancel` reports Esc immediately.
+    // Listen for `cancel` too, which fires immediately on Esc. `close` fires a frame later, when the next
+    // dialog may already be open.
     const gone = new AbortController();
     for (const kind of ["cancel", "close"]) element?.addEventListener(kind, onClose, { signal: gone.signal });
     return () => {

@@ -19,7 +19,10 @@ const meanings = [
   ["?", "show this help"],
 ] as const;
 
-/** Single-key shortcuts can be turned off, because speech input types letters by accident. */
+/**
+ * The localStorage key that turns off single-key shortcuts. Users of speech input need this, because dictated
+ * words would trigger the shortcuts.
+ */
 const offMark = "muster.keys-off";
 
 export function Keys() {

@@ -18,8 +18,8 @@ export interface Loss {
 }
 
 /**
- * Events are batched over this interval. For a large fleet, it grows to `restPerWork` times the duration of
- * the last view model update.
+ * Minimum interval between redraws. For a large fleet, the interval grows to `restPerWork` times the duration
+ * of the last view model update, which limits CPU usage.
  */
 const drawEveryMs = 150;
 const restPerWork = 40;

@@ -16,8 +16,8 @@ function withFullStop(text: string): string {
 }
 
 /**
- * Words that are safe to capitalize. A message may begin with the name of a user, node or deployment, and
- * most names look like words.
+ * First words that are safe to capitalize. Any other first word may be the name of a user, node or
+ * deployment, whose case must not change.
  */
 const surelyNoName = /^(a|an|the|this|that|there|it|its|no|not|nobody|nothing|none|too|only|cannot) /;
 

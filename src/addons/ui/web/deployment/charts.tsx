@@ -23,7 +23,10 @@ import { curveOf, xOf } from "./curve.ts";
  * anyway.
  */
 const pollIntervalMs = 3 * pastStepMs;
-/** Minimum length of the axis, five minutes. A new deployment has a shorter axis than an hour. */
+/**
+ * Minimum length of the time axis, in samples (five minutes). The axis grows to one hour as a new deployment
+ * collects data.
+ */
 const stepsMin = 30;
 
 export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly nowMs: number }) {

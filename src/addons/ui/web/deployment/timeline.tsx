@@ -111,7 +111,7 @@ const tickSeconds = [0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 30, 60, 120, 300, 600];
  * from the steps.
  */
 function LaneChart({ incident: { lanes, spanMs } }: { readonly incident: Incident }) {
-  // Add space for the last state, which begins at the last step.
+  // Extend the axis past the last step, so that the state that begins at that step is visible.
   const widthMs = spanMs * 1.18;
   const tick = tickSeconds.find((seconds) => widthMs / 1000 / seconds <= 6);
   if (spanMs < 100 || tick === undefined || lanes.length === 0 || lanes.length > lanesMax) return null;

@@ -29,7 +29,8 @@ export function IngressTable({
   if (ingress === undefined) return null;
   const { titles, figureTitles, rows } = namesTable(ingress.names, nowMs);
   const troubled = new Set(ingress.problems.map(({ deployment, host }) => `${deployment} ${host}`));
-  // If only one namespace is visible, the ingress has no row on which these problems could appear.
+  // Problems are normally shown on a deployment's row. A user who sees only one namespace has no row for the
+  // ingress, so its problems are shown here.
   const withoutRow = ingress.problems.filter(
     (one) => !deployments.some(({ name }) => name === one.deployment),
   );

@@ -1,6 +1,6 @@
 /**
- * Chooses the columns of the matrix: one per node if they fit, otherwise one per zone, otherwise a single
- * column.
+ * Chooses the columns of the web dashboard's deployment-by-node matrix: one per node if they fit, otherwise
+ * one per zone, otherwise a single column.
  */
 import { counted } from "../../../../format/counting.ts";
 import { byName } from "../../state/deployment-row.ts";

@@ -1,4 +1,4 @@
-/** Meters for each node's used and promised resources. */
+/** Meters for each node's CPU and memory: how much is used, and how much is reserved for replicas. */
 import { formatByteSize } from "../../../../format/bytes.ts";
 import type { NodeRow, Share } from "../../state/view-model.ts";
 
