@@ -81,7 +81,7 @@ describe.skipIf(missing.length > 0 || !canRun("notify and nats", ["nats-server"]
     for (const machine of ["n1", "n2"]) await fleet.text("n1", "node", "uncordon", machine);
     for (const name of ["web", "muster/notify", "muster/nats"])
       expect((await fleet.inspect("n1", name)).replicas.map(({ nodeName }) => nodeName)).toEqual(["n3"]);
-    await untilHas(hooks, "Muster will report here");
+    await untilHas(hooks, "Muster is monitoring");
     await untilHas(stream, "muster.deployment.default.web.running");
     // Without this record, the successor would send the greeting again.
     await waitFor("notify has stored that its greeting was delivered", async () => {

@@ -132,7 +132,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     await isNoted("late.test", "late.test has no address in DNS");
     await isNoted("other.test", "127.0.0.2 responds for other.test, but is not part of this fleet");
     await isNoted("closed.test", "127.0.0.3:80 refuses connections");
-    await isNoted("nas.local", "no public authority signs");
+    await isNoted("nas.local", "no certificates for .local names");
     await isNoted("*.nohook.test", "no DNS hook");
     expect(cost()).toEqual([1, 1]);
     await point("late.test");
@@ -197,7 +197,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     const cost = costs();
     await Promise.all([point("split.test"), point("next.test")]);
     const first = ingressController(["split.test"]);
-    await isNoted("split.test", "the name points elsewhere on the Internet");
+    await isNoted("split.test", "a response that is not from this fleet");
     await first.kill();
     ingressController(["split.test", "next.test"]);
     await isServed("next.test");

@@ -67,7 +67,7 @@ test("a held update is not drift, and an unresponsive deployment is skipped", ()
   const all = [one("web", "held"), one("db", "unknown")];
   expect(decide(all, [], false)).toMatchObject({
     declared: [],
-    waiting: [expect.stringContaining("db waits")],
+    waiting: [expect.stringContaining("db is not applied yet")],
   });
   expect(decide(all, [], true).declared).toEqual(["web"]);
 });

@@ -55,7 +55,7 @@ export function decide(
   const waiting: string[] = [];
   for (const { name } of all.filter((one) => one.has === "unknown" && !blocked.has(one.name))) {
     blocked.add(name);
-    waiting.push(`${name} waits: its leader does not respond`);
+    waiting.push(`${name} is not applied yet: its leader does not respond`);
   }
   // When a host name moves, `apply` keeps it on the old deployment until the new one runs, but only if both
   // are applied together. So the old deployment must wait while the new one is blocked or down.

@@ -32,7 +32,7 @@ export async function readCommit(
   const farArchitecture = async (): Promise<string> => (process.arch === "x64" ? "amd64" : process.arch);
   const where = { folder, within: folder, isCheckout: true, namespace: self.namespace };
   const projects = await readProjects(pathsOf(values), { ...where, farArchitecture, onAccess, signal });
-  if (projects.specs.length === 0) throw usageError("the files declare no deployment");
+  if (projects.specs.length === 0) throw usageError("the repository's files declare no deployment");
   const specs = projects.specs.map((spec) => {
     if (spec.namespace !== self.namespace)
       throw usageError(
@@ -40,7 +40,10 @@ export async function readCommit(
         "install a separate gitops add-on in each namespace",
       );
     if (spec.name === self.name)
-      throw usageError(`${deploymentName(spec)} is the name of the GitOps add-on`, "rename the deployment");
+      throw usageError(
+        `${deploymentName(spec)} has the same name as the GitOps add-on`,
+        "rename the deployment",
+      );
     return { ...spec, application: self.name };
   });
   return { ...projects, specs };

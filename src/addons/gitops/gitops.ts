@@ -15,7 +15,7 @@ const expecting = (pattern: RegExp, description: string) => (value: string) =>
 
 function repositoryFault(url: string): string | undefined {
   if (/^(https?:\/\/[^/]*@|\w+:\/\/[^/@]*:[^/@]*@)|\?/.test(url))
-    return "the URL is visible to other users: pass credentials with user= and token=";
+    return "the URL must not contain credentials or a query, because other users can see it: pass credentials with user= and token=";
   const isUrl = /^(https?|ssh|git):\/\/[\w[]\S*\/\S+$/.test(url) && URL.canParse(url);
   return isUrl || /^\w[\w.-]*@\w[\w.-]*:[^\s:]+$/.test(url)
     ? undefined
@@ -45,7 +45,7 @@ export async function refusePlainToken({ client, self, values }: RunContext): Pr
   const { containers } = (await client.inspect(self)).spec.template;
   if (containers.some(({ files }) => files.some(({ path }) => path === "/run/secrets/token")))
     throw new Error(
-      "the token is not sent over http://: add gitops again with an https:// repository, or with an empty token=",
+      "refusing to send the token over unencrypted http://: add gitops again with an https:// repository, or with an empty token=",
     );
 }
 

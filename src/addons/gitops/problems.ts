@@ -22,7 +22,13 @@ export function problemsOf(
 ): readonly ProgramProblem[] {
   const next = `muster gitops ${deploymentName(self)} shows the cause`;
   if (status === undefined)
-    return [{ id: "store", message: "nothing is being applied: the add-on cannot access its store", next }];
+    return [
+      {
+        id: "store",
+        message: "GitOps is applying no commits, because the add-on cannot access its store",
+        next,
+      },
+    ];
   const { commit, outcome, isOnlyWaiting, pauseVersion, trouble: problem } = status;
   const problems: ProgramProblem[] = [];
   if (pauseVersion !== undefined)
@@ -34,7 +40,11 @@ export function problemsOf(
   if (problem?.isOfFetch === true)
     problems.push({ id: "repository", message: "the repository cannot be fetched", next });
   else if (problem !== undefined)
-    problems.push({ id: "fleet", message: "the deployments cannot be compared or changed", next });
+    problems.push({
+      id: "fleet",
+      message: "GitOps cannot read or update the deployments in the fleet",
+      next,
+    });
   const isEarly = isOnlyWaiting === true && nowMs - (commit?.seenMs ?? 0) < pruneWaitMs;
   if (commit !== undefined && (outcome === "refused" || (outcome === "partly" && !isEarly))) {
     const result = outcome === "refused" ? "was rejected" : "is only partly applied";

@@ -99,7 +99,7 @@ test.each([
   [{ "a.yaml": service("a"), "b.yaml": "name: b\nimage: web\nreplicas: many" }, /^b\.yaml:3:11: replicas: /],
   [{ "README.md": "" }, /holds no \.yaml/],
   [{ "compose.yaml": "services: {}" }, /no (deployment|service)/],
-  [{ "a.yaml": service("gitops") }, /name of the GitOps add-on/],
+  [{ "a.yaml": service("gitops") }, /same name as the GitOps add-on/],
   [{ "a.yaml": service("a", "namespace: blog") }, /not in the namespace shop/],
   [{ "a.yaml": service("a", "resources: { memory: 900Gi }") }, /shop\/a/],
 ])(
@@ -428,7 +428,9 @@ test("a stored add-on with a token for http:// refuses to fetch", async () => {
     "apply -f -",
     service("gitops", "files: [{ path: /run/secrets/token, secret: true, content: x }]"),
   );
-  await expect(refusePlainToken(running)).rejects.toThrow("the token is not sent over http://");
+  await expect(refusePlainToken(running)).rejects.toThrow(
+    "refusing to send the token over unencrypted http://",
+  );
 });
 
 test("a renamed deployment is deleted only after its replacement runs", async () => {

@@ -181,7 +181,10 @@ async function desiredDeploymentOf(
   const view = views.find(({ name }) => name === spec.name);
   const owner = view && managerOf(view, views);
   if (owner !== undefined && owner.name !== self.name)
-    throw usageError(`${spec.name} belongs to ${deploymentName(owner)}`, "declare it in only one repository");
+    throw usageError(
+      `${spec.name} is already managed by the GitOps add-on ${deploymentName(owner)}`,
+      "declare it in only one repository",
+    );
   const after = Object.keys(spec.after ?? {}).map((name) => name.replace(`${self.namespace}/`, ""));
   const newHostOwners = moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [];
   const isDown = spec.replicas > 0 && view?.running === 0;

@@ -206,13 +206,13 @@ class IngressController {
         const owners = this.#state.settle(this.#store.owners, Date.now());
         if (textOf(owners) !== before && this.#wanted !== undefined) this.#changed();
         if (textOf(owners) !== textOf(this.#store.owners)) await this.#store.write(owners);
-        this.#logOnce("store", undefined, "host owners are being saved to the store again");
+        this.#logOnce("store", undefined, "host name ownership is being saved to the store again");
       } catch (error) {
         readMs = -Infinity;
         if (signal.aborted || (error instanceof ProblemError && error.problem.code === "changed")) continue;
         this.#logOnce(
           "store",
-          `new hosts are served, but their owners cannot be saved: ${errorMessage(error)}`,
+          `cannot save to the store which deployment owns each host name; new hosts are still served: ${errorMessage(error)}`,
         );
         await sleep(2_000, signal);
       }

@@ -66,6 +66,6 @@ export const ingress: Addon = {
     };
   },
   hint: () =>
-    "Add hosts: [shop.example.org] to a deployment, and point that name to the nodes in DNS. muster ingress lists the hosts.",
+    'next: add "hosts: [NAME]" to a manifest or "x-hosts: [NAME]" to a Compose service, and point NAME to the nodes in DNS; muster ingress lists the hosts',
   run: (running) => runController(running, { directory }),
 };

@@ -123,7 +123,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
 
     server.kill();
     await server.exited;
-    await waitFor("it has noticed", async () => output.find((line) => line.includes("so events are queued")));
+    await waitFor("it has noticed", async () => output.find((line) => line.includes("; events are queued")));
     await node.world.startAgent(node.world.node(3));
     await node.muster("scale web 4 --wait");
     await serve();

@@ -51,7 +51,8 @@ export async function publishEvents(running: RunContext): Promise<void> {
       } catch (error) {
         if (error instanceof PermanentError) throw error;
         const why = errorMessage(error);
-        if (failures++ === 0) log(`cannot publish to ${values["server"]}, so events are queued: ${why}`);
+        if (failures++ === 0)
+          log(`cannot publish to ${values["server"]}; events are queued until it is available: ${why}`);
         const message = `events are not published to ${values["server"]}: ${why}`;
         if (failures >= failuresReported)
           reporter.report([

@@ -143,6 +143,6 @@ export function replicaOutcomesOf(
   return [...Map.groupBy(outcomes, ({ fate }) => fate)].map(([fate, alike]) => {
     const named = alike.slice(0, 8).map(({ deployment }) => deployment);
     const more = alike.length > named.length ? ` and ${counted(alike.length - named.length, "other")}` : "";
-    return `${named.join(", ")}${more}: ${alike.length > 1 ? "for each, " : ""}${fate}`;
+    return `${named.join(", ")}${more}${alike.length > 1 ? " (each)" : ""}: ${fate}`;
   });
 }

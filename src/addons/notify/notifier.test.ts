@@ -54,13 +54,13 @@ test("the death of a node with fifty deployments is reported in one message, onc
   const all = Array.from({ length: 50 }, (_, at) => `{name: web${at}, image: web, replicas: 3}`);
   await fleet.muster("apply -f - --wait", all.join("\n---\n"));
   const first = await listen();
-  expect(await first.within(1)).toEqual(["Muster will report here on 3 nodes and 50 deployments"]);
+  expect(await first.within(1)).toEqual(["Test message: Muster is monitoring 3 nodes and 50 deployments"]);
   const ledger = first.ledger();
   await fleet.powerOff(3);
 
   const second = await listen(ledger);
   const [death, ...others] = await second.within(35);
-  expect(death).toMatch(/^n3 died\n {2}default\/web\d+, .* others: for each, 1 replica moved to n[12]/);
+  expect(death).toMatch(/^n3 died\n {2}default\/web\d+, .* others \(each\): 1 replica moved to n[12]/);
   expect(others).toEqual([]);
 
   const third = await listen(second.ledger());
@@ -79,10 +79,10 @@ test("a death that ended while the add-on was down is reported, except on its fi
   await clock.within(5);
   const [successor, beginner] = [await listen(ledger), await listen()];
   expect(await successor.within(30)).toEqual([
-    expect.stringMatching(/^n3 was temporarily dead\n {2}default\/web: 1 replica/),
+    expect.stringMatching(/^n3 was declared dead, but is back\n {2}default\/web: 1 replica/),
     "n3 is back",
   ]);
-  expect(await beginner.within(1)).toEqual([expect.stringContaining("Muster will report")]);
+  expect(await beginner.within(1)).toEqual([expect.stringContaining("Muster is monitoring")]);
 });
 
 test("a flapping node is suppressed until it stays up", async () => {

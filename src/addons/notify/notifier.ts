@@ -80,7 +80,7 @@ export class Notifier {
     const watched = `${counted(state.machines.size, "node")} and ${counted(state.deployments.size, "deployment")}`;
     const details =
       unhealthy.length === 0 ? [] : [`currently unhealthy: ${joined(unhealthy.map(([, { name }]) => name))}`];
-    const headline = `Muster will report here on ${watched}`;
+    const headline = `Test message: Muster is monitoring ${watched}`;
     return messageOf([{ about: "fleet", name: "", state: "greeting", headline, details }], nowMs);
   }
 
@@ -157,7 +157,7 @@ export class Notifier {
     // If the node died and came back between two checks, its status is healthy and only the deployments'
     // event histories show the death.
     if (known.length === 0 && (finding.hit?.length ?? 0) > 0)
-      return wait({ ...finding, ...death, headline: `${finding.name} was temporarily dead` });
+      return wait({ ...finding, ...death, headline: `${finding.name} was declared dead, but is back` });
     if (before?.finding.isIncident === true) return;
     if (finding.state === "well" && known.length > 0) return wait(finding);
     // A crash loop appears `unsettled` between crashes, which must not reset its timer.

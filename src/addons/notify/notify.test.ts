@@ -56,7 +56,7 @@ const until = (lines: () => readonly string[], text: string) =>
 
 test("a restarted add-on delivers pending messages without repeats, even if another receiver hangs", async () => {
   start();
-  await until(() => taken, "Muster will report");
+  await until(() => taken, "Muster is monitoring");
   await waitFor("its store says that only Slack is owed the greeting", async () => {
     const value = await new MusterClient(node.socketPath).stores.get(self, "told.1");
     return /"to":\["slack-\w+"\]/.test(new TextDecoder().decode(value?.bytes)) || undefined;
@@ -82,7 +82,7 @@ test("notifications are sent even if the store can be neither read nor written",
   start(client);
   await until(() => taken, "n3 died");
   await until(() => output, "cannot write to the store");
-  expect(taken).toEqual([expect.stringContaining("Muster will report"), "n3 died"]);
+  expect(taken).toEqual([expect.stringContaining("Muster is monitoring"), "n3 died"]);
 });
 
 test("a receiver that rejects messages is reported as a problem until it accepts one", async () => {
@@ -116,7 +116,7 @@ test("each reported problem is followed by its own hint", async () => {
   );
   const problems = ["a", "b"].map((id) => ({ id, message: `${id} fails`, next: `repair ${id}` }));
   start();
-  await until(() => taken, "Muster will report");
+  await until(() => taken, "Muster is monitoring");
   await program.client.reportProblems({ problems, ttlMs: problemTtlMs.max });
   await until(() => taken, "problem: a fails\n  next: repair a\n  problem: b fails\n  next: repair b");
   await program.close();
@@ -126,7 +126,7 @@ test("the parameters are rejected without a receiver, or with a token that has n
   const fault = (...secrets: string[]) => notify.fault?.({ self, values: {}, secrets });
   expect([fault(), fault("slack", "ntfy-token"), fault("slack")]).toEqual([
     expect.stringContaining("no receiver"),
-    "ntfy-token needs the URL in ntfy",
+    "ntfy-token is set without a URL: also set ntfy=URL",
     undefined,
   ]);
 });

@@ -68,7 +68,7 @@ export const notify: Addon = {
   ],
   fault({ secrets }) {
     const lone = services.find((one) => secrets.includes(`${one}-token`) && !secrets.includes(one));
-    if (lone !== undefined) return `${lone}-token needs the URL in ${lone}`;
+    if (lone !== undefined) return `${lone}-token is set without a URL: also set ${lone}=URL`;
     return secrets.length > 0
       ? undefined
       : `no receiver is configured: set a URL in one of ${services.join(", ")}`;

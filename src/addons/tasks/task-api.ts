@@ -52,7 +52,8 @@ export class TaskApi {
   async handle(request: Request): Promise<Response> {
     const { token } = this.#running.values;
     // Reject browser requests. Otherwise any web page opened on the node could create tasks.
-    if (request.headers.has("origin")) return textResponse(403, "web pages may not use this API");
+    if (request.headers.has("origin"))
+      return textResponse(403, "requests from browsers (with an Origin header) are not allowed");
     const presentedToken = request.headers.get("authorization")?.replace(/^bearer +/i, "") ?? "";
     if (token !== undefined && !timingSafeEqual(digestOf(presentedToken), digestOf(token)))
       return textResponse(401, "expected Authorization: Bearer TOKEN");
@@ -127,7 +128,10 @@ export class TaskApi {
     if (bytes === undefined) return textResponse(413, "a task must be at most 64 KiB");
     const task = readTask(parsed(bytes), crypto.randomUUID(), new Date().toISOString());
     if (this.#waiting >= waitingMax)
-      return textResponse(429, `${waitingMax} tasks are being created; try again`);
+      return textResponse(
+        429,
+        `too many requests: ${waitingMax} tasks are already being created; try again later`,
+      );
     this.#waiting += 1;
     const created = this.#createQueue.then(() => this.#create(task)).finally(() => void (this.#waiting -= 1));
     this.#createQueue = created.catch(() => undefined);

@@ -32,7 +32,7 @@ const hints: ReadonlyMap<string, string> = new Map([
   ["unsupportedContact", changeMail],
   [
     "rateLimited",
-    "wait for the next attempt. A wildcard certificate would cover all its names with one request",
+    "wait for the next automatic attempt, or use a wildcard certificate, which covers many host names with one request",
   ],
 ]);
 

@@ -125,7 +125,9 @@ test.each([
   const { action, obstacle } = nextStep({ host: name }, all);
   expect([action, obstacle?.message]).toEqual([
     undefined,
-    expect.stringContaining("no public authority signs"),
+    expect.stringContaining(
+      /(local|localhost)$/.test(name) ? "Muster requests no certificates" : "no public authority signs",
+    ),
   ]);
 });
 

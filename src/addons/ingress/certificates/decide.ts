@@ -239,7 +239,8 @@ export function whyUnissuable(
 ): CertificateObstacle | undefined {
   const own = `upload a certificate with ${certificateCommand(host)} < FILE`;
   const never = neverSigned.exec(host)?.[1];
-  if (never !== undefined) return { message: `no public authority signs names in .${never}`, next: own };
+  if (never !== undefined)
+    return { message: `Muster requests no certificates for .${never} names`, next: own };
   const ending = privatelySigned.exec(host)?.[1];
   if (isPublic && (ending !== undefined || !host.includes(".")))
     return {

@@ -17,7 +17,7 @@ test("an order that the CA cannot find keeps its key for one retry", () => {
 
 test.each([
   ["dns-01", "unauthorized", "did not find the expected TXT record at _acme-challenge.shop.test"],
-  ["http-01", "unauthorized", "the name points elsewhere on the Internet"],
+  ["http-01", "unauthorized", "a response that is not from this fleet"],
   ["http-01", "caa", "a CAA record forbids"],
 ])("a %s challenge that fails with %s reports the cause", (type, problem, cause) => {
   const challenges = [{ type, error: { type: `urn:ietf:params:acme:error:${problem}`, detail: "detail" } }];

@@ -66,7 +66,7 @@ export async function manageCertificates(running: RunContext, options: ManagerOp
       });
     } catch (error) {
       if (!signal.aborted && lastLogged !== errorMessage(error))
-        log(`certificate management is paused: ${errorMessage(error)}`);
+        log(`certificate issuance and renewal are paused, and will be retried: ${errorMessage(error)}`);
       lastLogged = errorMessage(error);
     }
   }
@@ -90,7 +90,7 @@ async function manageWhileLocked(
     // would then report that the host points to another fleet.
     await sleep(refreshMs, held.signal);
   }
-  log(`managing certificates, with the CA ${settings.authority}`);
+  log(`this replica now issues and renews certificates, using the CA ${settings.authority}`);
   const authority = new Authority(settings, account.key, held.signal);
   const ordering = { settings, authority, mirror, dns: new Dns(settings.resolver), held, log };
   const manager = new CertificateManager(
@@ -183,7 +183,9 @@ class CertificateManager {
       this.#isRefused = false;
     } catch (error) {
       if (!this.#isRefused && !this.#ordering.held.signal.aborted)
-        this.#ordering.log(`cannot write to the store: ${errorMessage(error)}`);
+        this.#ordering.log(
+          `cannot save the certificate status to the ingress's store; retrying: ${errorMessage(error)}`,
+        );
       this.#isRefused = true;
     }
   }
@@ -267,7 +269,8 @@ class CertificateManager {
     const info = await fetchRenewalInfo(authority, url, pem);
     const change = (one: Stored["ordered"]) => withRenewalInfo(one, info, Date.now(), Math.random());
     await mirror.updateOrdered(host, change, held);
-    if ((info.window?.startMs ?? Infinity) <= Date.now()) log(`${host}: the CA requests renewal`);
+    if ((info.window?.startMs ?? Infinity) <= Date.now())
+      log(`${host}: the CA asks for the certificate to be renewed now`);
   }
 
   async #order(host: string, method: Method): Promise<void> {

@@ -50,7 +50,7 @@ export interface Validation {
  * Time after which a TXT record that is missing from DNS counts as a failure rather than slow propagation.
  */
 const propagationMs = 15 * 60_000;
-const checkHook = "check dns-hook and the hook's log";
+const checkHook = "check the dns-hook parameter and the log of the hook's server";
 
 /** Prepares the challenge and requests its validation, unless validation has already begun. */
 export async function startValidation(
@@ -146,14 +146,14 @@ export function failureOf(
     );
   if (challenge === "http-01")
     return new OrderFailure(
-      "validation failed: the certificate authority received a response that is not from this fleet, so the name points elsewhere on the Internet",
+      "validation failed: the certificate authority received a response that is not from this fleet; check that the name's public DNS records point to this fleet",
       details,
     );
   return new OrderFailure(
     `validation failed: the certificate authority did not find the expected TXT record at ${recordOf(host)}`,
     {
       ...details,
-      next: "check that dns-hook updates the public zone, that all its name servers get the update, and that resolver returns the public zone",
+      next: "check that the DNS hook updates the public zone, that all of the zone's name servers get the update, and that the DNS server in the resolver parameter returns the public zone",
     },
   );
 }

@@ -7,7 +7,7 @@ export type AccessLog = (typeof modes)[number];
 
 export const accessLogParameter: Parameter = {
   name: "access-log",
-  help: "on logs each request; queries also logs query strings, which may contain secrets",
+  help: 'off, on or queries: "on" logs each request, and "queries" also logs query strings, which may contain secrets',
   default: "off",
   fault: (text) => (modes.some((mode) => mode === text) ? undefined : "expected off, on or queries"),
 };

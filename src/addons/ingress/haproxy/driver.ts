@@ -73,7 +73,7 @@ export class Driver {
   /** Sends a command to the current worker, which is not always `@1` after a failed reload. */
   readonly send: SendCommand = async (command) => {
     const { current } = await readProcesses(this.#master);
-    if (current === undefined) throw new Error("no worker process is running");
+    if (current === undefined) throw new Error("HAProxy has no running worker process");
     return this.#senderFor(current)(command);
   };
 
@@ -145,7 +145,7 @@ export class Driver {
    * reload would load for the first time.
    */
   async #applyAtRuntime(wanted: DesiredState, { current, old }: Processes) {
-    if (current === undefined) throw new Error("no worker process is running");
+    if (current === undefined) throw new Error("HAProxy has no running worker process");
     const send = this.#senderFor(current);
     const worker = await readWorker(send, this.#path("map"));
     this.servers = worker.servers;

@@ -62,7 +62,7 @@ export function senderAt(socket: string): SendCommand {
 export async function readProcesses(send: SendCommand): Promise<Processes> {
   const text = await send("show proc");
   const [, reloads, failed] = /^\d+\s+master\s+(\d+) \[failed: (\d+)\]/m.exec(text) ?? [];
-  if (reloads === undefined) throw new Error("the master process does not list its workers");
+  if (reloads === undefined) throw new Error("the HAProxy master process returned no list of workers");
   const [fresh = [], former = []] = text
     .split("# old workers")
     .map((part) =>

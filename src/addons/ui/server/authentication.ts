@@ -45,7 +45,7 @@ export class Sessions {
   authenticate(request: Request): AbortSignal {
     const digest = digestOf(bearerOf(request) ?? "");
     const session = this.#sessions.get(digest);
-    if (session === undefined) throw unauthorized("this browser has no session");
+    if (session === undefined) throw unauthorized("this browser is not logged in to the dashboard");
     this.#sessions.delete(digest);
     this.#sessions.set(digest, session);
     return session.signal;

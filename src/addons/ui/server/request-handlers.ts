@@ -53,6 +53,6 @@ export async function handleRequest(access: PageAccess, path: string, request: R
     throw new ProblemError({ code: "not-found", message: "no such dashboard endpoint" });
   const body = await readAtMost(request.body ?? new Blob().stream(), pageBytesMax, request.signal);
   if (body === undefined)
-    throw new ProblemError({ code: "invalid-request", message: "the request is too long" });
+    throw new ProblemError({ code: "invalid-request", message: "the request body is too large" });
   return handler(access, body.toString(), request.signal);
 }

@@ -55,9 +55,13 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     await node.muster("run web --name db -n shop --replicas 3 --volume data:/data --wait");
     const well = await seen(
       "all run",
-      ({ headline, promises }) => headline === "All is well." && promises.length === 6,
+      ({ headline, promises }) => headline === "All deployments are healthy." && promises.length === 6,
     );
-    expect(well).toMatchObject({ answering: "n1", runWords: "6 replicas run on 3 nodes", awayWords: "" });
+    expect(well).toMatchObject({
+      connectedNode: "n1",
+      runningText: "6 replicas run on 3 nodes",
+      unresponsiveText: "",
+    });
     expect(well.rows[1]?.cohortText).toBe("leader n1, voters n1 n2 n3; tolerates the loss of one of them");
     expect(well.rows.map(({ dataText }) => dataText)).toEqual([
       "its replicas keep their data on n1, n2 and n3, so each replica is down while its node is down",
@@ -73,8 +77,8 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     );
     expect(hurt).toMatchObject({
       headline: "One of two deployments needs attention.",
-      awayWords: "n3 is not responding",
-      needing: 1,
+      unresponsiveText: "n3 is not responding",
+      attentionCount: 1,
     });
     const [db, web] = hurt.rows;
     const view = await client.inspect({ namespace: "shop", name: "db" });
@@ -94,7 +98,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
 
     state.apply({ synced: true, unsure: ["default/web"] });
     expect(viewModelOf(state, 0).rows[1]).toMatchObject({
-      needsYou: true,
+      needsAttention: true,
       leader: undefined,
       status: "no leader responds; last known: healthy",
     });

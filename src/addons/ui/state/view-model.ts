@@ -139,7 +139,7 @@ function headlineOf(rows: readonly DeploymentRow[], unresponsiveText: string): s
       ? `${unresponsiveText}.`
       : `${unresponsiveText}; ${busy > 0 ? changing : "all deployments are running"}.`;
   if (rows.length === 0) return "Nothing is deployed yet.";
-  return busy > 0 ? `All is well; ${changing}.` : "All is well.";
+  return busy > 0 ? `No deployment needs attention; ${changing}.` : "All deployments are healthy.";
 }
 
 function nodeRow(

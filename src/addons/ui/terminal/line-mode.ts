@@ -98,7 +98,7 @@ function factsOf({ viewModel, stories, aimed: withTarget }: Fleet): ReadonlyMap<
     facts.set(`deployment ${row.name}`, deploymentFact(row, withTarget));
     const [incident] = stories.timeline(row.name);
     if (incident === undefined) continue;
-    const elapsed = incident.tookMs === undefined ? "" : `, in ${formatElapsed(incident.tookMs)}`;
+    const elapsed = incident.tookMs === undefined ? "" : ` (took ${formatElapsed(incident.tookMs)})`;
     const key = `${incident.key} ${incident.times > 1 ? "again" : `${incident.headline}${elapsed}`}`;
     facts.set(`episode ${row.name}`, { key, text: `${row.label}: ${incident.headline}${elapsed}.` });
   }
@@ -145,6 +145,7 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
     const text = `${label}: ${[...runs, leaderText].join("; ")}.`;
     return { key: text, text, removalText };
   }
+  const leaderSentence = leaderText.charAt(0).toUpperCase() + leaderText.slice(1);
   const wrong = problems.filter(({ needs }) => needs !== "time");
   const reasons = wrong.map(({ what, next }) => (next === "" ? what : `${what}. Next: ${aimed(next)}`));
   // A crash loop cycles through `restarted`, `not-ready` and `backoff`. They count as one kind, so that the
@@ -157,7 +158,7 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
   const key = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${leaderText}`;
   return {
     key,
-    text: `${label} needs attention: ${[...reasons, ...runs, leaderText].join(". ")}.`,
+    text: `${label} needs attention: ${[...reasons, ...runs, leaderSentence].join(". ")}.`,
     removalText,
   };
 }

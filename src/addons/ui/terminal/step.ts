@@ -175,7 +175,9 @@ function handleAction(state: State, key: string, row: DeploymentRow | undefined)
   const refusal = (text: string): Stepped => ({ state: { ...state, notice: { text, isBad: true } } });
   const least = leastRole[action.need];
   if (!hasRole({ name: self.caller, role: self.role }, least))
-    return refusal(`${action.text} requires the ${least} role, but ${self.caller} is a ${self.role}.`);
+    return refusal(
+      `${action.text} requires the ${least} role, but ${self.caller} has the ${self.role} role.`,
+    );
   if (silence !== undefined) return refusal(`${action.text} is not possible until a node responds.`);
   const { label, is } = row;
   if (is === undefined) return refusal(`${label}: ${row.status}`);
@@ -188,7 +190,7 @@ function handleAction(state: State, key: string, row: DeploymentRow | undefined)
   if (key === "r") return { state: { ...state, prompt: { kind: "restart", key: row.key, label } } };
   if (is.scale !== undefined && is.desired > 0)
     return refusal(`${formatRefusalMessage(formatAutoscaled(label, is.scale))}.`);
-  if (key === "-" && is.desired === 0) return refusal(`${label} has no replicas; + starts one.`);
+  if (key === "-" && is.desired === 0) return refusal(`${label} has no replicas; press + to start one.`);
   return handleConfirmation(
     state,
     { kind: "scale", key: row.key, label, from: is.desired, to: is.desired },

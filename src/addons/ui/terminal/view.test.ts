@@ -170,7 +170,9 @@ test("a shell opens in the selected replica, and an unavailable action explains 
   expect(harness.press("G", "left", "s").effects).toMatchObject([{ kind: "shell", replica: 2 }]);
   const viewer = new Harness(usual, { self: { caller: "eve", role: "viewer", node: "n1" } });
   for (const key of ["r", "s", "+", "-"])
-    expect(viewer.press(key).lines.at(-1)).toEndWith("requires the editor role, but eve is a viewer.");
+    expect(viewer.press(key).lines.at(-1)).toEndWith(
+      "requires the editor role, but eve has the viewer role.",
+    );
   expect(viewer.press("y").effects).toEqual([]);
   expect(viewer.lines.at(-1)).not.toContain("restart");
 });

@@ -75,7 +75,7 @@ export class TokenHolders {
     if (isAddressLimit || this.#checks.size >= checks || this.#refused.size >= allRefusals)
       throw new ProblemError({
         code: "too-many-requests",
-        message: `too many unknown tokens${isAddressLimit ? " from this address" : ""}`,
+        message: `too many attempts with invalid or unverified tokens${isAddressLimit ? " from this address" : ""}`,
         next: `try again in ${roundMs / 1_000} s`,
       });
     const count = (by: number): void => {

@@ -45,7 +45,7 @@ export function tokenHolderFactory(socketPath: string): CreateTokenHolder {
 
 const agentUnreachable: Problem = {
   code: "unreachable",
-  message: "the agent behind this host does not respond",
+  message: "the ui add-on cannot reach the Muster agent on its node",
   next: "try again in a moment",
 };
 

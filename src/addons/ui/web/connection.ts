@@ -279,5 +279,5 @@ function stream(path: string, wanted: object, user: Partial<LogReader & ShellUse
 const connectionLost: Problem = {
   code: "unreachable",
   message: `the connection to ${isAtIngress ? location.host : "muster ui --web"} was lost`,
-  next: "open it again",
+  next: "open the log or shell again",
 };

@@ -56,7 +56,7 @@ export function Keys() {
           </dl>
           <form method="dialog" class="buttons">
             <button type="button" onClick={() => setOn(!isOn)}>
-              {isOn ? "Turn single keys off" : "Turn single keys on"}
+              {isOn ? "Turn shortcuts off" : "Turn shortcuts on"}
             </button>
             <button class="do" autofocus>
               Close
