@@ -16,7 +16,7 @@ export interface AccessApi {
    * list is empty until the node has synced with its peers or found that it has none.
    */
   current(): readonly Grant[];
-  /** Returns false until that first sync is done. */
+  /** Returns whether this node has synced the grants with its peers since it started. */
   hasCaughtUp(): boolean;
   /**
    * Registers a listener that is called when `current` may have changed. A change is acknowledged only after

@@ -30,7 +30,10 @@ export interface ConfigsApi {
     given: FileContent & { readonly again: boolean },
     options: ConfigWriteOptions,
   ): ConfigResult<ConfigWriteResponse>;
-  /** Creates a new version with the content of version `to`, which defaults to `versionToUndoTo`. */
+  /**
+   * Rolls back by creating a new version with the content of version `to`. By default, `versionToUndoTo`
+   * chooses the version.
+   */
   undo(
     key: KindedKey,
     to: number | undefined,

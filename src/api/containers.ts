@@ -18,20 +18,20 @@ export interface LogQuery {
   /** Skips lines older than this time, in milliseconds since the Unix epoch. */
   readonly sinceMs?: number;
   /**
-   * Returns the last lines of the most recent failed run, even if its replica is gone. Covers all containers
-   * unless one is named.
+   * If true, returns the last lines of the most recent container run that failed, even if its replica is
+   * gone. Considers all containers unless `container` is set.
    */
   readonly previous?: boolean;
   /** For jobs: the run number. Defaults to the latest run. */
   readonly run?: number;
-  /** With `previous`: considers only runs of this version. */
+  /** With `previous`: considers only containers that ran this version of the deployment. */
   readonly version?: number;
   readonly signal: AbortSignal;
 }
 
 export interface ReplicaLogLine extends LogLine {
   readonly replica: number;
-  /** Marks a line that Muster inserted, to announce a job's next try or to report missing lines. */
+  /** True for a line that Muster inserted, to announce a job's next attempt or to report missing lines. */
   readonly isNote?: true;
 }
 

@@ -50,8 +50,8 @@ export type RolloutChange =
 export interface DeploymentsApi {
   declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>>;
   /**
-   * Returns the spec as it would be stored: secret files are sealed, and those without content get their
-   * current content. Changes nothing.
+   * Returns the spec as it would be stored, without changing anything. Secret files are encrypted ("sealed"),
+   * and a file that the spec lists without content gets the content that is currently stored.
    */
   sealed(spec: DeploymentSpec, confinement?: Confinement): Promise<Outcome<DeploymentSpec, Problem>>;
   scale(
@@ -64,8 +64,8 @@ export interface DeploymentsApi {
    */
   restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteResponse, Problem>>;
   /**
-   * Resolves image tags to digests at their registries, within two seconds. Fails while no write could carry
-   * the digests.
+   * Resolves image tags to digests at their registries, within two seconds. Fails during an upgrade while
+   * some nodes are too old to accept pinned digests.
    */
   tags(references: readonly string[]): Promise<Outcome<readonly ResolvedTag[], Problem>>;
   /** Pauses, resumes or rolls back an update. */
@@ -90,7 +90,8 @@ export interface DeploymentsApi {
    */
   forgetData(key: DeploymentKey, node: string, options: WriteOptions): Promise<Outcome<undefined, Problem>>;
   /**
-   * Returns a job's retained runs with the tail of their output. Fails with `invalid-request` for a service.
+   * Returns the runs in a job's history, each with the tail of its output. Fails with `invalid-request` for a
+   * service.
    */
   runs(key: DeploymentKey): Promise<Outcome<RunsView, Problem>>;
   /** Starts or stops a run of a job. The response has the run number in `run`. */
@@ -101,9 +102,12 @@ export interface DeploymentsApi {
   ): Promise<Outcome<WriteResponse, Problem>>;
   /** Lists the deployments of one namespace, or of all namespaces. */
   list(namespace: string | undefined): Promise<readonly ListedDeployment[]>;
-  /** Like `inspect`, but returns an unknown deployment instead of refusing. */
+  /**
+   * Like `inspect`, but if no member of the cohort responds, returns an `UnknownDeployment` instead of an
+   * error.
+   */
   find(key: DeploymentKey): Promise<Outcome<ListedDeployment, Problem>>;
-  /** Refuses with `no-steward` when no member of the cohort responds. */
+  /** Returns a deployment's state. Fails with `no-steward` if no member of its cohort responds. */
   inspect(key: DeploymentKey): Promise<Outcome<DeploymentView, Problem>>;
   cohort(key: DeploymentKey): Promise<Outcome<CohortView, Problem>>;
   /** Streams the history, oldest first. With `follow`, the stream stays open until the signal aborts. */

@@ -14,7 +14,7 @@ export type ExecFrame =
   | { readonly kind: "resize"; readonly columns: number; readonly rows: number }
   | { readonly kind: "exit"; readonly code: number }
   | { readonly kind: "stdin-end" }
-  /** Sends a signal to the process of a one-off. */
+  /** Sends a signal to the process of a one-off run. */
   | { readonly kind: "signal"; readonly signal: number }
   /** Acknowledges that the process has consumed this many bytes of input. */
   | { readonly kind: "credit"; readonly bytes: number };

@@ -9,9 +9,9 @@ import type { InvitesView, NodeView, PromiseView, StatusView } from "../model/vi
 import type { WriteOptions } from "./writes.ts";
 
 export interface InviteRequest {
-  /** At most 30 days. */
+  /** The invite's lifetime, at most 30 days. */
   readonly ttlMs: number;
-  /** A single-use invite admits one machine, and only through this node. */
+  /** If true, the invite admits only one machine, which must join through this node. */
   readonly isSingle: boolean;
 }
 
@@ -59,8 +59,9 @@ export interface FleetApi {
   readonly invites: {
     list(): Promise<InvitesView>;
     /**
-     * Revokes an invite. `wanted` is its id or an id prefix. The result names the unreachable nodes, which
-     * check with their peers before they accept an invite. Rejects with ProblemError.
+     * Revokes an invite. `wanted` is its id or an id prefix. The result lists the nodes that could not be
+     * notified. This is safe, because such a node checks with its peers before it accepts an invite. Rejects
+     * with ProblemError.
      */
     revoke(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }>;
   };
@@ -90,11 +91,11 @@ export interface FleetApi {
   /**
    * Leaves the fleet: notifies the peers, stops the local containers, and exits the agent.
    * - With `keep`, only the agent exits, and the containers keep running.
-   * - With `halt`, the node stays a member. Its containers stop before the agent exits, and the next agent
-   *   restarts them.
+   * - With `halt`, the node stays a member. Its containers stop before the agent exits, and start again when
+   *   the agent does.
    *
-   * Unless `force` is set, rejects with ProblemError `no-quorum` and stays if a deployment would lose its
-   * quorum.
+   * If a deployment would lose its quorum and `force` is not set, does nothing and rejects with ProblemError
+   * `no-quorum`.
    */
   down(options: { readonly keep: boolean; readonly force: boolean; readonly halt?: boolean }): Promise<void>;
 }

@@ -11,9 +11,15 @@ export type ImageEvent =
 export interface ImagesApi {
   list(): Promise<readonly StoredImage[]>;
   inspect(reference: string): Promise<ImageDetails>;
-  /** Returns the ports of `EXPOSE`, from the registry if the image is not here. */
+  /**
+   * Returns the ports that the image declares with `EXPOSE`. Queries the registry if this node does not have
+   * the image.
+   */
   exposedPorts(reference: string): Promise<readonly string[]>;
-  /** The last event is `done`. Closing the generator early cancels the pull. */
+  /**
+   * Pulls an image and streams the progress. The last event is `done`. Closing the generator early cancels
+   * the pull.
+   */
   pull(reference: string, options: { readonly pull: PullPolicy }): AsyncGenerator<ImageEvent>;
   remove(reference: string): Promise<PruneReport>;
   prune(options: { readonly all: boolean }): Promise<PruneReport>;

@@ -6,11 +6,11 @@ import type { Intent, Quota } from "../model/quota/quota.ts";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
 
 export interface NamespacesApi {
-  /** Lists the namespaces that have a deployment or are open. Rejects with ProblemError. */
+  /** Lists the namespaces that have a deployment or are open (see `set`). Rejects with ProblemError. */
   list(): Promise<readonly NamespaceView[]>;
   /**
-   * Opens the namespace to all other open namespaces, or closes it. Other nodes apply the change within
-   * `propagationMs`. Rejects with ProblemError.
+   * Opens or closes a namespace. Replicas in open namespaces can connect to each other. Other nodes apply the
+   * change within `propagationMs`. Rejects with ProblemError.
    */
   set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>>;
 }
@@ -20,7 +20,10 @@ export interface QuotasApi {
   namespaces(): Promise<readonly NamespaceView[]>;
   /** Returns undefined if the namespace has no quota. */
   of(namespace: string): Promise<Quota | undefined>;
-  /** Returns the wildcard hosts that the namespace's editors may add. */
+  /**
+   * Returns the wildcard host names, such as `*.example.org`, that users with the editor role may declare in
+   * the namespace.
+   */
   wildcards(namespace: string): Promise<readonly string[]>;
   /** Replaces the quota. An empty quota removes it. Running replicas are not stopped. */
   set(namespace: string, quota: Quota): Promise<Outcome<NamespaceChange, Problem>>;

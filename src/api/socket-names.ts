@@ -6,7 +6,10 @@ export const usersDirectoryDefault = "/run/muster/people";
 /** The directory value that disables per-user sockets. */
 export const noUsersDirectory = "off";
 
-/** The agent's private entry in that directory. It remains after the agent exits. */
+/**
+ * The name of the agent's own entry in the socket directory. It remains after the agent exits, so the CLI can
+ * tell that this machine uses per-user sockets.
+ */
 export const privateName = ".agent";
 
 export const socketEnding = ".sock";

@@ -15,7 +15,7 @@ import type {
 import type { WriteOptions } from "./writes.ts";
 
 export interface StoreReadOptions {
-  /** Without a quorum, accepts a member's last known state. */
+  /** If the store has no quorum, allows reading a member's last known state, which may be out of date. */
   readonly stale?: boolean;
 }
 
@@ -27,15 +27,17 @@ export interface LockRequest {
   readonly by: string;
   /** If set, a holder that disconnects keeps the lock until it is released or its lease expires. */
   readonly keep: boolean;
-  /** The lease is renewed only while the holder calls `confirmLock`. */
+  /** If true, the agent renews the lease only as long as the lock holder keeps calling `confirmLock`. */
   readonly confirm?: boolean;
   readonly signal: AbortSignal;
 }
 
 export interface StoresApi {
-  /** Requests a lock, and streams its state until the signal aborts. The first lock creates the store. */
+  /**
+   * Requests a lock, and streams its state until the signal aborts. Creates the store if it does not exist.
+   */
   lock(store: StoreKey, request: LockRequest): StoreResult<AsyncIterable<LockLine>>;
-  /** Confirms that the holder is alive. `holder` comes from a line of the lock's stream. */
+  /** Confirms that the lock holder is alive. `holder` is the id that the stream from `lock` reported. */
   confirmLock(store: StoreKey, lock: string, holder: string): StoreResult<Readonly<Record<never, never>>>;
   /** Releases a lock. Does nothing if the lock already has another holder. */
   unlock(store: StoreKey, holding: Holding): StoreResult<Readonly<Record<never, never>>>;
@@ -44,7 +46,7 @@ export interface StoresApi {
   /** Fails with `not-found` if the store does not exist. */
   values(store: StoreKey, options: StoreReadOptions & { readonly prefix?: string }): StoreResult<ValuesView>;
   get(store: StoreKey, key: string, options: StoreReadOptions): StoreResult<ReadValue>;
-  /** The first write creates the store. */
+  /** Writes a value. Creates the store if it does not exist. */
   put(
     store: StoreKey,
     value: { readonly key: string; readonly bytes: Uint8Array; readonly secret: boolean },

@@ -14,7 +14,10 @@ export interface VolumesApi {
   listAll(): Promise<VolumesView>;
   /** Deletes a volume on this node, with its data. Fails with `conflict` if a local replica uses it. */
   remove(key: VolumeKey, volume: string): Promise<void>;
-  /** Deletes the old copies that moves left on this node. Never deletes the volume itself. */
+  /**
+   * Deletes the outdated copies of a volume that remained on this node after it was moved. Never deletes the
+   * volume itself.
+   */
   removeOld(key: VolumeKey, volume: string): Promise<void>;
 }
 
@@ -31,8 +34,8 @@ export interface MoveRequester extends Confinement {
 
 export interface MovesApi {
   /**
-   * Starts a move, and resolves once a target node has accepted it. If the data is already moving there,
-   * returns that move.
+   * Starts moving volume data to another node, and resolves once a target node has accepted. If the data is
+   * already being moved to that node, returns the existing move.
    */
   begin(request: MoveRequest, asker: MoveRequester): Promise<Outcome<MoveView, Problem>>;
   /** Lists the active and recently finished moves. `from` limits the query to the node with that id. */

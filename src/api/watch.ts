@@ -4,7 +4,7 @@ import type { Problem } from "../model/problems/problem.ts";
 import type { Versions, WatchKind, WatchLine, WatchRequest } from "../model/watch/stream.ts";
 
 export interface RoutesQuery {
-  /** `NAMESPACE/NAME`. */
+  /** The program whose routes are requested, as `NAMESPACE/NAME`. */
   readonly program: string;
   readonly have: Versions;
   readonly signal: AbortSignal;
@@ -14,7 +14,7 @@ export interface WatchQuery extends Omit<WatchRequest, "kinds" | "program"> {
   readonly kinds?: readonly WatchKind[];
   /**
    * The namespaces that the caller may see; all if absent. The stream reveals nothing about other namespaces,
-   * even if `have` names them.
+   * even if the caller lists their deployments among its known versions (`have`).
    */
   readonly within?: readonly string[];
   readonly signal: AbortSignal;
@@ -22,15 +22,15 @@ export interface WatchQuery extends Omit<WatchRequest, "kinds" | "program"> {
 
 export interface WatchApi {
   /**
-   * Streams batches of lines until the signal aborts or the agent exits. Fails with `too-many-requests` if
-   * too many streams are open.
+   * Streams batches of watch messages until the signal aborts or the agent exits. Fails with
+   * `too-many-requests` if too many streams are open.
    */
   open(query: WatchQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem>;
   /** Like `open`, but streams the routes of one program. */
   routes(query: RoutesQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem>;
   /**
-   * Acknowledges the route line `n`. Returns false if no open stream of `program` (of any program, if
-   * undefined) has sent that number.
+   * Acknowledges that a program has applied the route message with the sequence number `n`. Returns false if
+   * no open stream of `program` (of any program, if undefined) has sent that number.
    */
   ack(n: number, program: string | undefined): boolean;
 }

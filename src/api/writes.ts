@@ -10,7 +10,9 @@ export interface WriteResponse {
   readonly desired: number;
   /** False if the write changed nothing. */
   readonly changed: boolean;
-  /** The epoch and log index at which it is durable. */
+  /**
+   * The epoch of the deployment's Raft group. With the log index `index`, it identifies the committed write.
+   */
   readonly epoch: number;
   readonly index: number;
   /** For jobs: the number of the run that this write started or stopped. */
@@ -27,8 +29,8 @@ export interface WriteOptions extends Confinement {
   /** The caller's name, for the history. Defaults to "user". */
   readonly by?: string;
   /**
-   * Returns true if the caller has stopped waiting. The change is then not started, because the caller may
-   * have sent a newer request.
+   * Returns true if the caller has stopped waiting for the response. The write is then skipped, because it
+   * could overwrite a newer request from the same caller.
    */
   readonly isGivenUp?: () => Promise<boolean>;
 }

@@ -60,7 +60,8 @@ export async function apply(
       [...done.writes, ...more].filter(({ end }) => end === undefined),
     );
   for (const work of works.toReversed()) {
-    // A renamed deployment stays until its successor runs.
+    // Prune only if every write succeeded, so that a renamed deployment keeps running until its replacement
+    // runs.
     const mayPrune = options.prune === true && done.refusals.length === 0;
     const pruned = mayPrune ? await work.prune(areRunning) : { ...nothingWritten, refusals: work.heldUp };
     done = joined(done, pruned);

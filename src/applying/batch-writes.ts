@@ -10,7 +10,7 @@ export interface Step extends Key {
 
 export interface SeveralWrites {
   readonly writes: readonly Write[];
-  /** The errors. Each names its declaration. */
+  /** The errors of the failed writes. Each message includes the name of the declaration. */
   readonly refusals: readonly unknown[];
   /** True if the connection was lost or the caller cancelled, so the remaining writes were not attempted. */
   readonly isCutOff: boolean;

@@ -13,11 +13,17 @@ export interface Declared {
    * Setting `application` in a declaration is not enough, because other files may hold other members.
    */
   readonly fullyDeclared?: ReadonlySet<string>;
-  /** Members of these applications that are not declared this time but must not be pruned. */
+  /**
+   * Deployments of the `fullyDeclared` applications that must not be pruned, although `declarations` omits
+   * them.
+   */
   readonly kept?: readonly Key[];
   /** Extra data and notes from Compose files. Their services are included in `declarations`. */
   readonly composed?: Composed;
-  /** Overrides `composed.routed` when the services come from several Compose projects. */
+  /**
+   * The services whose hosts come from Traefik labels. Overrides `composed.routed` when the services come
+   * from several Compose projects.
+   */
   readonly routed?: Composed["routed"];
   /**
    * The files that were read and the paths that were skipped. A deployment that a skipped file may declare is

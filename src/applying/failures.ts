@@ -5,11 +5,14 @@ import { omitUndefined } from "../model/omit-undefined.ts";
 /** A decision that the caller must make by passing an option. */
 export type Question =
   /**
-   * Do the declarations define a complete application? Confirmed by `asApplication`. `application` is the
-   * first one they name.
+   * Do the declarations define a complete application? The caller confirms this with `asApplication`.
+   * `application` is the first application that the declarations name.
    */
   | { readonly kind: "is-whole"; readonly application: string | undefined }
-  /** May the orphan `holder` give its published port to the new deployment `name`? Confirmed by `prune`. */
+  /**
+   * May `holder`, which the files no longer declare, be deleted to free its published port for the new
+   * deployment `name`? The caller confirms this with the option `prune`.
+   */
   | { readonly kind: "may-give-way"; readonly name: string; readonly port: string; readonly holder: string }
   /** Variables or profiles were given, but no Compose file. */
   | { readonly kind: "which-compose-file" };

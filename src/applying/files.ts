@@ -46,9 +46,12 @@ export interface ReadOptions {
   readonly within?: string;
   /** The files are an unattended git checkout, so unset variables and Git LFS pointers are errors. */
   readonly isCheckout?: boolean;
-  /** Called with each absolute path that the reader needs, whether or not it exists. */
+  /** Called with the absolute path of each file or directory that is accessed, whether or not it exists. */
   readonly onAccess?: (path: string) => void;
-  /** The sources were found by their default names, so files with the other default names were skipped. */
+  /**
+   * True if the sources were found by their default names, such as `compose.yaml`. Files with the other
+   * default names were then skipped, and pruning checks them too.
+   */
   readonly areSourcesFound?: boolean;
   /** Default namespace for manifests. Also overrides a Compose project's name as its namespace. */
   readonly namespace?: string | undefined;
@@ -71,7 +74,10 @@ export function defaultComposeFiles(options: ReadOptions): readonly string[] {
   return findFiles(observedSurroundings(options));
 }
 
-/** Returns the disk as Compose files see it. Each file that they read is added to `read`. */
+/**
+ * Returns the file system and environment for the Compose parser. Each file that the parser reads is appended
+ * to `read`.
+ */
 export function observedSurroundings(options: ReadOptions, read: string[] = []): ComposeHost {
   const { env = {}, folder, within, onAccess } = options;
   const disk = surroundingsOf(env, folder, within);
@@ -222,8 +228,8 @@ async function readBounded(
 }
 
 /**
- * Returns the manifests below a folder, sorted by path. Names that begin with a dot are skipped.
- * `parents` are the real paths of the folders around it.
+ * Returns the manifests below a directory, sorted by path. Names that begin with a dot are skipped. `parents`
+ * holds the real paths of the directories that the recursion came through.
  */
 async function manifestsIn(
   directory: string,

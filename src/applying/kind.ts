@@ -1,6 +1,7 @@
 /**
- * The interface that each kind of declaration implements. A kind receives all declarations and picks its own,
- * because declarations often depend on each other.
+ * The interface that each kind of declaration (such as `deployment`) implements for `plan` and `apply`. An
+ * implementation receives all declarations and selects those of its kind, because declarations often depend
+ * on each other.
  */
 import type { Declaration, DeclarationKind } from "../model/deployment/declaration.ts";
 import type { Outcome } from "../model/outcome.ts";
@@ -34,15 +35,18 @@ export type AreRunning = (writes: readonly Write[]) => Promise<boolean>;
 export interface ApplyOptions {
   /** Deletes orphaned deployments once all declared ones are running. */
   readonly prune?: boolean;
-  /** Replaces the wait before pruning. The caller then reports why nothing was pruned. */
+  /**
+   * Overrides the default wait for running deployments before pruning. If it returns false, nothing is
+   * pruned, and the caller must report why.
+   */
   readonly areRunning?: AreRunning;
-  /** Pulls the images that the tags currently point to. */
+  /** Resolves all image tags again, and updates deployments whose tags point to new images. */
   readonly pull?: "always";
 }
 
 export interface Plan {
   readonly changes: readonly Change[];
-  /** Orphaned deployments that would not be deleted. */
+  /** Deployments that the files no longer declare, but that would not be deleted. */
   readonly left: readonly Key[];
   /** Errors that would prevent the whole apply. */
   readonly refusals: readonly Error[];
@@ -50,7 +54,10 @@ export interface Plan {
 
 /** The writes that one kind must perform for an apply, before any has started. */
 export interface Work {
-  /** Errors that prevent all writes, because a quota would stop the steps halfway. */
+  /**
+   * Errors, such as an exceeded quota, that would stop the steps halfway. If there are any, nothing is
+   * written.
+   */
   readonly refusals: readonly Error[];
   /** The steps in execution order. */
   readonly steps: readonly Step[];
@@ -60,8 +67,9 @@ export interface Work {
   finish(written: SeveralWrites): Promise<SeveralWrites>;
   readonly left: readonly Key[];
   /**
-   * Replaces the orphans that block a declaration. Then deletes the other orphans if `areRunning` returns
-   * true for the writes of this call.
+   * Deletes deployments that the files no longer declare. Those that block a new deployment (by port, volume
+   * or quota) are replaced first. The rest are deleted only if `areRunning` returns true for the
+   * replacements.
    */
   prune(areRunning: AreRunning): Promise<SeveralWrites>;
   /** Errors for the declarations that stay blocked if nothing is pruned. */
@@ -76,8 +84,8 @@ export interface Kind<K extends DeclarationKind> {
   /** Parses a document. `namespace` is the default if the document does not set one. */
   read(document: SourceDocument, namespace: string): Outcome<Declaration, readonly Fault[]>;
   /**
-   * Returns errors between declarations that are each valid alone. `placeOf` locates a field of a declaration
-   * of this kind.
+   * Returns the errors that involve several declarations, such as a dependency cycle. `placeOf` returns the
+   * file position of a field in a declaration of this kind.
    */
   faults(all: readonly Declaration[], placeOf: (name: string, field: string) => FilePlace): readonly Fault[];
   /** Converts a declaration back to a manifest. */
@@ -87,7 +95,10 @@ export interface Kind<K extends DeclarationKind> {
   plan(client: MusterClient, declared: Declared, options: ApplyOptions): Promise<Plan>;
   /** Prepares the writes without performing them. */
   work(client: MusterClient, declared: Declared, options: ApplyOptions): Promise<Work>;
-  /** Returns a function that waits for the write. Calling it again detects failures since the last call. */
+  /**
+   * Returns a function that waits for the write to take effect. It can be called again, to detect failures
+   * since the previous call.
+   */
   wait(client: MusterClient, write: Extract<Write, { kind: K }>): (options: WaitOptions) => Promise<Reached>;
 
   /** Formats the text after the name in a plan: `create, 2 replicas of web:1`. */

@@ -1,11 +1,11 @@
-/** The kinds of declaration. */
+/** The registry of declaration kinds that `plan` and `apply` support. */
 import type { DeclarationKind } from "../model/deployment/declaration.ts";
 import { deploymentKind } from "./deployments/deployment-kind.ts";
 import type { Kind } from "./kind.ts";
 
 /**
- * Kinds are applied in this order and pruned in reverse. Deployments have no identifying keys, so they must
- * stay last.
+ * Kinds are applied in this order and pruned in reverse. `deployment` must stay last: it has no identifying
+ * keys, so it matches every document.
  */
 const table: { readonly [K in DeclarationKind]: Kind<K> } = {
   deployment: deploymentKind,

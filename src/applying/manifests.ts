@@ -26,8 +26,8 @@ const otherFormats = [
     keys: ["apiVersion", "kind"],
     message: "this is a Kubernetes manifest, which is not supported; write a Muster manifest",
   },
-  // Only Compose files found in a directory get here. They must be named explicitly, because they form a
-  // project with its own directory.
+  // This matches only Compose files that were found by scanning a directory. A Compose file must be passed by
+  // name, because it defines a project with its own base directory.
   { keys: ["services"], message: "this is a Compose file: apply it by name, with -f FILE" },
 ] as const;
 

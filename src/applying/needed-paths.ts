@@ -15,7 +15,7 @@ const linksFollowedMax = 40;
 export function neededPaths(folder: string, accessed: readonly string[]): readonly string[] {
   const paths = new Set(accessed.map((path) => relative(folder, path)));
   const needed: string[] = [];
-  // The loop also visits the links that it adds.
+  // Iterating over a Set also visits the symlinks added during the loop.
   for (const path of paths) {
     const { links, end } = follow(folder, path);
     needed.push(...links, ...(end === undefined ? [] : [end]));

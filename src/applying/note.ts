@@ -26,21 +26,21 @@ export type Note =
   | { readonly kind: "no-entrance" }
   /** The port of a host was guessed, or is missing. */
   | { readonly kind: "host-port"; readonly reason: string }
-  /** Another namespace or deployment has a host name. `name` includes the path or the port. */
+  /** Another namespace or deployment owns one of the host names. `name` is the host plus its path or port. */
   | (Blocked & {
       readonly kind: "host-taken";
       readonly host: string;
       readonly name: string;
       readonly takenBy: string;
     })
-  /** Shared volumes keep several deployments on one machine. */
+  /** Shared volumes force several deployments onto one node. */
   | {
       readonly kind: "gathered";
       readonly names: readonly string[];
       readonly volumes: readonly string[];
       readonly replicas: number;
     }
-  /** Shared volumes keep the replicas of this deployment on one machine. */
+  /** Shared volumes force all replicas of this deployment onto one node. */
   | {
       readonly kind: "replicas-gathered";
       readonly replicas: number | "everywhere";

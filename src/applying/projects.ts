@@ -97,8 +97,8 @@ function beginsProject(path: string, first: string): boolean {
 }
 
 /**
- * Throws if two groups use the same deployment name or Compose volume. They share a namespace, so these would
- * collide.
+ * Throws if two groups of sources (Compose projects, or the manifests) declare the same deployment or Compose
+ * volume. The groups share a namespace, so the names would collide.
  */
 function refuseOverlap(all: readonly Declared[], groups: readonly (readonly string[])[]): void {
   const owners = new Map<string, string>();

@@ -1,6 +1,6 @@
 /**
- * Prevents pruning a deployment whose file was merely skipped. The check lists everything under the sources
- * and subtracts the files that were read, so it works for any skip rule, including future ones.
+ * Prevents pruning a deployment only because its file was skipped. The check lists all files under the
+ * sources and inspects those that were not read, so it does not depend on why they were skipped.
  */
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
@@ -13,7 +13,7 @@ import { readSource } from "../manifest/yaml/source.ts";
 import { usageError } from "./failures.ts";
 import type { Key } from "./kind.ts";
 
-/** All paths are absolute. */
+/** The files that an apply could have read, and those that it did read. All paths are absolute. */
 export interface Coverage {
   /** The files and folders in which a declaration may be expected. They need not exist. */
   readonly roots: readonly string[];
@@ -37,7 +37,10 @@ export function isLfsPointer(text: string): boolean {
   return text.startsWith("version https://git-lfs.github.com/spec/");
 }
 
-/** Throws CommandFailure if an unread file declares one of `left`, or might. */
+/**
+ * Throws CommandFailure if a file that was not read declares, or might declare, one of the deployments to
+ * prune (`left`).
+ */
 export function refuseUnreadPrune(coverage: Coverage | undefined, left: readonly Key[]): void {
   if (coverage === undefined || left.length === 0) return;
   for (const unread of unreadOf(coverage)) {
@@ -55,9 +58,10 @@ export function refuseUnreadPrune(coverage: Coverage | undefined, left: readonly
 
 function* unreadOf({ roots, read, within, isCheckout }: Coverage): Generator<Unread> {
   const seen = new Set<string>();
-  // A source may be a pipe.
+  // Consider only regular files, because a source may be a pipe.
   for (const path of read.filter((one) => existsSync(one) && statSync(one).isFile())) {
-    // Compose skips an included file that is empty.
+    // Treat an empty file as unread: Compose silently skips an empty included file, so its services would be
+    // pruned.
     if (manifestLikeName.test(basename(path)) && readFileSync(path, "utf8").trim() === "")
       yield { path, reason: "is empty" };
     seen.add(realpathSync(path));
@@ -109,8 +113,8 @@ function isListedSubmodule(path: string): boolean {
 }
 
 /**
- * Returns whether the text has a manifest or a Compose service for `key`. A template that is not valid YAML
- * is searched for the name.
+ * Returns whether the text has a manifest or a Compose service for `key`. If the file is not valid YAML, as
+ * with a text template, falls back to a text search for the name.
  */
 function declares({ path, text }: { readonly path: string; readonly text: string }, key: Key): boolean {
   if (!declaringKey.test(text)) return false;

@@ -30,8 +30,8 @@ export function selectDeclarations(
 }
 
 /**
- * Finds a declaration by name or alias. A Compose service whose name is not a valid deployment name keeps it
- * as an alias.
+ * Finds a declaration by name or alias. A Compose service whose name is not a valid deployment name is
+ * renamed, and its original name becomes an alias.
  */
 function findDeclaration(declarations: readonly Declaration[], name: string): Declaration {
   const own = declarations.filter(({ spec }) => spec.name === name || deploymentName(spec) === name);

@@ -24,7 +24,7 @@ export async function* untilInterrupted(
     }
   } finally {
     interrupted.removeEventListener("abort", onAbort);
-    // This is not awaited, because it would wait for the pending read.
+    // Do not await `return`, because it waits for the pending read, which may never finish.
     void iterator.return?.().catch(() => undefined);
   }
 }

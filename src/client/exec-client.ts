@@ -69,7 +69,9 @@ class RemoteExec implements ExecSession {
   #chunks: OutputChunk[] = [];
   #unacknowledgedBytes = 0;
   #ended: { readonly error?: Error } | undefined;
-  /** Resolved and replaced whenever something arrives. */
+  /**
+   * Wakes waiting readers and writers. Resolved and replaced whenever a frame arrives or the session ends.
+   */
   #arrival = Promise.withResolvers<void>();
 
   constructor(socket: WebSocket) {

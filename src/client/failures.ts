@@ -37,14 +37,14 @@ function socketProblem(socketPath: string): Problem {
 }
 
 /**
- * A problem as the CLI reports it, with an agent's code or one of four CLI codes. `failed` means that an
- * awaited workload failed.
+ * A problem as the CLI reports it: the code is either an agent's, or one of four that only the CLI uses.
+ * `failed` means that a deployment or job failed while the CLI waited for it.
  */
 export type ReportedProblem = Omit<Problem, "code"> & {
   readonly code: Problem["code"] | "usage" | "timeout" | "interrupted" | "failed";
 };
 
-/** A failure of the command line itself rather than of the agent. */
+/** An error that the CLI detects itself, as opposed to one that an agent returns. */
 export class CommandFailure extends Error {
   override readonly name = "CommandFailure";
   readonly problem: ReportedProblem;

@@ -79,12 +79,15 @@ export class MusterClient {
     return this.#json("GET /v1/self", {});
   }
 
-  /** Replaces the calling replica's problems until `ttlMs` has passed. `ProblemReporter` also renews them. */
+  /**
+   * Replaces the problems that the calling replica reports. They expire after `ttlMs`; use `ProblemReporter`
+   * to renew them automatically.
+   */
   reportProblems(body: RequestOf<"PUT /v1/self/problems">["body"]) {
     return this.#json("PUT /v1/self/problems", { body });
   }
 
-  /** Replaces the calling replica's gauges in its agent's metrics, for a minute. */
+  /** Replaces the gauges that the calling replica adds to its agent's metrics. They expire after a minute. */
   reportGauges(gauges: readonly Gauge[]) {
     return this.#json("PUT /v1/self/gauges", { body: { gauges: [...gauges] } });
   }
@@ -93,17 +96,17 @@ export class MusterClient {
     return this.#json("GET /v1/nodes", {});
   }
 
-  /** `node` is a name or an id prefix. */
+  /** Cordons, drains or uncordons a node, given by name or id prefix. */
   setAvailability(node: string, availability: Availability) {
     return this.#json("PUT /v1/nodes", { body: { node, availability } });
   }
 
-  /** `node` is a name or an id prefix. */
+  /** Changes the labels and taints of a node, given by name or id prefix. */
   changeLabelsAndTaints(node: string, { labels, taints }: LabelsAndTaintsChange) {
     return this.#json("POST /v1/nodes/labels", { body: { node, labels, taints } });
   }
 
-  /** `node` is a name or an id prefix. */
+  /** Permanently removes a node, given by name or id prefix. */
   forgetNode(node: string, force: boolean) {
     return this.#json("DELETE /v1/nodes", { query: { node, force } });
   }
@@ -137,8 +140,8 @@ export class MusterClient {
   }
 
   /**
-   * Returns the spec as it would be stored: secret files are sealed, and those without content get their
-   * current content.
+   * Returns the spec as it would be stored, without changing anything. Secret files are encrypted ("sealed"),
+   * and a file that the spec lists without content gets the content that is currently stored.
    */
   sealed(spec: DeploymentSpec) {
     return this.#json("POST /v1/deployments/:namespace/:name/sealed", { key: spec, body: spec });
@@ -166,7 +169,7 @@ export class MusterClient {
     const sent = { key, query: {} };
     const options = { headers: { ...writeHeaders(), ...pinsHeaders(pins) } };
     const text = await this.#text("POST /v1/deployments/:namespace/:name/restart", sent, options);
-    // Without a replica in the query, the route responds with a WriteAnswer.
+    // Without a replica in the query, the route returns a WriteResponse.
     const response: WriteResponse = JSON.parse(text);
     return response;
   }
@@ -181,12 +184,17 @@ export class MusterClient {
     return this.#json("DELETE /v1/deployments/:namespace/:name", { key }, { headers: writeHeaders() });
   }
 
-  /** Like `inspect`, but returns an unknown deployment immediately. */
+  /**
+   * Like `inspect`, but if no member of the cohort responds, returns an `UnknownDeployment` without retrying.
+   */
   async find(key: DeploymentKey) {
     return withoutPlaceholders(await this.#json("GET /v1/deployments/:namespace/:name", { key }));
   }
 
-  /** Retries for a few seconds while no member of the cohort responds, and then rejects with `no-steward`. */
+  /**
+   * Returns a deployment's state. Retries for a few seconds while no member of its cohort responds, and then
+   * rejects with `no-steward`.
+   */
   inspect(key: DeploymentKey) {
     return readKnown(() => this.find(key));
   }
@@ -208,8 +216,8 @@ export class MusterClient {
   }
 
   /**
-   * Resolves when the agent confirms, or exits before it can confirm. `force` proceeds even if deployments
-   * would lose their quorum.
+   * Leaves the fleet, or with `keep` only stops the agent. Resolves when the agent confirms or exits. `force`
+   * proceeds even if deployments would lose their quorum.
    */
   async down(keep: boolean, force = false): Promise<void> {
     // Omit `force` when unset. An upgrade stops an outdated agent with this request, and that agent refuses
@@ -253,8 +261,8 @@ export class MusterClient {
   }
 
   /**
-   * Acknowledges route line `n` and all earlier lines. Calls `/v1/watch/took`, because the agent may run version 0.2.0,
-   * which has no `/v1/watch/ack`.
+   * Acknowledges the route message with the sequence number `n`, and all earlier ones. Calls the alias
+   * `/v1/watch/took`, because the agent may run version 0.2.0, which has no `/v1/watch/ack`.
    */
   ack(n: number) {
     return this.#json("POST /v1/watch/took", { body: { n } });
@@ -393,7 +401,10 @@ export class MusterClient {
     await this.#text("DELETE /v1/deployments/:namespace/:name/data", { key, query: { node } });
   }
 
-  /** Ignores interrupts, because the caller needs the response to cancel the move. */
+  /**
+   * Starts moving volume data to another node. Ignores the client's interrupt signal, because an interrupted
+   * caller needs the response in order to cancel the move.
+   */
   beginMove(body: MoveRequest) {
     return this.#json("POST /v1/volumes/moves", { body }, { signal: AbortSignal.timeout(60_000) });
   }
@@ -402,7 +413,7 @@ export class MusterClient {
     return this.#json("GET /v1/volumes/moves", { query: { from } });
   }
 
-  /** Works even after an interrupt. */
+  /** Cancels a volume move. Works even after the client's interrupt signal has aborted. */
   cancelMove({ from, id }: MoveView) {
     const signal = AbortSignal.timeout(10_000);
     return this.#json("DELETE /v1/volumes/moves", { query: { from, id } }, { signal });
@@ -445,7 +456,7 @@ export class MusterClient {
     return this.#values("POST /v1/images/pull", { body: { reference, pull } }, signal);
   }
 
-  /** `path` is an absolute path on the agent's machine. */
+  /** Imports the images of an archive. `path` is an absolute path on the agent's machine. */
   loadImages(path: string, { signal, ...rest }: { readonly name?: string; readonly signal: AbortSignal }) {
     return this.#values("POST /v1/images/load", { body: { path, ...rest } }, signal);
   }

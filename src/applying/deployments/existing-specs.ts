@@ -19,7 +19,8 @@ export async function readExistingSpecs(
     (spec) => sharedVolumesOf(spec).length > 0 || boundPathsOf(spec.template).length > 0,
   );
   const namespaces = [...new Set(mounting.map(({ namespace }) => namespace))];
-  // The order of these writes decides whether a volume is shared with its data, or begins empty.
+  // For specs with a shared volume, the current state must be known: it determines the order of the writes
+  // (see `dataFirst`), and the wrong order would leave the volume empty.
   const sharing = new Set(specs.filter((spec) => sharedVolumesOf(spec).length > 0).map(deploymentName));
   const read = async () => {
     const listed = await Promise.all(namespaces.map((one) => client.deployments(one)));
@@ -30,7 +31,8 @@ export async function readExistingSpecs(
 }
 
 /**
- * Sorts existing deployments first, so that their volumes become shared before a new deployment mounts them.
+ * Moves existing deployments that have shared volumes to the front. Their volumes must become shared before a
+ * new deployment mounts them, or the new deployment would create empty ones.
  */
 export function dataFirst(specs: readonly DeploymentSpec[], there: ExistingSpecs): readonly DeploymentSpec[] {
   const isFirst = (spec: DeploymentSpec): boolean =>
@@ -39,8 +41,9 @@ export function dataFirst(specs: readonly DeploymentSpec[], there: ExistingSpecs
 }
 
 /**
- * Returns the missing paths that the deployment does not mount yet. A path already mounted exists on the node
- * where it ran, and an empty directory here would be mistaken for it.
+ * Returns the missing bind mount sources that `apply` should create. Skips paths that the deployment already
+ * mounts: their data is on the node where it ran, and an empty directory on this machine could be mounted in
+ * its place.
  */
 export function pathsToCreate(
   missing: readonly MissingPath[],

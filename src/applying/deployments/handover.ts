@@ -1,6 +1,7 @@
 /**
- * Handover from a pruned deployment to one that needs its published port, volume or quota. The new deployment
- * is created with zero replicas, the old one is deleted, and then the new one is scaled up.
+ * Replaces a deployment that is being pruned (the blocker) with one that needs its published port, volume or
+ * quota (the successor). The successor is created with zero replicas, the blocker is deleted, and then the
+ * successor is scaled up.
  */
 import { tagsToResolve } from "../../model/images/pin.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -23,7 +24,9 @@ export interface Handover {
   readonly blockers: readonly DeploymentView[];
   /** New deployments that need the port or the volume of a blocker. */
   readonly successors: readonly DeploymentSpec[];
-  /** Other deployments that need the port or the quota of a blocker. */
+  /**
+   * Deployments other than `successors` that need the port or the quota of a blocker. They are written last.
+   */
   readonly last: readonly DeploymentSpec[];
 }
 
@@ -35,7 +38,10 @@ interface Facts {
   readonly isPruning: boolean;
 }
 
-/** Without pruning, only a new deployment with a blocker's port is held back. */
+/**
+ * Finds the blockers and the deployments that must wait for them. Without pruning, the only conflict
+ * considered is a new deployment that needs a blocker's port.
+ */
 export async function handoverOf(
   client: MusterClient,
   { specs, left, afterDeletions, isPruning }: Facts,
@@ -73,7 +79,10 @@ export async function handoverOf(
   };
 }
 
-/** Returns the shared volumes that a service writes. Two database servers must not run on one. */
+/**
+ * Returns the shared volumes that a service mounts read-write. An old and a new deployment, such as two
+ * database servers, must not write to the same volume at once.
+ */
 function writtenBy({ namespace, template, job }: DeploymentSpec): readonly string[] {
   const mounts = job === undefined ? allVolumeMountsOf(template) : [];
   return mounts.flatMap(({ shared, readOnly, volume }) =>
@@ -91,8 +100,9 @@ async function newAmong(
 }
 
 /**
- * Returns errors for the deployments that are not submitted because their blockers remain. The fleet checks
- * dependencies and data before capacity, so it could accept such a deployment, which would then wait forever.
+ * Returns errors for the deployments that are not submitted because their blockers were not pruned.
+ * Submitting them would be unsafe: the fleet checks capacity only after dependencies and data are ready, so
+ * it could accept a deployment that can never start.
  */
 export function blockedErrors(
   { blockers, successors, last }: Handover,
@@ -116,8 +126,8 @@ export function blockedErrors(
 }
 
 /**
- * Returns errors for missing images. A successor cannot be started next to its blocker, so at least its image
- * is checked before the blocker is deleted.
+ * Returns errors for the successors' missing images. A successor cannot be test-started while its blocker
+ * runs, so this is the only check possible before the blocker is deleted.
  */
 async function missingImages(
   client: MusterClient,

@@ -1,6 +1,7 @@
 /**
- * Host names that move between deployments in one apply. The old deployment keeps a name until the new one has a ready replica.
- * Both claim the name meanwhile, so the ingress switches in one step when the old claim ends.
+ * Moves ingress host names between deployments in one apply, without downtime. Both deployments declare the
+ * name until the new one has a ready replica. The old deployment then drops the name, and the ingress
+ * switches in one step.
  */
 import { sleep } from "../../client/sleep.ts";
 import { claimsOfSpec, hostItemsOf, withHosts } from "../../model/ingress/claims.ts";
@@ -20,12 +21,15 @@ import type { DeploymentWrite } from "./writes.ts";
 
 const readyWithinMs = 300_000;
 const pollMs = 250;
-/** A problem that depends on other machines may lag behind a change, so it must last this many polls. */
+/**
+ * Number of consecutive polls that must report a problem before the move is abandoned. A problem that depends
+ * on other nodes can still be reported briefly after it is fixed.
+ */
 const stuckPollsMax = 4;
 /** Time for every ingress replica to receive a change and to reload HAProxy, which it does once a second at most. */
 const propagationMs = 2_000;
 
-/** The names that one deployment hands over. */
+/** The host names that move from one deployment (`from`) to others (`to`). */
 export interface HostMove {
   /** The final spec of the old deployment. It has no hosts if the deployment is pruned. */
   readonly from: DeploymentSpec;
@@ -33,19 +37,19 @@ export interface HostMove {
   readonly interim: DeploymentSpec;
   readonly to: readonly DeploymentSpec[];
   readonly hosts: readonly string[];
-  /** The hosts that leave the namespace altogether, each with its new namespace. */
+  /** The hosts that move to another namespace, each mapped to that namespace. */
   readonly transfers: ReadonlyMap<string, string>;
 }
 
 export interface MoveFacts {
   /** The specs that can start before anything is pruned. */
   readonly specs: readonly DeploymentSpec[];
-  /** The active deployments of their namespaces. */
+  /** The active deployments in the namespaces of `specs`. */
   readonly live: readonly DeploymentView[];
   readonly pruned: readonly DeploymentView[];
   /** Only an operator can give a host to another namespace. */
   readonly isOperator: boolean;
-  /** These must shrink before a quota admits the others. */
+  /** The specs that must scale down first, to free quota for the other specs. */
   readonly shrinking?: readonly DeploymentSpec[];
 }
 
@@ -66,8 +70,9 @@ export function hostMovesOf({
   const before = new Set(live.flatMap(({ spec }) => claimsOfSpec(spec)).map(keyOf));
   const after = [...finals.values()].flatMap(claimsOfSpec);
   const staying = new Set(after.map(keyOf));
-  // A claim left pending by an interrupted apply is not new. It still counts if it has exactly the host and
-  // path being released.
+  // Returns the specs that take over a host name that another deployment drops. Normally only a newly added
+  // claim counts. An existing claim also counts if it has exactly the dropped host and path, because an
+  // interrupted apply may have added it.
   const successorsOf = (lost: Claim): readonly DeploymentSpec[] => {
     const { host } = lost.site;
     const namespace = namespaceOf(lost.deployment);
@@ -92,7 +97,7 @@ export function hostMovesOf({
       const { site } = claim;
       const isServed = site.kind === "redirect" || (site.kind !== "closed" && view.running > 0);
       const successors = isServed ? successorsOf(claim) : [];
-      // The new template may have other ports.
+      // Set the port explicitly, because the default port may differ in the old deployment's new template.
       const kept = "port" in site ? { ...item, port: site.port } : item;
       return successors.length === 0 ? [] : [{ item: kept, host: site.host, heirs: successors }];
     });
@@ -114,7 +119,10 @@ export function hostMovesOf({
   });
 }
 
-/** A deployment that is to stop serves until the move, unless a successor may need its published ports. */
+/**
+ * Returns the old deployment's replica count during the move. If it is being scaled to zero, it keeps its
+ * replicas until the move ends, unless a successor may need its published ports.
+ */
 function interimReplicas(from: DeploymentSpec, view: DeploymentView, to: readonly DeploymentSpec[]): number {
   const publishes = ({ template }: DeploymentSpec): boolean =>
     portsOf(template).some(({ published }) => published !== undefined);
@@ -143,7 +151,10 @@ export class HostMoves {
     return this.#pending.get(deploymentName(spec))?.interim ?? spec;
   }
 
-  /** Completes the moves from the deployments in `written`, and returns `written` with their last responses. */
+  /**
+   * Completes the moves whose deployments were all written successfully. Returns `written`, updated with the
+   * responses to the final writes.
+   */
   async complete(written: SeveralWrites, declare: Declare): Promise<SeveralWrites> {
     const accepted = new Set(written.writes.map(({ key }) => deploymentName(key)));
     const moves = [...this.#pending.values()].filter(({ from, to }) =>
@@ -162,7 +173,10 @@ export class HostMoves {
     return { ...last, writes, refusals: [...written.refusals, ...refusals, ...last.refusals] };
   }
 
-  /** Completes the moves from deployments that are about to be deleted. Returns the reasons why they must stay. */
+  /**
+   * Completes the moves from deployments that are about to be pruned. Returns the errors of failed moves,
+   * which must prevent the pruning.
+   */
   async beforePruning(): Promise<readonly unknown[]> {
     const { refusals } = await this.#switch([...this.#pending.values()], async (spec) => ({
       kind: "deployment",
@@ -191,8 +205,9 @@ export class HostMoves {
     if (ready.length === 0) return { ready, refusals };
     await sleep(propagationMs);
     for (const { from } of ready) this.#pending.delete(deploymentName(from));
-    // An empty list of hosts keeps the replicas open to the ingress until every proxy has switched.
-    // A refusal of this write is left to the next one, which declares or deletes the deployment.
+    // Drop the moved hosts but keep the `hosts` list, even if empty, so that the ingress can still reach the
+    // replicas until every proxy has switched. Errors are ignored, because the next write declares or deletes
+    // the deployment anyway.
     await writeEach(
       ready.map(({ from, interim }) => ({
         ...withHosts(from, hostItemsOf(from)),
@@ -236,8 +251,8 @@ async function untilServing(
 }
 
 /**
- * Transfers host names to their new namespace, skipping the grace period for which a namespace keeps a
- * dropped name.
+ * Assigns the moved host names to their new namespace in the ingress's ownership table. Otherwise a dropped
+ * name would stay reserved for the old namespace for a grace period.
  */
 async function transfer(client: MusterClient, { from, transfers }: HostMove): Promise<void> {
   if (transfers.size === 0) return;

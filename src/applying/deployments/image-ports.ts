@@ -1,6 +1,6 @@
 /**
- * Default port for a host: if neither the host nor the deployment gives a TCP port, the image's exposed port
- * is used.
+ * Chooses the default port for an ingress host: if neither the host nor the deployment specifies a TCP port,
+ * the image's exposed port is used.
  */
 import { claimsOfSpec, hostItemsOf, lacksPort, withHosts } from "../../model/ingress/claims.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -16,15 +16,21 @@ export interface PortsFromImage {
 
 export interface ImagePortOptions {
   /**
-   * Use the lowest of several ports, as Traefik does, and report a missing port as a note instead of an
-   * error.
+   * True for hosts from Traefik labels. The lowest of several exposed ports is then used, as in Traefik, and
+   * a missing port is a warning instead of an error.
    */
   readonly isFromTraefik?: boolean;
-  /** The files are unchanged, so a host keeps its port even if the tag points to a different image. */
+  /**
+   * Keeps each host's current port, even if the tag points to a different image. Set when the manifest files
+   * have not changed.
+   */
   readonly keepsPort?: boolean;
 }
 
-/** Returns the spec with a port in each host. Throws `invalid-spec` unless the image exposes exactly one. */
+/**
+ * Returns the spec with a port set for each host. Throws `invalid-spec` if a port is needed and the image
+ * does not expose exactly one TCP port.
+ */
 export async function withImagePort(
   client: MusterClient,
   spec: DeploymentSpec,
@@ -76,7 +82,10 @@ async function exposedPorts(client: MusterClient, { template }: DeploymentSpec):
   return [...new Set(ports)].toSorted((a, b) => a - b);
 }
 
-/** Returns the port that the host has now with the same images, so that an unreachable registry does not stop an apply. */
+/**
+ * Returns the host's port in the running deployment, provided that the image names are unchanged. Used as a
+ * fallback, so that an unreachable registry does not stop an apply.
+ */
 async function declaredPort(
   client: MusterClient,
   spec: DeploymentSpec,

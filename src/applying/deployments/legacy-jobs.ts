@@ -10,7 +10,10 @@ import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
 
-/** Returns the specs of the files, with each unchanged service of 0.1.0 in its stored form. */
+/**
+ * Returns the specs to apply. A service that Muster 0.1.0 declared, and that has not changed since, keeps its
+ * 0.1.0 spec.
+ */
 export function specsForFleet(
   client: MusterClient,
   { declarations, composed }: Declared,
@@ -23,7 +26,10 @@ export function specsForFleet(
   );
 }
 
-/** Returns the form of `plain` that has the deployment's current template, or undefined if the deployment is a job or differs. */
+/**
+ * Returns the 0.1.0 variant of `plain` (the service's spec as a non-job) whose template matches the running
+ * deployment. Returns undefined if none matches, or if the deployment is already a job.
+ */
 async function storedFormOf(
   client: MusterClient,
   plain: DeploymentSpec,
@@ -41,8 +47,9 @@ async function storedFormOf(
 }
 
 /**
- * 0.1.0 ignored `mode: host`, and had no health check with a timeout above its interval: it used a written timeout for both
- * durations, and otherwise the interval. `duration` selects one of the two cases.
+ * Converts a spec to the form that Muster 0.1.0 produced. That release ignored `mode: host` on ports. If a
+ * health check's timeout exceeded its interval, it set both to the same value: the timeout if the file
+ * specified one, and otherwise the interval. `duration` selects which value to use.
  */
 function legacyFormOf(spec: DeploymentSpec, duration: "timeoutMs" | "periodMs"): DeploymentSpec {
   const containers = spec.template.containers.map((container): ContainerTemplate => {

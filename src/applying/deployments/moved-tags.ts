@@ -41,7 +41,8 @@ export async function tagsOfSpecs(
     ),
   );
   const heldBy = (spec: DeploymentSpec): readonly Pin[] => held.get(deploymentName(spec)) ?? [];
-  // Images loaded from an archive are never looked up in a registry.
+  // Returns the tags that the deployment has pinned from a registry. Excludes images that were loaded from an
+  // archive, which are never looked up.
   const running = (spec: DeploymentSpec): readonly string[] =>
     tagsToResolve(spec.template, false).filter(
       (tag) => (pinFor(heldBy(spec), tag)?.origin ?? "node") !== "node",
@@ -95,7 +96,7 @@ export async function tagsOfRestart(
     : (await tagsOfRestarts(client, [view], options))(view);
 }
 
-/** Returns the notes about tags to attach to a write. */
+/** Returns the notes about changed and unresolved image tags, to show with the result of a write. */
 export function tagNotes({ moved, notes }: MovedTags): readonly Note[] {
   return [...moved.map((tag): Note => ({ kind: "image-brought", ...tag })), ...notes];
 }
@@ -104,7 +105,10 @@ function wantedOf({ template }: DeploymentSpec, { pull }: PullOptions): readonly
   return tagsToResolve(template, pull === undefined);
 }
 
-/** Resolves the tags at their registries. A refused request fails only with `pull`, and then before anything changes. */
+/**
+ * Resolves the tags at their registries. If the agent rejects the request, throws only when `pull` is set. No
+ * write has happened at that point.
+ */
 async function resolveTags(
   client: MusterClient,
   tags: readonly string[],

@@ -58,8 +58,8 @@ export class OrderedWrites {
   }
 
   /**
-   * Returns whether `spec` must be declared again after its prerequisites. This also holds for everything
-   * that depends on such a spec.
+   * Returns whether `spec` was declared before one of its prerequisites, or depends on a spec that was. It
+   * must then be declared again, to record the versions that it waits for.
    */
   isEarly(spec: DeploymentSpec): boolean {
     return this.#early.has(deploymentName(spec));
@@ -90,7 +90,8 @@ export class OrderedWrites {
     if (isEarly) this.#early.add(deploymentName(spec));
     else this.#early.delete(deploymentName(spec));
     if (before === undefined || before.templateHash === write.response.templateHash) return write;
-    // A schema migration cannot be rolled back, and neither can data written by a newer version.
+    // Offer no rollback for jobs or stateful deployments: a schema migration cannot be undone, and an older
+    // version may not read data that a newer one wrote.
     const isLasting = sequence.isJob(spec) || spec.template.restart !== "always" || keepsData(spec.template);
     const undoTo = before.rollout?.version;
     return {

@@ -35,7 +35,7 @@ export interface DeploymentChange {
   readonly images: string;
   readonly job?: JobSpec;
   readonly fields: readonly Difference[];
-  /** Published ports that another deployment has. */
+  /** The published ports that another deployment already uses. */
   readonly takenPorts?: readonly { readonly port: string; readonly holder: string }[];
   readonly notes: readonly Note[];
   /** Step number, from 1, if changes depend on each other. Changes in the same step run in parallel. */
@@ -69,7 +69,8 @@ export async function planDeployments(
     const { view, doubts = [] } = await existing(client, spec);
     const tags = tagsOf(written);
     const takenPorts = conflictingPorts(spec, view, sharers);
-    // A new deployment without replicas may wait for its predecessor's port.
+    // A new deployment with zero replicas may declare a port that is in use, because it only needs the port
+    // once it is scaled up.
     if (view !== undefined || spec.replicas > 0) refusals.push(...portRefusals(spec, takenPorts, left));
     const isOther = view === undefined || isOtherVersion(spec, view, tags);
     const isAgain = !isOther && sequence.runsAgain(written);
@@ -126,19 +127,25 @@ export async function asDeclared(client: MusterClient, spec: DeploymentSpec): Pr
 }
 
 /**
- * Returns whether `spec` starts a new version. Recomputes the current hash, because the stored one also
- * covers restarts.
+ * Returns whether `spec` starts a new version. The hash of the running template is recomputed, because
+ * `view.templateHash` also changes with each restart.
  */
 export function isOtherVersion(spec: DeploymentSpec, view: DeploymentView, { moved }: MovedTags): boolean {
   return moved.length > 0 || templateHashOf(spec.template) !== templateHashOf(view.spec.template);
 }
 
-/** Returns whether the fleet still reports the failure of another template. Declaring the running template again ends that problem. */
+/**
+ * Returns whether the deployment still reports a failed update to a template other than `version`. Declaring
+ * the running template again clears that failure.
+ */
 export function isReverted({ rollout }: DeploymentView, version: string): boolean {
   return rollout?.failure !== undefined && hashAlone(rollout.failure.templateHash) !== version;
 }
 
-/** Returns the replicas that a new version replaces. Replicas stay when the files return to their template during an update. */
+/**
+ * Returns the replicas that the new version would replace. If `spec` reverts an update in progress, the
+ * replicas that still run the old template are kept.
+ */
 function replacedBy(spec: DeploymentSpec, view: DeploymentView, tags: MovedTags): readonly ReplicaView[] {
   const hash = templateHashOf(spec.template);
   const names = configNamesOf(spec.template);
@@ -163,7 +170,10 @@ function outageNotes(
   return isInterrupted ? [{ kind: "stops-first" }] : [];
 }
 
-/** Returns the deployments that may hold a fleet-wide published port. Returns none if ports are per node. */
+/**
+ * Returns the deployments whose published ports could conflict with `specs`. Returns none if the node has no
+ * overlay network, because ports are then published only on each replica's node.
+ */
 async function sharersOf(
   client: MusterClient,
   specs: readonly DeploymentSpec[],

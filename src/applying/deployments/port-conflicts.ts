@@ -1,4 +1,7 @@
-/** Published ports that another deployment has claimed. A fixed port is open on all machines, so the later claim is refused. */
+/**
+ * Detects published ports that another deployment already uses. A fixed port is opened on every node, so only
+ * one deployment in the fleet can publish it.
+ */
 import { ProblemError } from "../../model/problems/problem.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../model/network/port-claims.ts";
 import { portsConflict, formatHostPort, type HostPort } from "../../model/network/host-port.ts";
@@ -9,7 +12,10 @@ import type { DeploymentView } from "../../model/views.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
-/** Returns the network of the responding machine; undefined when it has none, knows none yet, or refuses the request. */
+/**
+ * Returns the network status of the node that the client is connected to. Returns undefined if that node has
+ * no overlay network yet, or refuses the request.
+ */
 export async function ownNetwork(client: MusterClient): Promise<NodeNetworkView | undefined> {
   try {
     const { nodes } = await client.network("node");
@@ -20,7 +26,7 @@ export async function ownNetwork(client: MusterClient): Promise<NodeNetworkView 
   }
 }
 
-/** Returns the ports that a declaration adds and another deployment has. */
+/** Returns the published ports that `spec` adds and that another deployment already uses. */
 export function conflictingPorts(
   spec: DeploymentSpec,
   before: DeploymentView | undefined,
@@ -51,7 +57,7 @@ export async function portsFreedFirst(
 ): Promise<readonly DeploymentSpec[]> {
   if (specs.length < 2 || specs.every((spec) => publishedBy(spec).length === 0)) return specs;
   const listed: readonly ListedDeployment[] = await client.deployments(undefined).catch((error: unknown) => {
-    // The writes report the cause.
+    // Ignore the error here: the writes that follow will report it.
     if (error instanceof ProblemError) return [];
     throw error;
   });
@@ -67,8 +73,8 @@ export async function portsFreedFirst(
 }
 
 /**
- * Returns the error that the agent would return. Ports of orphaned deployments are ignored, because pruning
- * releases them.
+ * Returns the error that the agent would return for the `taken` ports. Ports of deployments in `left` are
+ * ignored, because pruning releases them.
  */
 export function portRefusals(
   spec: DeploymentSpec,

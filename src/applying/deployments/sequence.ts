@@ -21,8 +21,8 @@ export class Sequence {
   }
 
   /**
-   * Returns the deployment as it was before the first write. May be undefined if it takes no part in any
-   * ordering.
+   * Returns the deployment as it was before the first write. Returns undefined if it did not exist, or was
+   * not read because the apply has no dependencies and it is not a job.
    */
   viewOf(spec: DeploymentSpec): DeploymentView | undefined {
     return this.#views.get(deploymentName(spec));
@@ -64,7 +64,10 @@ export class Sequence {
     );
   }
 
-  /** Returns true for a job, or for a deployment that another one waits for with `ended`. */
+  /**
+   * Returns true for a job, or for a deployment whose exit another spec waits for (the condition `ended` in
+   * `after`).
+   */
   isJob(spec: DeploymentSpec): boolean {
     if (spec.job !== undefined) return true;
     const name = deploymentName(spec);
@@ -99,15 +102,18 @@ export async function sequenceOf(client: MusterClient, specs: readonly Deploymen
   return new Sequence(specs, active);
 }
 
-/** Ignores API errors: the writes report them later, and an unknown prerequisite is waited for. */
+/**
+ * Treats an API error as an empty list. This is safe: the writes report the error later, and a prerequisite
+ * with unknown state is waited for.
+ */
 function noneWhenRefused(error: unknown): readonly DeploymentView[] {
   if (error instanceof ProblemError) return [];
   throw error;
 }
 
 /**
- * Returns whether the deployment has reached the milestone. A service that ran and is down counts, so that it
- * does not block updates that may repair it.
+ * Returns whether a prerequisite already meets its `after` condition. A service that finished its rollout and
+ * crashed later still counts, so that it does not block updates that may repair it.
  */
 function hasReached(view: DeploymentView | undefined, milestone: Milestone): boolean {
   if (view?.freshness.source !== "steward" || view.awaits !== undefined) return false;
@@ -131,7 +137,7 @@ function resultOf({ job, templateHash }: DeploymentView): string | undefined {
 }
 
 export function hasFailed(view: DeploymentView): boolean {
-  // A stopped job does not count as failed, because starting it runs it anyway.
+  // A stopped job does not count as failed, because scaling it up starts a new run anyway.
   if (view.job !== undefined) return view.spec.replicas > 0 && (resultOf(view) ?? "ok") !== "ok";
   return problemsOf(view, { nowMs: Date.now() }).some(
     ({ kind, needs }) => kind === "failed" && needs === "person",

@@ -16,16 +16,16 @@ export interface SyncStatus {
   /** The hash of the declared template. */
   readonly version: string;
   /**
-   * The state of the deployment in the fleet.
-   * - `other-fields`: same template, but other fields differ or the failure of a reverted version is still
-   *   reported.
-   * - `held`: the version waits for other deployments.
-   * - `unknown`: its leader does not respond.
+   * How the deployment in the fleet compares with its declaration.
+   * - `other-fields`: the template is the same, but other fields differ, or a failed update that was reverted
+   *   is still reported.
+   * - `held`: the declared version waits for the deployments in its `after` list.
+   * - `unknown`: the deployment's leader does not respond.
    */
   readonly has: "same" | "nothing" | "other-version" | "other-fields" | "held" | "unknown";
   /** The paths of the fields that differ, without values. */
   readonly fields: readonly string[];
-  /** Why the declared version has failed, as long as the fleet remembers it. */
+  /** Why the declared version failed, if the deployment's state still records the failure. */
   readonly failure?: string;
 }
 
@@ -86,8 +86,8 @@ export async function syncStatusOf(
 
 function failureOf(view: DeploymentView, version: string, isOther: boolean): string | undefined {
   const { failure, status } = view.rollout ?? {};
-  // A held version never started, and a rolled-back restart leaves the same template running, so neither
-  // counts as a failure.
+  // Two recorded failures do not count against the declared version: a held update that was cancelled before
+  // it started, and a restart that was rolled back to the same template.
   const isOwn =
     failure !== undefined && failure.wasHeld !== true && hashAlone(failure.templateHash) === version;
   if (isOwn && (isOther || status === "paused")) return formatReason(failure.cause);

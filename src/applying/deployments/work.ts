@@ -66,7 +66,8 @@ export async function workOfDeployments(
   const prune = async (areRunning: AreRunning): Promise<SeveralWrites> => {
     const handed = await handOver(client, handover, write);
     if (handed.isCutOff) return handed;
-    // These writes were reported already. They are repeated only to record the versions that they wait for.
+    // Declare again the specs that were written before their prerequisites, to record the versions that they
+    // wait for. Their first writes were already reported, so these are not.
     const waiting = sequence.inOrder(specs).filter((spec) => ordered.isEarly(spec));
     const done = joined(handed, { ...(await writeEach(waiting, write)), writes: [] });
     const rest = left.filter((view) => !handover.blockers.includes(view));

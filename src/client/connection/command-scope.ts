@@ -1,6 +1,6 @@
 /**
- * The scope of each command, which determines how it behaves with remote hosts. Unlisted commands have fleet
- * scope.
+ * The scope of each CLI command, which determines how the command behaves when `--host` selects a remote
+ * agent. Commands that are not listed have the scope `fleet`.
  */
 
 export type CommandScope =

@@ -11,7 +11,7 @@ export interface AgentConnection {
   readonly socketPath: string;
   /** The remote machine as the user named it, such as `ssh://ann@n1`. Undefined for a local agent. */
   readonly host?: string;
-  /** The user who owns the remote socket. Request ids are scoped per user. */
+  /** The user that the remote agent identifies the client as. Idempotency keys are scoped per user. */
   readonly caller?: string;
   /** Headers to send with every request, such as a token. */
   readonly headers?: Readonly<Record<string, string>>;
@@ -26,8 +26,8 @@ export interface Connector {
   /** The number of agents to try. */
   readonly count: number;
   /**
-   * Returns the current connection, which all callers share, or opens the next one. Rejects with
-   * AgentUnreachable if none opens; a later call tries all of them again.
+   * Returns the current connection, which all callers share, or connects to the next agent. Rejects with
+   * AgentUnreachable if no agent can be reached. A later call tries all agents again.
    */
   open(): Promise<AgentConnection>;
   /**
@@ -39,7 +39,10 @@ export interface Connector {
   unreachable(connection: AgentConnection, cause: unknown): AgentUnreachable;
 }
 
-/** Returns a single local connection, which is reused after a failure. */
+/**
+ * Returns a connector for one local socket. It has no failover, so it keeps using that socket after a
+ * failure.
+ */
 export function oneSocket(socketPath: string, headers: AgentConnection["headers"] = {}): Connector {
   const connection = { socketPath, headers };
   return {
@@ -51,8 +54,8 @@ export function oneSocket(socketPath: string, headers: AgentConnection["headers"
 }
 
 /**
- * For a program with `api: fleet`: returns a connection whose requests have the permissions of the token's
- * owner. Throws the same error as the agent if the token is malformed.
+ * Returns a connector whose requests have the permissions of the token's owner. For use by programs with
+ * `api: fleet`. If the token is malformed, throws the error that the agent would return.
  */
 export function forHolderOf(socketPath: string, token: string): Connector {
   // Validate first, because the error from `fetch` for an invalid header would quote the token.

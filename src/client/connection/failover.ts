@@ -8,7 +8,10 @@ import { AgentUnresponsive, AgentUnreachable } from "../failures.ts";
 import type { Resuming } from "../streams/resumed.ts";
 import type { AgentConnection, Connector } from "./connector.ts";
 
-/** `keyed` is a write with a request id, which every node deduplicates. `once` is any other write. */
+/**
+ * Whether a request can be retried. `keyed` is a write with an idempotency key, which every node
+ * deduplicates. `once` is any other write, and is never retried.
+ */
 export type Idempotency = "read" | "keyed" | "once";
 
 /** Read-only routes that use POST because they have a body. */
@@ -24,13 +27,19 @@ export function idempotencyOf(route: Route, headers: Readonly<Record<string, str
   return "idempotency-key" in headers ? "keyed" : "once";
 }
 
-/** Calls `request` with one connection after another. Each is tried once, and the first at most twice. */
+/**
+ * Calls `request`, and fails over to the next agent if the current one is gone. Each agent is tried once. The
+ * first may be tried a second time, after all others have failed.
+ */
 export async function withFailover<T>(
   connector: Connector,
   repetition: Idempotency,
   request: (connection: AgentConnection) => Promise<T>,
 ): Promise<T> {
-  /** The connection on which the write may already have been applied, including its user. */
+  /**
+   * The first connection that failed after the write was sent. The write may have been applied there.
+   * Idempotency keys are per user, so a retry is safe only as the same user.
+   */
   let unsure: AgentConnection | undefined;
   try {
     for (let tries = 1; ; tries++) {
@@ -39,8 +48,8 @@ export async function withFailover<T>(
       try {
         return await request(connection);
       } catch (error) {
-        // Behind an ingress, the replica that forwards requests may have lost its agent while other replicas
-        // still work.
+        // Over HTTPS, `unreachable` can mean that only the API proxy replica that got this request has lost
+        // its agent. Other replicas may still work, so retry.
         const isLost =
           connection.refusalOf !== undefined && repetition !== "once" && hasCode(error, "unreachable");
         if (connection.host === undefined || !(isGone(error) || isLost)) throw error;
@@ -51,17 +60,18 @@ export async function withFailover<T>(
       }
     }
   } catch (error) {
-    // The first attempt may also be the cause of a refusal: a repeated deletion finds nothing to delete.
+    // Mention the first attempt in the error, because it may be the cause: for example, a repeated deletion
+    // fails with `not-found`.
     throw unsure?.host === undefined ? error : afterAttemptAt(unsure.host, error);
   }
 }
 
-/** A stream that lasted this long was healthy, so its end counts as a new failure. */
+/** A stream that lasted this long counts as healthy, so its failure restarts the count of failed attempts. */
 const steadyMs = 6_000;
 
 /**
- * Returns an `onBreak` handler that tries each machine once and then throws, without waiting for any to
- * return.
+ * Returns an `onBreak` handler for a resumable stream. The handler allows one attempt per agent and then
+ * throws, instead of waiting for an agent to come back.
  */
 export function oneRoundOf(connector: Connector): NonNullable<Resuming["onBreak"]> {
   let breaks = 0;

@@ -15,10 +15,11 @@ export interface HostFlag {
 const clauseMax = 100;
 
 export function withHostFlag(text: string, { typed, reach, commands }: HostFlag): string {
-  // After sudo or systemctl, `muster` is part of a command for the remote machine's own shell.
+  // Skip `muster` after `sudo` or `systemctl`: such a command is meant for a shell on the remote machine.
   const named = /(?<![\w/.-]|sudo |systemctl \w+ )muster (?=([a-z][a-z-]*(?: [a-z-]+)?))/g;
   return text.replace(named, (matched, following: string, at: number) => {
-    // An operator uses their own login, and a command that repairs the connection cannot use that connection.
+    // Do not add the flag to a command that is meant for an operator, who has their own login, or to one that
+    // must run on a fleet machine because this connection is broken.
     if (
       /\b(an(other)? operator|on a machine of the fleet,) [^;\n]*$/.test(
         text.slice(Math.max(0, at - clauseMax), at),
@@ -28,8 +29,9 @@ export function withHostFlag(text: string, { typed, reach, commands }: HostFlag)
     const args = following.split(" ");
     const advised = commandScopeOf(args).reach;
     if (!commands.has(args[0] ?? "") || advised === "here" || advised === "nobody") return matched;
-    // A fleet-wide command may suggest a command for any node. Do not aim it at the current host, which could
-    // lose data by accident.
+    // A hint from a fleet-wide command may be about any node. If the suggested command acts on one node,
+    // insert a placeholder instead of the current host, so that the user does not delete data on the wrong
+    // node.
     const isOfOne = advised === "named-machine" || args[0] === "doctor";
     const isOpen = isOfOne && (reach === "fleet" || !/^--host '?ssh:/.test(typed));
     return `muster ${isOpen ? "--host ssh://MACHINE" : typed} `;

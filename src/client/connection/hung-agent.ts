@@ -78,12 +78,12 @@ async function respondsToProbe(
 ): Promise<boolean> {
   const signal = AbortSignal.timeout(patienceMs);
   try {
-    // Bypass the fetch queue. Behind hundreds of slow requests, the probe would time out and report a busy
-    // agent as hung.
+    // Bypass Bun's fetch queue. If the probe waited behind hundreds of slow requests, it would time out and
+    // report a busy agent as hung.
     await (await unqueuedFetch("http://muster/v1/status", { unix: socketPath, headers, signal })).text();
     return true;
   } catch {
-    // An agent that exited is not hung. Its connection breaks, which also fails the pending request.
+    // Only a timeout means that the agent is hung. If the agent exited, the pending request fails by itself.
     return !signal.aborted;
   }
 }

@@ -19,8 +19,8 @@ export function socketForUser(usual: string, env: Environment): string {
 }
 
 /**
- * Refines an `unreachable` problem by inspecting the per-user sockets, because the connection error gives no
- * reason.
+ * Improves the message and hint of an `unreachable` problem by inspecting the per-user sockets, because the
+ * connection error gives no reason.
  */
 export function withOwnSocket(problem: ReportedProblem, path: string, env: Environment): ReportedProblem {
   if (problem.code !== "unreachable") return problem;
@@ -44,8 +44,8 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
       message: `${name} has no access on this machine: there is no socket ${path}`,
       next: `${help}; or run this as root, such as with sudo`,
     };
-  // If the agent started before this command and the socket was created after it, the user's access has
-  // changed.
+  // The agent recreates a user's socket when the user's access changes. That has happened if root's socket is
+  // older than this command and the user's socket is newer.
   const startedMs = performance.timeOrigin;
   if (root.ctimeMs > startedMs || socket.ctimeMs < startedMs) return problem;
   return {

@@ -29,7 +29,8 @@ export async function refusalIn(connection: AgentConnection, response: Response)
 }
 
 /**
- * Yields the body. If it is truncated, calls `fail`, which throws a Muster error instead of the runtime's.
+ * Yields the chunks of a response body. If the body is truncated, calls `fail`, which throws a user-facing
+ * error in place of Bun's.
  */
 export async function* completeBody(
   body: AsyncIterable<Uint8Array>,

@@ -22,7 +22,9 @@ interface Through {
   readonly connector: Connector;
 }
 
-/** Resolves when the response headers arrive. Throws a refusal as ProblemError. */
+/**
+ * Sends a request, and resolves when the response headers arrive. Throws an error response as ProblemError.
+ */
 export async function send<const R extends Route>(
   { connection, connector }: Through,
   route: R,
@@ -38,11 +40,12 @@ export async function send<const R extends Route>(
       {
         unix: connection.socketPath,
         method,
-        // A stream may be idle indefinitely.
+        // Disable Bun's idle timeout, because a stream may be idle indefinitely.
         timeout: false,
         headers: { ...options.headers, ...connection.headers },
         redirect: "manual",
-        // Bun automatically resends a PUT or DELETE when a reused connection breaks.
+        // Use a new connection for writes that must not be repeated, because Bun resends a PUT or DELETE when
+        // a reused connection breaks.
         keepalive: idempotencyOf(route, options.headers) !== "once",
         ...(body === undefined ? {} : { body: JSON.stringify(body) }),
         ...omitUndefined({ body: archive }),
@@ -57,7 +60,8 @@ export async function send<const R extends Route>(
       : connector.unreachable(connection, error);
   }
   if (!response.ok) throw await refusalIn(connection, response);
-  // A client of the local agent has no other agent to fail over to, so it keeps waiting.
+  // Only followed streams from a remote agent are monitored for a hung agent. With a local agent there is
+  // nothing to fail over to.
   if (connection.host === undefined || !isFollowed(sent) || response.body === null) return response;
   return new Response(whileResponsive(connection, response.body), { headers: response.headers });
 }

@@ -35,7 +35,10 @@ export async function unqueuedFetch(url: string, { unix, ...rest }: UnqueuedRequ
   });
 }
 
-/** A command may follow hundreds of streams at a time. */
+/**
+ * Returns whether the request follows a stream, as `logs --follow` does. A command may have hundreds of these
+ * open at once.
+ */
 export function isFollowed({ query = {} }: { readonly query?: object }): boolean {
   return "follow" in query && query.follow === true;
 }

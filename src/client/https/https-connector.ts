@@ -69,7 +69,8 @@ export class HttpsConnector implements Connector {
   }
 
   /**
-   * Also rejects if the API refuses the token, and with CommandFailure if an environment variable is invalid.
+   * Connects to the first address that responds. Rejects with AgentUnreachable if none does, with
+   * ProblemError if the API refuses the token, and with CommandFailure if an environment variable is invalid.
    */
   async open(): Promise<AgentConnection> {
     if (this.#connection !== undefined) return this.#connection;
@@ -128,7 +129,7 @@ export class HttpsConnector implements Connector {
       turn = begun
         .then(() => Promise.race([attempt, delay(headStartMs, undefined, { signal: over })]))
         .then(
-          // Yield, so that a successful attempt wins the race before the next one starts.
+          // Yield to the event loop, so that a successful attempt cancels the next one before it starts.
           () => sleep(0),
           () => {},
         );

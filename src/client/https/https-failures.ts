@@ -1,6 +1,6 @@
 /**
- * Error messages and hints for HTTPS connections to the API. They quote only the status and redirect target
- * of an untrusted response.
+ * Error messages and hints for HTTPS connections to the API. A response from an unknown server is untrusted,
+ * so the messages quote only its status and redirect target.
  */
 import type { Problem } from "../../model/problems/problem.ts";
 import { newTokenHint } from "./credentials.ts";

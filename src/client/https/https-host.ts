@@ -13,12 +13,15 @@ export interface HttpsHost {
 
 export const httpsHostForm = "https://NAME[:PORT]";
 
-/** Returns whether the URL is HTTP or HTTPS, and so is for `parseHttpsHost` to parse or reject. */
+/**
+ * Returns whether the URL's scheme is `http` or `https`. Such URLs go to `parseHttpsHost`, which rejects
+ * `http` with an explanation.
+ */
 export function isHttpUrl(url: string): boolean {
   return /^\s*https?:/i.test(url);
 }
 
-/** Errors quote only the origin, because any other part of the URL may contain a token. */
+/** Parses an HTTPS URL. Error messages quote only its origin, because any other part may contain a token. */
 export function parseHttpsHost(text: string): Outcome<HttpsHost, string> {
   const url = URL.parse(text);
   if (url === null || url.port === "0") return refused(`the host is not of the form ${httpsHostForm}`);

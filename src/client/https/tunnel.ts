@@ -1,14 +1,17 @@
 /**
  * A local Unix socket that forwards connections over TLS to one address of a host, like ssh's socket
- * forwarding. Requests, streams and WebSockets thus share one certificate check, and no data is sent before
- * it passes.
+ * forwarding. Requests, streams and WebSockets all use it, so the certificate is verified in one place, and
+ * no data is sent before verification succeeds.
  */
 import { once } from "node:events";
 import { createServer, isIP, type Server, type Socket } from "node:net";
 import { connect, type SecureContext } from "node:tls";
 import type { HttpsHost } from "./https-host.ts";
 
-/** Must exceed the timeout in hung-agent.ts, which treats a closed connection as a response. */
+/**
+ * Timeout for the TLS handshake. It must exceed the liveness probe's timeout in hung-agent.ts: if the tunnel
+ * closed the connection first, the probe would conclude that the agent is not hung.
+ */
 const handshakeMs = 10_000;
 /** TCP keepalive lets the kernel detect a node that lost power during an idle session. */
 const keepAliveMs = 5_000;
@@ -66,7 +69,8 @@ export class Tunnel {
       if (!isJoined) this.failure = error;
     });
     near.on("error", () => near.destroy());
-    // Flush the server's last bytes, which may be the refusal of an upload that it did not read.
+    // Flush the server's last bytes before closing. They may be an error response to an upload that the
+    // server did not read.
     far.on("close", () => (isJoined ? near.destroySoon() : near.destroy()));
     near.on("close", () => far.destroy());
     for (const socket of [near, far]) {

@@ -1,6 +1,6 @@
 /**
- * Queries the status of each node's ingress controller through the API's `forward`, which works without a
- * leader or the store.
+ * Queries the status of the ingress controller on each node. It uses the API's port forwarding, which works
+ * even when the ingress has no leader or its store has no quorum.
  */
 import * as v from "valibot";
 import { ingressKey, statusPort, type IngressControllerStatus } from "../../model/ingress/status.ts";
@@ -59,8 +59,8 @@ const defaultResponseTimeoutMs = 4_000;
 const responseBytesMax = 16 * 1024 * 1024;
 const concurrency = 32;
 /**
- * Limit on cached connections. Dashboards reuse connections because the agent logs each `forward` by a user,
- * but a user's connections are limited.
+ * Maximum number of cached connections. Dashboards reuse connections, because the agent logs every new one.
+ * The cache is bounded, because the agent limits the connections per user.
  */
 const cachedMax = 64;
 

@@ -1,7 +1,7 @@
 /**
- * The ingress overview: the hosts that deployments declare, combined with the status from the ingress
- * controllers of all nodes. The CLI and the dashboards share this file, so it uses no runtime API. All text
- * is stripped of control characters.
+ * Builds the ingress overview: the hosts that deployments declare, combined with the status from the ingress
+ * controllers of all nodes. The browser dashboard also imports this file, so it must not use Bun or Node.js
+ * APIs. All text is stripped of control characters.
  */
 import { joined } from "../../format/counting.ts";
 import type { Blocked } from "../../model/ingress/owners.ts";
@@ -24,8 +24,8 @@ import type { WatchedDeployment } from "../../model/watch/stream.ts";
 import { formatAge } from "../../format/duration.ts";
 
 /**
- * `silence` is the reason for a missing status. `isExpected` means that the controller was not queried,
- * because its node is dead or its replica is not running.
+ * The status of one node's ingress controller, or in `silence` the reason why there is none. `isExpected`
+ * means that the controller was not queried, because its node is dead or its replica is not running.
  */
 export type IngressControllerReading =
   | { readonly node: string; readonly status: IngressControllerStatus }
@@ -34,8 +34,8 @@ export type IngressControllerReading =
 export type IngressReading =
   | { readonly kind: "absent" }
   /**
-   * Only operators can query the ingress controllers. `isSeen` means that the ingress exists and the caller
-   * has access to its namespace.
+   * The caller is not an operator, and so may not query the ingress controllers. `isSeen` means that the
+   * ingress exists and the caller has access to its namespace.
    */
   | { readonly kind: "withheld"; readonly isSeen: boolean; readonly storeFault?: StoreFault }
   | { readonly kind: "failed"; readonly message: string }
@@ -71,7 +71,7 @@ function withHashes(settings: Json): Json {
 }
 
 export interface NameRow extends Blocked {
-  /** `shop.example.org/api`, `mail.example.org:993`. */
+  /** The host plus its path or port, such as `shop.example.org/api` or `mail.example.org:993`. */
   readonly name: string;
   readonly host: string;
   readonly kind: Site["kind"];
@@ -84,13 +84,16 @@ export interface NameRow extends Blocked {
   readonly replicas?: { readonly ready: number; readonly desired: number };
   /** Absent if the name needs no certificate, or no ingress controller has reported one. */
   readonly certificate?: Certificate;
-  /** The sum over `machines`. */
+  /** The request counters, summed over `machines`. */
   readonly counters?: Counters;
   /** The nodes that responded and know the name. */
   readonly machines: readonly NameOnMachine[];
 }
 
-/** `served` is the certificate that expires first. */
+/**
+ * A host's certificate status across all nodes. If they serve different certificates, `served` is the one
+ * that expires first.
+ */
 export interface Certificate extends Omit<CertificateStatus, "host"> {
   /** Nodes that serve no certificate although others do. */
   readonly missingOn?: readonly string[];
@@ -117,7 +120,7 @@ export function nameRows(
     names: Map.groupBy(status.names, ({ deployment, host }) => `${deployment} ${host}`),
     certificates: new Map(status.certificates.map((one) => [one.host, one])),
   }));
-  // The controller that requests certificates has the most recent errors.
+  // Prefer the controller that requests the certificates, because it has the most recent errors.
   const byNews = ingressControllers.toSorted(
     (a, b) => Number(b.status.isOrdering) - Number(a.status.isOrdering),
   );

@@ -1,6 +1,6 @@
 /**
- * Persists host ownership as one value in the ingress store. Each ingress controller writes its result with
- * compare-and-set.
+ * Stores the table of which namespace and deployment owns each host name. The table is one value in the
+ * ingress's store, and every ingress controller updates it with compare-and-set.
  */
 import * as v from "valibot";
 import type { Owners } from "../../model/ingress/owners.ts";
@@ -53,7 +53,10 @@ export class OwnersStore {
     this.#store = store;
   }
 
-  /** Without a quorum, accepts a member's stale copy unless it is older than the cached one. */
+  /**
+   * Refreshes `owners`. If the store has no quorum, accepts a possibly stale value, unless it is older than
+   * the cached one.
+   */
   async read(): Promise<void> {
     const value = await this.#stores.get(this.#store, key, { stale: true });
     const had = this.#version ?? -1;

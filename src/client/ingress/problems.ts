@@ -45,7 +45,10 @@ export const addingHelp = hint("muster add ingress mail=YOU@EXAMPLE.ORG", "an op
 const inspectingHelp = hint(`muster inspect ${ingressName}`, "% shows its replicas");
 const loggedHelp = (what: string): Hint => hint(`muster logs ${ingressName}`, `% shows ${what}`);
 
-/** Renewal is due when a third of the lifetime remains, so at a sixth it is long overdue. */
+/**
+ * A certificate is reported as expiring when this fraction of its lifetime remains. Renewal starts at a
+ * third, so by then it is long overdue.
+ */
 const endingShare = 1 / 6;
 const endingMsMax = 30 * 24 * 3_600_000;
 
@@ -121,8 +124,8 @@ function invalidItems(
     ({ deployment }) => deployment,
   );
   return declarers.flatMap(({ deployment, faults }) => {
-    // An ingress controller can find more errors than the spec shows, because it also knows the ingress
-    // ports.
+    // Add the errors that only the ingress controllers can detect, because only they know the ports that the
+    // ingress listens on.
     const more = (given.get(deployment) ?? [])
       .map(({ fault }) => fault)
       .filter((fault) => !faults.some(({ message }) => fault.includes(message)));

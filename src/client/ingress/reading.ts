@@ -22,8 +22,8 @@ export async function readIngress(
       dead.size > 0 ? storeFaultAt(client) : undefined,
     ]);
     if (readings === undefined) return { kind: "withheld", isSeen: true, ...(storeFault && { storeFault }) };
-    // The deployment soon drops the replica of a dead node, but that node's counters are still missing from
-    // the sums.
+    // Add dead nodes whose ingress replica has already been removed, so that the user still sees that their
+    // counters are missing from the totals.
     const forgotten = [...dead].filter((node) => !readings.some((one) => one.node === node));
     return {
       kind: "read",
@@ -41,7 +41,8 @@ export async function readIngress(
 }
 
 /**
- * Probes the store, because a controller with no certificate to request may not have noticed a quorum loss.
+ * Returns an error if the ingress's store has no quorum. The store is probed directly, because an ingress
+ * controller with no certificate to request may not have noticed.
  */
 async function storeFaultAt(client: MusterClient): Promise<StoreFault | undefined> {
   try {
@@ -49,7 +50,7 @@ async function storeFaultAt(client: MusterClient): Promise<StoreFault | undefine
     return undefined;
   } catch (error) {
     if (!(error instanceof ProblemError)) throw error;
-    // Drop the API's hint: it suggests a stale read first, which does not help to renew certificates.
+    // Drop the API's hint to retry with a stale read, because renewing certificates needs writes.
     const { code, message } = error.problem;
     return code === "no-quorum"
       ? { code, message: `certificates cannot be issued or renewed: ${message}` }

@@ -2,7 +2,7 @@
 import { lockConfirmMs } from "../../model/storage/lock.ts";
 import { sleep } from "../sleep.ts";
 
-/** Without renewals, as during an election, the holder confirms at this interval. */
+/** Interval between confirmations when no lease renewal triggers one, as during a leader election. */
 const idleMs = lockConfirmMs / 2;
 const retryMs = 250;
 
@@ -14,19 +14,22 @@ export class Confirmer {
     this.#send = send;
   }
 
-  /** Confirms immediately. Called for each renewal, so that the agent's clock sets the pace. */
+  /**
+   * Sends a confirmation immediately. Called on each lease renewal, so that confirmations keep pace with the
+   * agent's clock.
+   */
   wake(): void {
     this.#woken.abort();
   }
 
   /**
-   * Runs until the signal aborts. A failure needs no handling, because the lease expires without
-   * confirmations.
+   * Sends confirmations until the signal aborts. A failed one is retried but not reported: without
+   * confirmations the lease expires, and the lock holder notices that.
    */
   async run(signal: AbortSignal): Promise<void> {
     const wake = (): void => this.wake();
     signal.addEventListener("abort", wake, { once: true });
-    // The first lease needs no confirmation.
+    // Ignore wake-ups from before this call, because the initial lease needs no confirmation.
     this.#woken = new AbortController();
     for (let waitMs = idleMs; !signal.aborted;) {
       await sleep(waitMs, this.#woken.signal);

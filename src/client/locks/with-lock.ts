@@ -1,4 +1,7 @@
-/** Runs a function while holding a lock, and aborts it in time before the lease expires. */
+/**
+ * Runs a function while holding a distributed lock. If the lease is not renewed, the function is aborted
+ * before the lease expires.
+ */
 import { errorMessage } from "../../model/error-message.ts";
 import type { Holding, LockLine } from "../../model/storage/lock.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -24,7 +27,10 @@ export interface LockSource {
 }
 
 export interface HeldLock extends Holding {
-  /** Aborts `graceMs` before the lease ends, when the stream breaks, and with the caller's signal. */
+  /**
+   * Aborts `graceMs` before the lease expires, when the connection to the agent breaks, or when the caller's
+   * signal aborts.
+   */
   readonly signal: AbortSignal;
 }
 
@@ -35,12 +41,18 @@ export interface LockOptions {
   readonly graceMs?: number;
   /** Called repeatedly while another client holds the lock. Throwing cancels the wait. */
   readonly onWaiting?: (by: string | undefined) => void;
-  /** Called with each lease's expiry on the `now` clock. The first call precedes the work. */
+  /**
+   * Called with the expiry time, on the `now` clock, when the lease is granted or renewed. The first call
+   * happens before the work starts.
+   */
   readonly onLease?: (until: number) => void;
   readonly now?: () => number;
 }
 
-/** The reason of an aborted `HeldLock.signal`, and what `withLock` rejects with once the work has ended. */
+/**
+ * The lock was lost. `HeldLock.signal` aborts with this error, and `withLock` rejects with it once the work
+ * has ended.
+ */
 export class LockLost extends Error {
   override readonly name = "LockLost";
 }
@@ -48,7 +60,7 @@ export class LockLost extends Error {
 export const lockGraceMs = 2_000;
 /** Interval for polling the clock, because timers do not advance while a machine is suspended. */
 const clockPollMs = 100;
-/** The fraction by which a remote agent's clock may run slower than the client's. */
+/** The fraction by which the clock rates of the client and a remote agent may differ. */
 const drift = 0.01;
 /** Timeout for a release. It is short, because the lease expires anyway. */
 const releaseMs = 3_000;
@@ -99,7 +111,10 @@ export async function withLock<T>(
   }
 }
 
-/** An agent of 0.2.0 refuses `confirm`. It renews the lease for as long as the connection is open. */
+/**
+ * Requests the lock with `confirm`, and retries without it for agents of version 0.2.0, which reject that
+ * option. Those agents renew the lease as long as the connection is open.
+ */
 async function* requestLock(
   source: LockSource,
   store: Store,
@@ -129,8 +144,9 @@ interface Lease {
 type LockState = Lease | { readonly by: string | undefined };
 
 /**
- * Converts lease durations to local deadlines. A line may have been delayed in a buffer or a stopped agent,
- * so time counts from the request, which was sent before the agent started counting.
+ * Converts the lease durations in the agent's messages to local deadlines. A message may have been delayed,
+ * so its arrival time cannot be used. Instead, time is counted from when the request was sent, which is
+ * before the agent started counting, so the deadline errs on the early side.
  */
 async function* timed(lines: AsyncIterable<LockLine>, now: () => number): AsyncGenerator<LockState> {
   let origin = now();

@@ -1,6 +1,6 @@
 /**
- * Notes on co-location. A shared volume lives on one node, so all deployments that are linked by shared
- * volumes must run on that node.
+ * Builds the notes that tell the user which deployments must share a node. A shared volume lives on one node,
+ * so all deployments that are linked by shared volumes must run there.
  */
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";

@@ -21,7 +21,11 @@ export interface HostSurvey extends Pick<MoveFacts, "live" | "isOperator"> {
 
 const nothing: HostSurvey = { live: [], isOperator: false, notesOf: () => [] };
 
-/** A caller who cannot see the namespace `muster` only gets notes on conflicts within the namespaces of `specs`. */
+/**
+ * Checks the host names of `specs` against the fleet. A caller without access to the namespace `muster`
+ * cannot read the ingress's ownership table, and is only warned about conflicts within the namespaces of
+ * `specs`.
+ */
 export async function surveyHosts(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
@@ -66,7 +70,8 @@ function undefinedIfRefused(error: unknown): undefined {
 }
 
 /**
- * Predicts which owners the ingress controller will assign. `stored` is undefined if the caller cannot read
+ * Returns a function that lists a spec's host names that another deployment will own after the apply. It
+ * predicts this with the ingress controller's own algorithm. `stored` is undefined if the caller cannot read
  * the current owners.
  */
 function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey["notesOf"] {
@@ -83,7 +88,8 @@ function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey[
       if (owners.get(host)?.namespace === from.namespace) owners.set(host, { namespace, places: {} });
   const replaced = new Set([...specs, ...pruned].map(deploymentName));
   const after = settled(owners, [...before.filter((spec) => !replaced.has(deploymentName(spec))), ...specs]);
-  // Without the stored owners, the order of two existing claims is unknown.
+  // Without the stored owners, it is unknown which of two existing claims came first, so neither gets a
+  // warning.
   const doubtful = new Set(
     stored === undefined
       ? before.flatMap(claimsOfSpec).map((one) => `${one.deployment} ${one.site.host}`)
