@@ -24,7 +24,10 @@ export interface ProblemReporterOptions {
 export class ProblemReporter {
   readonly #client: Pick<MusterClient, "reportProblems">;
   readonly #options: ProblemReporterOptions;
-  /** Undefined before the first report, so that even an empty one replaces the list of an earlier process. */
+  /**
+   * The current problems. Undefined before the first `report`, so that even an empty list is sent and clears
+   * what a previous process reported.
+   */
   #problems: readonly ProgramProblem[] | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isSending = false;
@@ -68,7 +71,8 @@ export class ProblemReporter {
       this.#isRefused = false;
       return true;
     } catch (error) {
-      // An agent that restarts is unreachable for a moment. An agent of 0.2.0 refuses until it is upgraded.
+      // Do not log connection errors, which are normal while the agent restarts. Log a refusal only once: a
+      // 0.2.0 agent refuses every report until it is upgraded.
       if (!(error instanceof ProblemError) || problems.length === 0) return false;
       if (!this.#isRefused) this.#options.log?.(`the agent refuses problem reports: ${error.message}`);
       this.#isRefused = true;

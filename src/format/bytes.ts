@@ -1,4 +1,4 @@
-/** Formats byte counts. Cores use `formatMemory` in scheduling reasons. */
+/** Formats byte counts. `formatMemory` is also used in the scheduling reasons that the cores store. */
 
 /** The exponent (base 2) of each binary suffix. */
 export const binaryPowers: ReadonlyMap<string, bigint> = new Map([

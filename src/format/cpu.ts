@@ -1,4 +1,4 @@
-/** Formats CPU amounts. Cores use `formatCpu` in scheduling reasons. */
+/** Formats CPU amounts. `formatCpu` is also used in the scheduling reasons that the cores store. */
 
 /** `250m`, or whole cores as `2`. */
 export function formatCpu(millis: number): string {

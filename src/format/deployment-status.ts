@@ -57,7 +57,7 @@ export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): 
   return details(problems).flatMap(({ problem, what }): [string, string][] => {
     if (problem.needs === "time") return [["in progress", what]];
     const { next } = formatProblem(key, problem);
-    // The status of a reported problem starts with the same word as the label.
+    // Drop the prefix "problem: " from a problem that a program reported, because the row's label repeats it.
     const row: [string, string] = [
       "problem",
       problem.kind === "reported" ? what.replace(/^problem: /, "") : what,
@@ -122,8 +122,8 @@ export function formatBriefProblems(
 }
 
 /**
- * A variant for the dashboards, whose users need not know the phases. `ps` keeps the word `backoff`, because
- * scripts match it.
+ * Like `formatSymptom`, but says "keeps restarting" instead of `backoff`. Used by the dashboards. `ps` keeps
+ * `backoff`, because scripts match it.
  */
 export function formatPlainSymptom(symptom: Symptom): string {
   return symptom.kind === "backoff"

@@ -1,4 +1,7 @@
-/** Formats durations. Cores use `formatPassTime` in the text of a volume move. */
+/**
+ * Formats durations. `formatPassTime` is also used in the history text that the cores store for a volume
+ * move.
+ */
 
 /** Formats an age with at most two units: `45s`, `3m`, `2h5m`, `4d`. */
 export function formatAge(ageMs: number): string {
@@ -40,8 +43,8 @@ export function formatOffset(ms: number): string {
 }
 
 /**
- * Formats the duration of a copy pass. Uses milliseconds, because a pass is often shorter than the 0.1 s
- * resolution of `formatElapsed`.
+ * Formats the duration of one pass of a volume copy. Uses milliseconds, because a pass is often shorter than
+ * the 0.1 s resolution of `formatElapsed`.
  */
 export function formatPassTime(ms: number): string {
   return ms < 1_000 ? `${ms} ms` : formatElapsed(ms);

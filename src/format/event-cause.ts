@@ -49,7 +49,8 @@ const cause: Table = {
     "runs {image} at {digest}, but its version uses {pin}",
   "the node leaves the fleet": "the node is leaving the fleet",
   "its node leaves the fleet": "its node is leaving the fleet",
-  // Exits. The timeline joins text that starts with "exited" or "ended" to the replica's name.
+  // Container exits. Keep "exited" or "ended" as the first word, because the timeline then puts the replica's
+  // name in front to form a sentence.
   "ended with {code}": "exited with {code}",
   "ended, and nobody saw how (the machine or its monitor stopped)":
     "exited with an unknown status (the machine or its monitor stopped)",
@@ -181,7 +182,10 @@ const reasons: Table = {
 const partitioned = "where this cohort was not heard";
 const forgotten = "last, as its guardians know";
 
-/** Lines about a change that another lineage made, for each of the two ways to learn of it. */
+/**
+ * Events about a spec change made in another lineage, which is learned of either after a network partition or
+ * from the directory record.
+ */
 const merges: Table = Object.fromEntries(
   [
     [partitioned, "on the other side of a network partition"],

@@ -49,7 +49,7 @@ const messages: Table = {
   // Stores.
   "the lock {name} is not held with the fence {fence}; nothing was changed":
     "the lock {name} is not held with the fencing token {fence}; nothing was changed",
-  // Permissions. The subject includes the description of the caller, which the API puts in front.
+  // Permissions. `subject` is the deployment's name, preceded by the API's description of the caller.
   "{*subject} reaches the machine ({access}), and only an operator may declare, change or enter such a deployment":
     "{*subject} has host access ({access}), so only an operator may deploy, change or enter it",
   "{*subject} has rights at the API (the field api), and only an operator may declare, change or enter such a deployment":

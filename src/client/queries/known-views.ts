@@ -1,4 +1,7 @@
-/** Reads that retry while a deployment is unknown, so that an election or a short stall of a leader does not fail a command. */
+/**
+ * Reads that retry while a deployment's state is unknown because no member of its cohort responds. A leader
+ * election or a short stall then does not fail a command.
+ */
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -7,7 +10,10 @@ import type { DeploymentView } from "../../model/views.ts";
 const readsMax = 6;
 const pauseMs = 50;
 
-/** Returns the first known view. Rejects with `no-steward` if there is none. */
+/**
+ * Retries `read` until it returns the deployment's state. Rejects with `no-steward` if the state stays
+ * unknown.
+ */
 export async function readKnown<View extends DeploymentView>(
   read: () => Promise<ListedDeployment<View>>,
 ): Promise<View> {

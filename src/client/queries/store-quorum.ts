@@ -8,7 +8,7 @@ import type { MusterClient } from "../muster-client.ts";
  */
 export async function storesNeeding(client: MusterClient, machine: string): Promise<readonly string[]> {
   const stores = await client.stores.list().catch((error: unknown) => {
-    // A machine with a failing disk must still be able to leave.
+    // Ignore API errors, so that a node whose disk is failing can still leave the fleet.
     if (error instanceof ProblemError) return [];
     throw error;
   });

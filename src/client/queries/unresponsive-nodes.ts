@@ -2,7 +2,7 @@
 import type { NodeView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 
-/** Returns the nodes among the names in a response's `unreachable` that do not count as dead. */
+/** Returns the nodes named in `unreachable` that the fleet still considers alive or suspect. */
 export async function unresponsiveNodes(
   client: MusterClient,
   unreachable: readonly string[],

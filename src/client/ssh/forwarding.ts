@@ -88,7 +88,8 @@ async function probeSocket(
 
 /**
  * Inspects the sockets with a remote shell, because sshd gives the same error for forbidden forwarding and
- * for a missing socket. The kernel lists a per-user socket under the path at which the agent created it.
+ * for a missing socket. The script also searches /proc/net/unix for `.agent/`, because the agent binds
+ * per-user sockets there and the kernel keeps listing that path.
  */
 async function inspectSockets(
   paths: readonly [string, ...string[]],

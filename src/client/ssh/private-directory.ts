@@ -1,21 +1,27 @@
 /**
- * A temporary directory for the local ends of forwarded sockets. A detached shell waits for EOF on a pipe
- * that only this process holds, then kills ssh and removes the directory. Cleanup therefore happens even
- * after SIGKILL.
+ * A temporary directory for the local ends of forwarded sockets. A detached shell (the sweeper) waits for EOF
+ * on a pipe that only this process holds, then kills ssh and removes the directory. Cleanup therefore happens
+ * even after SIGKILL.
  */
 import { randomBytes } from "node:crypto";
 import { accessSync, constants, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { isPlainPath } from "./host.ts";
 
-/** Each input line is the pid to kill, or empty for none. The children of ssh are its proxies. */
+/**
+ * The sweeper's script. Each input line replaces the pid to kill, and an empty line clears it. The children
+ * of ssh, which are its proxy commands, are killed too.
+ */
 const sweep = `
 trap '' HUP INT TERM
 while read -r line; do pid=$line; done
 [ -z "$pid" ] || kill $pid $(cat /proc/$pid/task/$pid/children)
 rm -rf -- "$1"`;
 
-/** Leaves room for ssh, which first creates its control socket under a name that is 17 characters longer. */
+/**
+ * Maximum length of the parent directory. Socket paths are limited to 107 bytes, and ssh first creates its
+ * control socket under a name that is 17 characters longer.
+ */
 const parentLengthMax = 60;
 /** Time between the sweeper's SIGTERM and SIGKILL. */
 const graceMs = 1_000;

@@ -24,7 +24,9 @@ export function isFailure(line: string): boolean {
   return [hostKey, login, noResponse].some((pattern) => pattern.test(line));
 }
 
-/** `stderrLines` contains the lines that ssh printed before it exited. */
+/**
+ * Returns the problem for a failed login. `stderrLines` contains the lines that ssh printed before it exited.
+ */
 export function notLoggedIn(host: Host, stderrLines: readonly string[]): Problem {
   const ssh = formatSshCommand(host);
   if (stderrLines.some((line) => hostKey.test(line)))
@@ -50,7 +52,10 @@ export function notLoggedIn(host: Host, stderrLines: readonly string[]): Problem
   );
 }
 
-/** The result of inspecting the remote socket. `unknown` means that the account cannot run commands. */
+/**
+ * The state of the remote socket. `closed`: the user lacks permission. `left`: the file exists, but nothing
+ * listens. `unknown`: the account cannot run commands.
+ */
 export type SocketState = "missing" | "closed" | "listening" | "left" | "unknown";
 
 /** Returns the problem for a login that succeeded, but for which sshd did not connect to the socket. */

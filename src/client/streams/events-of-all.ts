@@ -31,8 +31,8 @@ export class EventsOfAll {
   readonly #client: MusterClient;
   readonly #nodes = new NodeEventTracker();
   /**
-   * Offset of the responding node's clock from the local one. `heardMs` and the histories use the fleet's
-   * clocks.
+   * Offset of the connected node's clock from the local one. Needed because `heardMs` and event times come
+   * from the nodes' clocks.
    */
   #aheadMs = 0;
 

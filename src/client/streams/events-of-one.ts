@@ -11,14 +11,18 @@ interface Place {
   readonly line: number;
 }
 
-/** The stream ends some time after the deployment is deleted. */
+/**
+ * Yields a deployment's events from `sinceIndex` on. The stream ends some time after the deployment is
+ * deleted.
+ */
 export async function* followEventsOfOne(
   client: Pick<MusterClient, "events" | "connection" | "passOver">,
   key: DeploymentKey,
   { sinceIndex, ...resuming }: Resuming & { readonly sinceIndex: number },
 ): AsyncGenerator<HistoryEvent> {
-  // Each attempt reads the whole history, because a recovered cohort restarts its indexes, and old events
-  // show that the agent is back.
+  // Each attempt rereads the whole history, and duplicates are skipped below. Resuming from an index would
+  // fail after a recovery, which restarts the log indexes. Receiving old events also shows that the agent is
+  // back.
   async function* open(signal: AbortSignal): AsyncGenerator<readonly [HistoryEvent, Place]> {
     let place: Place | undefined;
     for await (const event of client.events(key, { follow: true, sinceIndex: 0, signal })) {

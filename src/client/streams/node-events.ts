@@ -8,18 +8,21 @@ import { formatAge } from "../../format/duration.ts";
 export interface NodeEvent {
   readonly node: NodeId;
   readonly nodeName: string;
-  /** When the reader learned of the event, in milliseconds since the Unix epoch. */
+  /** When the client learned of the event, in milliseconds since the Unix epoch. */
   readonly atMs: number;
   readonly kind: "joined" | "dead" | "back" | "restarted" | "left" | "forgotten" | "open" | MemberCondition;
   /** A human-readable description. */
   readonly cause: string;
-  /** For `dead`: the value from the node's view. */
+  /** For `dead`: when the node was last seen, in milliseconds since the Unix epoch. */
   readonly heardMs?: number;
 }
 
 type News = Pick<NodeEvent, "kind" | "cause" | "heardMs">;
 
-/** `suspect` is not included: most suspects refute it, and a newly started agent suspects every node. */
+/**
+ * A node's liveness. `suspect` is not reported: most suspected nodes turn out to be alive, and a newly
+ * started agent suspects every node.
+ */
 type Standing = "up" | "dead" | "left";
 
 interface Known {
@@ -27,13 +30,16 @@ interface Known {
   readonly standing: Standing;
   readonly condition: MemberCondition | undefined;
   readonly life: number | undefined;
-  /** A return before this time produces no event. */
+  /**
+   * When the node last came back. A reported comeback before this time is already known, and produces no
+   * event.
+   */
   readonly upSinceMs: number;
 }
 
 /**
- * Returns within this interval count as the same. Agents see a return at slightly different times, and
- * detecting a death takes longer than this.
+ * Two reports that a node came back are the same event if they are less than this far apart. Agents notice a
+ * comeback at slightly different times, and a real second death takes longer to detect.
  */
 const sameReturnMs = 1_000;
 

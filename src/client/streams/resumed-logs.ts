@@ -24,7 +24,8 @@ export class ResumedLogs {
       [...this.#positions].map(([replica, at]) => [replica, at.resume<LogQuery>(all).sinceMs ?? 0]),
     );
     if (this.#deliveredUntil.size > 0) return { ...all, sinceMs: Math.min(...this.#deliveredUntil.values()) };
-    // No line has provided a resume time, and `tail: 0` would lose the lines written during the disconnect.
+    // No line has arrived yet, so resume from the start time. Repeating `tail: 0` would lose the lines
+    // written during the disconnect.
     return tail === 0 && !isFirst ? { ...all, sinceMs: this.#beganMs } : this.#query;
   }
 

@@ -89,8 +89,8 @@ async function* attempt<T>(
   const over = new AbortController();
   const listen = (times = 1) =>
     silenceMs === undefined ? undefined : setTimeout(() => over.abort(), times * silenceMs);
-  // The very first response gets the timeout of a normal request, so that a busy agent does not fail the
-  // command.
+  // The first response of the first attempt gets three times the idle timeout, so that a busy agent does not
+  // fail the command.
   let timer = listen(isAgain ? 1 : 3);
   try {
     for await (const item of open(AbortSignal.any([signal, over.signal]))) {

@@ -1,7 +1,7 @@
 /**
  * The `/v1/watch` client for programs. It tracks the received versions and sends them as `have` when it
- * reconnects, so the caller sees one continuous stream across agents. An object is deleted only by an
- * explicit `gone` line: an `unsure` deployment stays.
+ * reconnects, so the caller sees one continuous stream across agents. Only a `gone` message deletes an
+ * object. A deployment whose state may be stale (`unsure`) is kept.
  */
 import { ProblemError } from "../../model/problems/problem.ts";
 import { watchSilenceMs, type Have, type WatchLine, type WatchRequest } from "../../model/watch/stream.ts";
@@ -24,7 +24,8 @@ export async function* watchFleet(
   const had = new ReceivedVersions(given);
   let isSynced = false;
   async function* open(signal: AbortSignal): AsyncGenerator<WatchLine> {
-    // Omit `tail` after `synced`: an unknown history started later, so all of its events are new.
+    // Omit `tail` when reconnecting after the initial sync. A deployment that the client has not seen was
+    // created later, so all of its events are new.
     const request = {
       ...wanted,
       have: had.shown(isSynced),
@@ -68,8 +69,8 @@ class ReceivedVersions {
   }
 
   /**
-   * Returns the `have` field. With `isComplete` it includes empty kinds, because a node sends more to a
-   * returning reader than to a new one.
+   * Returns the received versions, for the request's `have` field. With `isComplete` it includes kinds
+   * without any version, so that the agent treats the client as reconnecting and sends what it missed.
    */
   shown(isComplete: boolean): Have {
     const kinds = Object.entries(this.#versions).filter(

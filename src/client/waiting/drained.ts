@@ -7,7 +7,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
 export interface Held {
-  /** `shop/web/2`. */
+  /** The replica, such as `shop/web/2`. */
   readonly replica: string;
   /** Why the replica stays or cannot be scheduled. Undefined while it is moving. */
   readonly reason?: string;
@@ -23,8 +23,8 @@ export interface HeldThere {
 export const dataReason = "has its data there";
 
 /**
- * Returns the replicas on the node with the id `node`. For an unknown deployment they are taken from
- * `promises`, which the nodes list themselves.
+ * Returns the replicas on the node with the id `node`. If a deployment's cohort does not respond, its
+ * replicas are taken from `promises`, which the nodes report directly.
  */
 export function heldOn(
   node: string,

@@ -10,7 +10,10 @@ import { formatRunResult } from "../../format/job-status.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
-/** `view` must already include the write. Throws if the requested run has finished unsuccessfully. */
+/**
+ * Returns whether the write has taken effect. `view` must already include the write. Throws if the requested
+ * run has failed.
+ */
 export function isJobFulfilled(
   view: DeploymentView,
   { working, waiting, last, nextDueMs }: JobView,

@@ -1,12 +1,11 @@
 /**
- * Decides from repeated polls whether replicas are running stably.
+ * Decides from repeated polls whether replicas are running stably ("settled").
  *
- * A process that crashes right after its start is briefly reported as running. Its exit is reported when it
- * restarts, or after 250 ms if the restart takes longer, and a restart takes about as long as the first
- * start. A replica is therefore settled once it has run for twice its startup time, up to a limit: an
- * existing service adds no delay, and a new one at most a third of a second. A replica whose startup or
- * readiness probes have succeeded is settled immediately. A replica that restarted in the meantime must run
- * for longer.
+ * A process that crashes right after its start is briefly reported as running. The crash shows up when the
+ * container has restarted, which takes about as long as the first start, or after 250 ms at the latest. A
+ * replica is therefore settled once it has run for twice its startup time, up to `firstRunMsMax`. A replica
+ * that was already running adds no delay. A replica whose startup or readiness probes have succeeded is
+ * settled immediately. A replica that restarts during the wait must run for `laterRunMs`.
  *
  * All times are measured on the client, because the nodes' clocks, and so `sinceMs`, may be hours off.
  */

@@ -32,7 +32,10 @@ const beforeStop: readonly string[] = ["preparing", "copying", "waiting"];
 /** The move was aborted, and the replicas run on their original node. */
 export class MoveAborted extends CommandFailure {}
 
-/** Rejects with Stayed if the data was not moved. */
+/**
+ * Moves volume data to another node, and waits for the replicas. Rejects with MoveAborted if the data was not
+ * moved.
+ */
 export async function moveData(client: MusterClient, request: MoveRequest, watch: MoveWatch): Promise<Moved> {
   const begun = await client.beginMove(request);
   try {

@@ -17,8 +17,8 @@ export interface WaitOptions {
   /** Start of the timeout on the `performance` clock. Defaults to the time of the call. */
   readonly beganMs?: number;
   /**
-   * If set, the timeout restarts whenever any wait that shares this object sees a running job, because a run
-   * may take hours.
+   * Shared by concurrent waits: when any of them last saw a job running. The timeout restarts from then,
+   * because a run may take hours.
    */
   readonly work?: { seenMs: number };
   /** Called with a human-readable progress line whenever it changes. */

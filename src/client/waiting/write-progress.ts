@@ -122,8 +122,9 @@ export function waitFailure(view: DeploymentView, problem: DeploymentProblem): C
 }
 
 /**
- * Finds a failure of the written version that a later version has already superseded. For example, a secret
- * that was rolled back together with an image is immediately retried alone.
+ * Finds a failure of the written version that is no longer current because a later version has started. For
+ * example, after an update of both an image and a secret is rolled back, the leader immediately starts a
+ * version with only the new secret.
  */
 function pastFailure(view: DeploymentView, { templateHash }: WriteResponse): DeploymentProblem | undefined {
   const { rollout } = view;
@@ -151,7 +152,8 @@ function hasSeen(view: DeploymentView, write: WriteResponse): boolean {
 function refuseOthers(view: DeploymentView, write: WriteResponse): void {
   const { desired, name, namespace, spec, status } = view;
   const isSameTemplate = view.templateHash === write.templateHash;
-  // The replica count of these deployments changes with runs, nodes or load.
+  // The replica count of jobs, per-node deployments and autoscaled deployments changes by itself, so a
+  // different count is no conflict.
   const isSpread = spec.job !== undefined || (hasOwnNumber(spec) && desired * write.desired > 0);
   if (status === "active" && isSameTemplate && (isSpread || desired === write.desired)) return;
   const replicas = desired === 1 ? "1 replica" : `${desired} replicas`;

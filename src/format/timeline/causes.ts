@@ -1,6 +1,6 @@
 /**
- * Extracts the few facts that a history has only in the text of a cause. All releases must write identical
- * histories, so that text never changes. If a cause is not recognized, the timeline is less detailed but
+ * Parses the facts that a history event has only in its `cause` text. Matching that text is safe, because all
+ * releases must write identical histories. If a cause is not recognized, the timeline is less detailed but
  * still correct.
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";

@@ -4,7 +4,7 @@ import { beginsUpdate, isDeath } from "./causes.ts";
 
 /** A gap of this length ends an incident. */
 const quietMs = 8_000;
-/** After a gap of this length, an event with a new cause starts a new incident. */
+/** After a gap of this length, an event of a kind in `causes` starts a new incident. */
 const pauseMs = 1_000;
 /**
  * A gap of this length ends an incident even if it waits for a pull, a lease, a backoff or the next replica
@@ -77,8 +77,8 @@ class EventGroupBuilder {
   /** Whether data is being copied, which may take hours without an event. */
   #isMoving = false;
   /**
-   * Whether the group contains a death, and whether it contains only cohort changes. In both cases, a death
-   * that is detected later may be the cause.
+   * Whether the group contains a node death, and whether it contains only leader and voter changes. In both
+   * cases, a death that is detected later may have caused these events, and so joins the group.
    */
   #hasDeath = false;
   #isOfLeading = true;

@@ -22,7 +22,8 @@ export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames):
     const { kind, isBad, words, times = 1 } = headlineOf(scene, { lanes, names, lost });
     const headline = sanitize(words);
     const repeated = incidents.at(-1)?.headline === headline ? incidents.pop() : undefined;
-    // The key uses the time, because events that a lineage inherited share one index.
+    // The key uses the time instead of the log index, because all events from before a recovery have the same
+    // index.
     const own = `${first.epoch}.${first.atMs}`;
     const key = repeated?.key ?? (keys.has(own) ? `${own}.${incidents.length}` : own);
     keys.add(key);

@@ -47,7 +47,8 @@ function stretchesOf(moments: readonly TimedEvent[], names: NodeNames, spanMs: n
   for (const moment of moments) {
     const state = stateOf(moment);
     if (state === undefined) continue;
-    // Ignore a returning node's release of an obsolete promise.
+    // Ignore the release of an old promise by a node that came back, because it does not affect the current
+    // replica.
     if (moment.kind === "released" && (moment.promise !== promise || begun.at(-1)?.state === "lost"))
       continue;
     ({ promise } = moment);

@@ -1,6 +1,7 @@
 /**
- * Relations between the lineages of one deployment that were recovered from one another. The spec version
- * keeps counting across a recovery, so comparing two versions shows on which side a change was made.
+ * Tracks how the lineages of one deployment descend from one another through recoveries. The spec version
+ * keeps counting across a recovery, so comparing each lineage with their last common version shows which of
+ * them changed the spec.
  */
 import { creationEpochOf, type Ancestor, type Ancestry, type Charter } from "./charter.ts";
 import type { GroupId } from "../ids.ts";
@@ -9,7 +10,10 @@ import { omitUndefined } from "../omit-undefined.ts";
 
 /** A cohort's record of the other lineages. */
 export interface Relations extends Ancestry {
-  /** Lineages that yielded to this one, each with the newest spec version that was merged from it. */
+  /**
+   * Lineages that lost to this one and were merged into it, each with the newest spec version that was
+   * merged.
+   */
   readonly met: readonly Ancestor[];
 }
 
@@ -45,7 +49,10 @@ export function lacksDeclared(
   return status === "active" && (deleted || (declaration?.specVersion ?? 0) > specVersion);
 }
 
-/** The number of lineages that are remembered. A node that missed more than these is treated as unrelated. */
+/**
+ * Maximum number of ancestors, and of merged lineages, that a cohort remembers. An older lineage is treated
+ * as unrelated.
+ */
 const rememberedMax = 8;
 
 /** Returns the newest spec version that both lineages share, or 0 if they have no common ancestor. */
@@ -78,9 +85,10 @@ export function groupsBefore(relations: Relations | undefined): readonly GroupId
 type Descent = Pick<Charter, "group" | "ancestry">;
 
 /**
- * Returns false if the deployment was deleted between the two lineages, so that everything of `one` is
- * obsolete. `before` lists the groups whose promises `one` inherited. Epochs alone cannot decide this: a
- * cohort that wins against others raises its epoch, and its recoveries continue from there.
+ * Returns whether the lineage `one` belongs to the same deployment as the winning lineage `holding`. Returns
+ * false if the deployment was deleted and created again in between, which makes the replicas of `one`
+ * obsolete. `before` lists the groups whose promises `one` inherited. Comparing current epochs is not enough,
+ * because a cohort also raises its epoch when it wins against another lineage.
  */
 export function isRelated(one: Descent, before: readonly GroupId[], holding: Descent): boolean {
   const theirs = new Set(groupsOf(holding));

@@ -37,9 +37,9 @@ export interface Charter {
 /** The origin of a recovered cohort. */
 export interface Ancestry {
   /**
-   * The original lineage, which a user created. Cohorts with the same origin are ordered by epoch, and all
-   * others by this field, because a recovering node cannot know what was created or deleted elsewhere in the
-   * meantime. Undefined once a majority has decided that this lineage wins.
+   * The lineage that a user originally created. Lineages are ranked by this origin first, so that a recovery
+   * cannot override a creation or deletion that the recovering node did not know about. Undefined once a
+   * majority has decided that this lineage wins.
    */
   readonly first?: Lineage;
   /** The earlier lineages, oldest first. */
@@ -79,8 +79,8 @@ export interface Fallback {
 export type Lineage = Pick<Charter, "epoch" | "founder" | "group">;
 
 /**
- * The fields that rank a cohort among those of its deployment. They appear in directory records, and in a
- * leader's messages to replicas' nodes and endpoint subscribers.
+ * The fields that decide which lineage wins if a deployment has several (see `compareRanks`). They appear in
+ * directory records, and in a leader's messages to replicas' nodes and endpoint subscribers.
  */
 export interface Rank {
   readonly group: GroupId;
@@ -128,21 +128,21 @@ export function isOtherThan(living: Charter, { group }: Pick<Rank, "group">): bo
 }
 
 /**
- * Returns whether this directory record ends the cohort, because the deployment is deleted or another lineage
- * won.
+ * Returns whether the directory record `living` requires the cohort to shut down, because the deployment was
+ * deleted or another lineage won.
  */
 export function isDeposedBy(living: Charter, cohort: Rank): boolean {
   return isOtherThan(living, cohort) && compareRanks(cohort, rankOfCharter(living)) <= 0;
 }
 
-/** Returns the lineage by which a cohort is ranked against unrelated cohorts. */
+/** Returns the original, user-created lineage, which is compared first when cohorts are ranked. */
 export function firstOf(charter: Charter): Lineage {
   return charter.ancestry?.first ?? charter;
 }
 
 /**
- * Returns the epoch in which a user created the lineage. The record's own epoch also grows when a cohort wins
- * against others.
+ * Returns the epoch in which a user created the deployment. The record's own epoch may be higher, after a
+ * recovery or a win against another lineage.
  */
 export function creationEpochOf(one: Pick<Charter, "group" | "ancestry">): number {
   const { first, line = [] } = one.ancestry ?? {};
@@ -155,8 +155,9 @@ export function isDescendant({ ancestry }: Pick<Charter, "ancestry">, group: Gro
 }
 
 /**
- * Compares by epoch first. Then the lineage that more nodes created wins, so that a partitioned node cannot
- * take a name from the rest of its fleet. Then the lower bootstrap node id wins, and then the lower group id.
+ * Orders two lineages. The higher epoch wins. Next, the lineage whose creation reached more nodes wins, so
+ * that a partitioned node cannot take a deployment name from the rest of its fleet. Remaining ties go to the
+ * lower bootstrap node id, and then the lower group id.
  */
 function compareLineages(a: Lineage, b: Lineage): number {
   if (a.epoch !== b.epoch) return a.epoch - b.epoch;
@@ -173,7 +174,7 @@ export function lineageOf(lineage: Lineage): string {
   return `${reachDigitOf(lineage)}.${founder.slice(0, 8)}.${group.slice(-lineageLength)}`;
 }
 
-/** See `groupIdOf`. */
+/** Returns the digit of the group id that encodes how many nodes its creation reached. See `groupIdOf`. */
 function reachDigitOf({ group }: Lineage): string {
   return group.at(-lineageLength) ?? "";
 }

@@ -54,7 +54,10 @@ export interface HistoryEvent {
   readonly kind: OpenEnum<HistoryKind>;
   /** The originator: a node, or "user". */
   readonly actor: NodeId | "user";
-  /** The caller behind "user". Absent for root, and in events from a fleet that had a machine of 0.1.0. */
+  /**
+   * The name of the user, if `actor` is "user". Absent for root, and for events written while a node ran
+   * version 0.1.0.
+   */
   readonly by?: string;
   readonly node?: NodeId;
   readonly replica?: number;
@@ -66,7 +69,10 @@ export interface HistoryEvent {
    * `atMs`.
    */
   readonly heardMs?: number;
-  /** The commands that `cause` names, as data. Absent in events from a fleet that had a machine of 0.1.0. */
+  /**
+   * The commands that `cause` suggests, in structured form. Absent for events written while a node ran
+   * version 0.1.0.
+   */
   readonly helps?: readonly Advice[];
 }
 

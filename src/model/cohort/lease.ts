@@ -15,8 +15,9 @@ export function canonicalGuarantee(guarantee: string | undefined): { readonly gu
 export const leaseMs = 10_000;
 
 /**
- * How long a leader waits, on its own clock, after granting a lease. It is 11/9 of a lease, because one clock
- * may be 10% slow and the other 10% fast, plus a margin for stopping the instance.
+ * How long after granting a lease the leader must wait, on its own clock, before it may assume that the lease
+ * has expired. It is 11/9 of a lease, because one clock may be 10% slow and the other 10% fast, plus a margin
+ * for stopping the instance.
  */
 export const leaseWaitMs = Math.ceil((leaseMs * 11) / 9) + 500;
 

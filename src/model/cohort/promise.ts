@@ -24,7 +24,7 @@ export interface PromiseTerms {
   readonly template: ReplicaTemplate;
   /** The digests of the template's tags, as far as they are resolved. */
   readonly pins?: readonly Pin[];
-  /** The images of the deployment's other versions. The node keeps those that it has. */
+  /** The images of the deployment's other versions. The node does not garbage-collect them. */
   readonly keptImages?: readonly string[];
   /** The replica may run only while it has a lease. */
   readonly guarantee?: "exclusive";
@@ -33,7 +33,7 @@ export interface PromiseTerms {
    * connections, or after this time.
    */
   readonly portWaitMs?: number;
-  /** For jobs: the try that this promise represents. */
+  /** For jobs: the run and attempt that this promise executes. */
   readonly run?: RunTerms;
 }
 
@@ -104,7 +104,10 @@ export interface ContainerReport {
   readonly exitCode?: number;
   /** Whether the last exit was an OOM kill. */
   readonly oomKilled?: boolean;
-  /** Limit hits of the current run, if any. Logged only while every node supports the field. */
+  /**
+   * The resource limits that the container has hit since it last started. Written to the Raft log only if
+   * every node supports the field.
+   */
   readonly limitHits?: LimitHits;
   /** The human-readable reason for the last exit. It is kept after a restart. */
   readonly lastEnd?: string;
@@ -114,7 +117,10 @@ export interface ContainerReport {
   readonly needsChange?: true;
   /** Digest of the image that runs. */
   readonly imageDigest?: string;
-  /** The digest that the container's tag resolved to. Logged only while every node supports the field. */
+  /**
+   * The digest that the container's tag resolved to. Written to the Raft log only if every node supports the
+   * field.
+   */
   readonly pin?: Pin;
 }
 
@@ -155,13 +161,16 @@ export interface InstanceReport {
   readonly imageDigest?: string;
   /** The template's ports with `anyPort`, as the node published them; absent when there are none. */
   readonly chosenPorts?: readonly PortSpec[];
-  /** When a job's try finishes: the sealed tail of its output. */
+  /** The encrypted tail of the output, set when a job's attempt has finished. */
   readonly sealedOutput?: string;
-  /** Reported only while every node supports the field. */
+  /** The replica's network details. Reported only if every node supports the field. */
   readonly network?: ReplicaNetwork;
-  /** The problems that its program reports. Absent when there are none, and while a machine lacks `reportedProblemsSince`. */
+  /**
+   * The problems that the replica reports through the API. Absent if there are none, or if any node's
+   * protocol version is below `reportedProblemsSince`.
+   */
   readonly problems?: readonly ReportedProblem[];
-  /** Init containers first, as in the template; empty once it is being stopped. */
+  /** The containers in template order, init containers first. Empty once the replica is being stopped. */
   readonly containers: readonly ContainerReport[];
 }
 
@@ -176,7 +185,7 @@ export interface CohortRef {
   readonly group: GroupId;
   readonly deployment: DeploymentId;
   readonly epoch: number;
-  /** `founder` and `first` make this a `Rank`. */
+  /** With `first`, lets the receiver rank this lineage against others (see `Rank`). */
   readonly founder?: NodeId;
   readonly first?: Lineage;
   /** The Raft term of the leader that sent this. */

@@ -27,11 +27,12 @@ export interface ExecSession {
   /** Closes the process's standard input. */
   closeInput(): Promise<void>;
   resize(columns: number, rows: number): void;
-  /** Only a session with a one-off forwards signals. Other sessions ignore them. */
+  /** Sends a signal to the process. Only sessions of a one-off run support this; others ignore it. */
   signal?(signal: number): void;
   /**
-   * Sends SIGKILL to the process, unless it has exited. Before `closeInput`, and when the agent dies, its
-   * whole process group is killed, so that no process mistakes a broken session for the end of its input.
+   * Sends SIGKILL to the process, unless it has exited. If `closeInput` has not been called, or if the agent
+   * dies, the whole process group is killed, so that no child mistakes a broken session for a normal end of
+   * input.
    */
   kill(): void;
   /**

@@ -14,12 +14,15 @@ export function contentOfBytes(bytes: Uint8Array): FileContent {
     : { content: buffer.toString("base64"), binary: true };
 }
 
-/** The content must not be sealed. */
+/** Decodes content to bytes. The content must not be encrypted (sealed). */
 export function bytesOfContent({ content = "", binary }: Partial<FileContent>): Uint8Array {
   return Buffer.from(content, binary === true ? "base64" : "utf8");
 }
 
-/** Line breaks are allowed, as `base64` writes them. `Buffer` would skip any other stray character without an error. */
+/**
+ * Returns whether the text is valid base64, ignoring whitespace. Needed because `Buffer` silently skips
+ * invalid characters.
+ */
 export function isBase64(text: string): boolean {
   const joined = text.replaceAll(/\s/g, "");
   return Buffer.from(joined, "base64").toString("base64") === joined;

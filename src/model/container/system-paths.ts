@@ -7,7 +7,7 @@ import { isWithin } from "./tree-path.ts";
 const kernelTrees = ["/proc", "/sys"] as const;
 const devices: ReadonlySet<string> = new Set(["/dev", "/dev/pts", "/dev/mqueue"]);
 
-/** `path` must be absolute and normalized. */
+/** Returns whether the path is reserved. `path` must be absolute and normalized. */
 export function isSystemPath(path: string): boolean {
   return path === "/" || devices.has(path) || kernelTrees.some((tree) => isWithin(path, tree));
 }

@@ -12,7 +12,7 @@ export interface Scale {
   readonly cpuPercent: number;
 }
 
-/** A replica may use more than it reserves. */
+/** Maximum for `cpuPercent`. It exceeds 100, because a replica may use more CPU than it reserves. */
 export const cpuPercentMax = 1_000;
 
 /** The status of an autoscaled deployment. */

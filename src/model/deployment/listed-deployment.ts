@@ -1,6 +1,7 @@
 /**
- * A deployment as a read returns it: with its state, or unknown because no member of its cohort responded.
- * An unknown deployment has no spec, replicas or homes in its type, so that no caller can take them for empty.
+ * A deployment as the API returns it: either with its state, or unknown because no member of its cohort
+ * responded. The type of an unknown deployment has no spec or replicas, so that a caller cannot mistake
+ * missing data for an empty deployment.
  */
 import { advise } from "../problems/advice-text.ts";
 import { ProblemError, type Problem } from "../problems/problem.ts";
@@ -43,7 +44,10 @@ export function unknownProblem(
   };
 }
 
-/** Returns the form that the API sends and that tables show. The added fields are placeholders: decide nothing by them. */
+/**
+ * Returns the form that the API sends and that tables show. For an unknown deployment, the missing fields are
+ * filled with placeholders, which must not be used for decisions.
+ */
 export function withPlaceholders(listed: ListedDeployment): DeploymentView {
   if (isKnown(listed)) return listed;
   const { namespace, name } = listed;

@@ -13,8 +13,8 @@ import { formatScale, type Scale } from "./autoscaling.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 
 /**
- * A template's hash identifies the running version. A rolling restart replaces all replicas without changing
- * the template, so it appends `+` and the number of the declaration that requested it.
+ * Returns the template hash for a rolling restart. Replicas are replaced only when the hash changes, so a
+ * restart appends `+` and the version number to the unchanged template's hash.
  */
 export function restartedHash(templateHash: string, declaration: number): string {
   return `${hashAlone(templateHash)}+${declaration}`;
@@ -35,7 +35,7 @@ export function strayHash(templateHash: string): string {
   return `${templateHash}${strayMark}`;
 }
 
-/** Returns the hash with which a replica was awarded. */
+/** Returns the hash without the suffix that `strayHash` adds. */
 export function awardedHash(templateHash: string): string {
   return templateHash.endsWith(strayMark) ? templateHash.slice(0, -strayMark.length) : templateHash;
 }
@@ -62,8 +62,8 @@ function digestIn({ programsDigest, programs }: Compared): string | undefined {
 }
 
 /**
- * Returns whether the nodes or the load determine the replica count. The declared count then only
- * distinguishes 0 from running.
+ * Returns whether the replica count is determined by the number of nodes or by autoscaling. The declared
+ * count then only says whether the deployment is stopped (0).
  */
 export function hasOwnNumber({ place, scale }: Pick<SpecVersion, "place" | "scale">): boolean {
   return isEverywhere(place) || scale !== undefined;

@@ -124,8 +124,8 @@ export type Mount =
 export interface FileSpec {
   readonly path: string;
   /**
-   * Sealed for a secret file (secret-file.ts). If undefined when a secret file is applied, the current
-   * content is kept.
+   * The content, encrypted for a secret file (see secret-file.ts). If it is undefined when a secret file is
+   * applied, the current content is kept.
    */
   readonly content?: string;
   /** The content is binary: base64, unless it is sealed. */
@@ -260,7 +260,7 @@ export interface SharedSettings {
 }
 
 /**
- * A run for a waiting client. Its process starts when a client attaches, and the leader deletes it
+ * Settings of a one-off run. Its process starts when a client attaches, and the leader deletes the deployment
  * afterwards.
  */
 export interface OneOff {

@@ -11,7 +11,7 @@ export type Milestone = (typeof milestones)[number];
 /** The required milestone of each deployment, sorted by name. */
 export type Prerequisites = Readonly<Record<DeploymentName, Milestone>>;
 
-/** Limit per spec. */
+/** Maximum number of prerequisites per spec. */
 export const prerequisitesMax = 64;
 
 /**
@@ -23,7 +23,7 @@ export type Progress = (typeof progresses)[number];
 
 /**
  * A prerequisite's state as its leader reports it. `missing`: it does not exist. `idle`: nothing has started
- * yet.
+ * yet. `taken-back`: its new version failed.
  */
 export type Standing = Progress | "ready" | "idle" | "missing" | "taken-back";
 

@@ -269,7 +269,7 @@ export function boundPathsOf({ initContainers, containers }: ReplicaTemplate): r
   return [...new Set(mounts.flatMap((mount) => (mount.kind === "bind" ? mount.source : [])))];
 }
 
-/** Returns the requirements for a request for offers. */
+/** Returns the placement requirements that a leader sends to nodes when it requests offers. */
 export function callNeedsOf(spec: {
   readonly namespace: string;
   readonly name: string;

@@ -22,7 +22,9 @@ export type AwaitedVersions = Readonly<Record<DeploymentName, AwaitedVersion>>;
 
 export const undeclaredVersion: AwaitedVersion = { templateHash: "", epoch: 0, index: 0 };
 
-/** Ordering options that accompany a declaration. Logged only while every node supports them. */
+/**
+ * Ordering options that accompany a declaration. Written to the Raft log only if every node supports them.
+ */
 export interface DeclaredOrder {
   /**
    * Versions of the deployments in `after`. The new version starts only once these have reached their
@@ -51,21 +53,24 @@ export function isSameAwaited(one: AwaitedVersion | undefined, other: AwaitedVer
 }
 
 /**
- * The states of a version. `idle` also applies while replicas of another version serve, and `paused` if they
- * will keep serving. `stopped` means that no replica is desired.
+ * The states of a deployment's desired version. `idle`: none of its replicas has started, although another
+ * version may be serving. `paused`: its update is paused. `stopped`: the replica count is 0.
  */
 export const versionStandings = ["idle", "started", "ready", "ended", "failed", "paused", "stopped"] as const;
 
 /** Maximum length of a cause in an endpoint list. */
 export const listedCauseMax = 500;
 
-/** The version status in a deployment's endpoint list. */
+/**
+ * The status of a deployment's desired version. The leader publishes it in the endpoint list, where dependent
+ * deployments read it.
+ */
 export interface ListedVersion {
   readonly templateHash: string;
   readonly standing: (typeof versionStandings)[number];
   /**
-   * The log index of the last write. Every write thus changes the list, whose index then shows that it
-   * includes the write.
+   * The log index of the last write. Including it makes every write republish the endpoint list, so a
+   * dependent deployment can tell that the list reflects the write it waits for.
    */
   readonly writeIndex: number;
   /** The hash of an update that is itself waiting for other deployments. */
@@ -117,8 +122,8 @@ export function verdictOn(
 }
 
 /**
- * Evaluates a prerequisite of a first start. With nothing to roll back to, it also accepts a later version
- * that fixes the awaited one.
+ * Evaluates a prerequisite of a deployment that has never started. Unlike `verdictOn`, it also accepts a
+ * later version of the prerequisite, because the waiting deployment has no previous version to fall back on.
  */
 export function standingSince(awaited: AwaitedVersion, reported: ReportedVersion | "missing"): Standing {
   if (reported === "missing" || awaited.templateHash === "") return "missing";
