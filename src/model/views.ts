@@ -18,7 +18,10 @@ import type { ScaleView } from "./deployment/autoscaling.ts";
 export interface NodeView {
   readonly id: NodeId;
   readonly name: string;
-  /** A stalled node is shown as `suspect`, and as `dead` once it counts as lost. */
+  /**
+   * The membership status. A node whose local database rejects writes is shown as `suspect`, and as `dead`
+   * once its replicas are rescheduled.
+   */
   readonly status: MemberStatus;
   /**
    * For a dead node: the responding node's last contact with it, on that node's wall clock. Absent if there
@@ -97,7 +100,7 @@ export interface ReplicaView {
   readonly restarts: number;
   readonly exitCode?: number;
   readonly message?: string;
-  /** The commands that `message` names, as data. */
+  /** The commands that `message` suggests, in structured form. */
   readonly helps?: readonly Advice[];
   readonly sinceMs: number;
   readonly templateHash: string;
@@ -147,7 +150,7 @@ export interface DeploymentView {
   readonly obstacles?: readonly Obstacle[];
   /** `obstacles` prepared for display, with one entry per reason. Absent when `obstacles` is. */
   readonly why?: readonly Why[];
-  /** The commands that `unplaced` names, as data. */
+  /** The commands that `unplaced` suggests, in structured form. */
   readonly helps?: readonly Advice[];
   /** Absent if no cohort member responds. */
   readonly rollout?: RolloutView;
@@ -175,7 +178,10 @@ export interface HeldUpdateView {
   readonly images: string;
   /** The replica count with which the update would start now. */
   readonly desired: number;
-  /** With `scale` or `job`: the most replicas at once, as a quota counts them unless it is stopped. */
+  /**
+   * For an autoscaled deployment or a job: the maximum number of simultaneous replicas. A quota counts this
+   * number, unless the deployment is stopped.
+   */
   readonly peak?: number;
   /** The resources that one replica counts towards a quota. */
   readonly limits: ReplicaLimits;
@@ -190,7 +196,8 @@ export interface HeldUpdateView {
 }
 
 /**
- * `ran`: the version ran in all replicas for a while. `replaced`: another version superseded it before that.
+ * How an earlier version ended. `ran`: it ran successfully in all replicas. `replaced`: another version
+ * superseded it before that.
  */
 export const versionOutcomes = ["ran", "failed", "replaced"] as const;
 export type VersionOutcome = (typeof versionOutcomes)[number];
@@ -208,8 +215,8 @@ export interface RolloutView {
    */
   readonly status: OpenEnum<(typeof rolloutStatuses)[number]>;
   /**
-   * The failure that paused this version, or that caused the rollback to it. The latter is kept until this
-   * version is applied again.
+   * The failure that paused this version, or the failure of a newer version that was rolled back to this one.
+   * The latter is reported until this version is applied again.
    */
   readonly failure?: {
     readonly version: number;

@@ -1,7 +1,7 @@
 /**
- * The history of a fleet's keys. Forgetting a node retires the current certificate authority and creates a
- * new one that the node never had, so its keys no longer admit anyone. Existing members keep their identity,
- * because the change lists them.
+ * The history of a fleet's keys. Permanently removing ("forgetting") a node retires the current certificate
+ * authority and creates a new one, whose key the removed node never had. Each key change lists the remaining
+ * members, whose old certificates stay valid.
  */
 import { commandName } from "../problems/advice-text.ts";
 import type { NodeId } from "../ids.ts";
@@ -30,7 +30,8 @@ export interface KeyChange extends Authority {
 
 export interface KeyChain {
   /**
-   * The initial keys. The fleet's id and its secret files derive from them, regardless of later rotations.
+   * The initial keys. The fleet's id and the encryption key for secrets derive from them, regardless of later
+   * rotations.
    */
   readonly founding: Pick<Authority, "rootPem" | "datagramKey">;
   /** Sorted oldest first. */
@@ -38,9 +39,8 @@ export interface KeyChain {
 }
 
 /**
- * Returns whether `longer` strictly extends `shorter`. The secrets are compared too, so only a node that had
- * the keys of `shorter` can have written it. A forgotten node cannot extend a chain that has moved on without
- * it.
+ * Returns whether `longer` strictly extends `shorter`. The secret keys are compared too, so only a node that
+ * has all keys of `shorter` can produce an extension. A removed node lacks the newest keys, and so cannot.
  */
 export function isExtension(longer: KeyChain, shorter: KeyChain): boolean {
   if (longer.changes.length <= shorter.changes.length) return false;
@@ -90,8 +90,8 @@ export function exclusionOf(chain: KeyChain, id: NodeId, rootAt: number): string
 }
 
 /**
- * Returns whether the key changes list `id` as a member. A node that joined after the last change has to
- * prove its membership.
+ * Returns whether the key changes list `id` as a member, or true if the keys never changed. A node that
+ * joined after the last change is not listed, and must prove its membership with its certificate.
  */
 export function isKnownTo(chain: KeyChain, id: NodeId): boolean {
   const { changes } = chain;

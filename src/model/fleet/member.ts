@@ -11,7 +11,7 @@ export type MemberStatus = (typeof memberStatuses)[number];
 /**
  * Conditions that a node reports itself, because probes cannot detect them.
  * - `leaving`: it is about to leave the fleet.
- * - `stalled`: its store rejects writes, so it cannot decide, start or stop anything.
+ * - `stalled`: its local database rejects writes, so it cannot decide, start or stop anything.
  * - `lost`: it has been stalled for so long that its replicas are rescheduled.
  * - `cordoned` and `draining`: set by a user (`Availability`).
  */
@@ -30,7 +30,7 @@ export type Availability = (typeof availabilities)[number];
  * gossiped in `farBlock`.
  */
 export const usualBlocks = 2_048;
-/** Maximum number of its networks that a node gossips. */
+/** Maximum number of host networks that a node gossips. */
 export const gossipedNetworksMax = 8;
 
 /**
@@ -81,7 +81,10 @@ export interface MemberMeta {
   readonly metricsListen?: string;
   /** Identifies the node's generation of fleet keys (`markOf`). Absent while it has the initial keys. */
   readonly keys?: string;
-  /** A boot id, generated at each start of the agent. It lets Raft groups with this node quiesce. */
+  /**
+   * A boot id, generated at each start of the agent. Peers use it to detect a restart, so idle Raft groups
+   * with this node can stop sending heartbeats.
+   */
   readonly life?: number;
   /** The node has just joined, and may not know the fleet's state yet. */
   readonly isNew?: true;

@@ -33,33 +33,39 @@ export const oldestProtocol = 3;
  */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 4];
 
-/** The version with the call `node.port-holders`. */
+/** The protocol version that added the RPC `node.port-holders`. */
 export const portHoldersSince = 4;
 
-/** The version with `keepsCopies` in an `undo` entry. */
+/** The protocol version that added the field `keepsCopies` to `undo` log entries. */
 export const keepsCopiesSince = 4;
 
-/** The version with `checksEnds` in the entry of a user's request. */
+/** The protocol version that added the field `checksEnds` to the log entries of user requests. */
 export const checksEndsSince = 4;
 
-/** The version with `skipsUsedNumbers` in the entry of a user's request. */
+/** The protocol version that added the field `skipsUsedNumbers` to the log entries of user requests. */
 export const skipsUsedNumbersSince = 4;
 
-/** The version with `comparesSettings` in a `met` entry. */
+/**
+ * The protocol version that added the field `comparesSettings` to `met` log entries, which merge two
+ * lineages.
+ */
 export const comparesSettingsSince = 4;
 
-/** The version with the field `wildcards` in a quota. */
+/** The protocol version that added the field `wildcards` to quotas. */
 export const wildcardQuotaSince = 4;
 
 /** The version that added problems reported by programs. */
 export const reportedProblemsSince = 4;
 
-/** Whether a machine whose newest version is `protocol` has to be upgraded before it takes part in anything. */
+/** Returns whether a node whose newest version is `protocol` is too old to take part in the fleet at all. */
 export function isOutdated(protocol: number): boolean {
   return protocol < oldestProtocol;
 }
 
-/** Returns whether a machine with this protocol holds back the features of `version`. */
+/**
+ * Returns whether a node whose newest version is `protocol` prevents the fleet from using the features of
+ * `version`. An outdated node does not, because it takes no part in the fleet.
+ */
 export function isBehind(protocol: number, version: number): boolean {
   return protocol < version && !isOutdated(protocol);
 }
@@ -85,7 +91,7 @@ function protocolOf(template: ReplicaTemplate): number {
   );
 }
 
-/** Returns the version that a node must know to read these contents of configs. */
+/** Returns the version that a node must support to read these config contents. */
 export function protocolOfCopies(copies: readonly Pick<ConfigCopy, "binary">[]): number {
   return Math.max(oldestProtocol, ...copies.map(({ binary }) => newestIn({ binary }, fileSince)));
 }

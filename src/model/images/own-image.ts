@@ -1,7 +1,7 @@
 /**
- * The image that each node builds from its own executable. A manifest calls it `muster`. A spec uses a name
- * that no registry image can have, so `muster` in a stored spec still means Docker Hub's image. The name is
- * not a tag, so it is never pinned or resolved.
+ * The image that each node builds from its own Muster executable. A manifest calls it `muster`, and a stored
+ * spec `muster@node`. No registry image can have that name, so `muster` in a stored spec still means Docker
+ * Hub's image. The name is not a tag, so it is never pinned or resolved.
  */
 export const ownImage = "muster@node";
 
@@ -17,7 +17,10 @@ export function imageAsWritten(image: string): string {
   return image === ownImage ? written : ofRegistry(image);
 }
 
-/** Converts a name from a source that only knows registry images, such as a Compose file. */
+/**
+ * Returns a name that unambiguously refers to a registry image: `muster` becomes Docker Hub's full name. Used
+ * for sources that only know registry images, such as Compose files.
+ */
 export function ofRegistry(image: string): string {
   return image === written ? `docker.io/library/${written}` : image;
 }

@@ -1,4 +1,4 @@
-/** The host names that a spec declares. */
+/** Reads the ingress host names that a spec declares (its "claims"). */
 import type { Json } from "../deployment/programs.ts";
 import { deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
 import { portsOf } from "../deployment/template.ts";
@@ -31,7 +31,10 @@ export function claimsOfSpec(spec: DeploymentSpec): readonly Claim[] {
   return sites.map((site) => ({ deployment: deploymentName(spec), site, hasApi }));
 }
 
-/** Returns the wildcards of invalid items too, because a rollback of the ports can make an item valid. */
+/**
+ * Returns the wildcard hosts that a spec declares. Includes those of invalid items, because a rollback can
+ * change the deployment's ports and so make an item valid.
+ */
 export function wildcardsOf(spec: DeploymentSpec): readonly string[] {
   return hostItemsOf(spec).flatMap((item) => {
     const host = siteValues.host(item["host"] ?? null);

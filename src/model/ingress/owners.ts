@@ -1,6 +1,7 @@
 /**
- * Ownership of host names. The first claim wins a host for its namespace and a path for its deployment, except that an operator's
- * deployment wins over all others. docs/internals/protocols/ingress.md has the reasons.
+ * Decides who owns each ingress host name. A deployment claims a host and path by declaring them. The first
+ * claim wins: its namespace owns the host, and its deployment owns the path. A deployment that only an
+ * operator can declare overrides earlier claims. docs/internals/protocols/ingress.md has the reasons.
  */
 import type { DeploymentName } from "../ids.ts";
 import { httpsPort, type Site } from "./site.ts";
@@ -13,7 +14,7 @@ export interface Claim {
   readonly hasApi?: true | undefined;
 }
 
-/** This is persisted, so later releases may only add fields. */
+/** The owner of one host name. This type is persisted, so later releases may only add fields. */
 export interface Owner {
   readonly namespace: string;
   /** The owning deployment of each path or port, keyed by `placeOf`. */
@@ -29,8 +30,8 @@ export type Owners = ReadonlyMap<string, Owner>;
 export interface Settling {
   readonly stored: Owners;
   /**
-   * This controller's previous result. Its claims take precedence over newer ones even before they are
-   * stored.
+   * The owners that this ingress controller computed last time. Those claims take precedence over newer ones,
+   * even if they are not stored yet.
    */
   readonly before: Owners;
   readonly claims: readonly Claim[];
@@ -47,7 +48,10 @@ export function placeOf(site: Site): string {
   return site.kind === "tls" ? `:${site.listen}` : site.prefix;
 }
 
-/** Only the claims with the highest priority share a host. Requests to an operator's deployment may carry an operator's token. */
+/**
+ * Returns a claim's priority. Only claims with the highest priority may share a host. This isolates
+ * operators' deployments, because requests to them may carry an operator's token.
+ */
 function priorityOf({ deployment, hasApi }: Pick<Claim, "deployment" | "hasApi">): number {
   if (hasApi === true) return 2;
   return namespaceOf(deployment) === ingressKey.namespace ? 1 : 0;

@@ -81,8 +81,8 @@ export interface TlsSite extends Named, AddressFilter, BackendSettings {
 }
 
 /**
- * Stands in for an invalid item. Its requests must get an error, or a broader site would serve the path
- * without its password.
+ * A placeholder for an invalid item. Its requests must get an error. Otherwise a site with a shorter prefix
+ * could serve a path that was meant to be password-protected.
  */
 export interface ClosedSite extends Named, SitePath {
   readonly kind: "closed";
@@ -173,7 +173,8 @@ function clashesOf(site: Site, earlier: ReadonlyMap<string, Site>): readonly Sit
   if (earlier.has(placeOfSite(site)))
     return [{ at: [], message: `${placeOfSite(site)} is named a second time` }];
   const isPassed = (one: Site): boolean => one.kind === "tls" && one.listen === httpsPort;
-  // Beside a passthrough, an item with `redirect: false` serves plain HTTP, such as the replica's own ACME challenges.
+  // An item with `redirect: false` does not conflict with TLS passthrough for the same host, because it can
+  // serve plain HTTP only, such as the replica's own ACME challenges.
   const needsHttps = (one: Site): boolean => one.kind === "closed" || (one.kind !== "tls" && one.redirect);
   const isRival = (other: Site): boolean =>
     other.host === site.host && (isPassed(site) ? needsHttps(other) : needsHttps(site) && isPassed(other));

@@ -15,7 +15,7 @@ export const ingressName: DeploymentName = `${ingressKey.namespace}/${ingressKey
 export const statusPort = 8404;
 
 export interface IngressControllerStatus {
-  /** Every valid item of every deployment, including those that are not routed. */
+  /** Every valid `hosts` item of every deployment, including those that are not routed. */
   readonly names: readonly NameStatus[];
   /** Items that are skipped because they are invalid. */
   readonly invalid: readonly InvalidItem[];
@@ -25,7 +25,10 @@ export interface IngressControllerStatus {
    * Whether this controller holds the lock for requesting certificates, and so has the most recent errors.
    */
   readonly isOrdering: boolean;
-  /** Why this controller can neither request certificates nor find out which controller does. */
+  /**
+   * Set if the ingress's store is unavailable. The controller can then neither request certificates nor find
+   * out which controller does.
+   */
   readonly storeFault?: StoreFault;
   /**
    * Set if the proxy does not respond, or rejected the latest configuration and still uses the previous one.
@@ -56,7 +59,10 @@ export interface NameStatus {
    * owns the path.
    */
   readonly takenBy?: string;
-  /** With `takenBy`: the host or wildcard that the namespace no longer declares, and only keeps for `hostReleaseMs`. */
+  /**
+   * With `takenBy`: the host or wildcard that the owning namespace no longer declares, but that stays
+   * reserved for it for `hostReleaseMs`.
+   */
   readonly reserved?: string;
   /** With `takenBy`: an operator's deployment owns the host, so its paths cannot be shared. */
   readonly isExclusive?: true;

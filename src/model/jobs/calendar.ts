@@ -1,8 +1,8 @@
 /**
- * Computes a schedule's due times in a time zone, in milliseconds since the Unix epoch. DST changes follow
- * Debian's cron: a fixed time in a gap is due when the gap ends, and a fixed time that occurs twice is due
- * the first time. With `*` for the minute or the hour, every moment at which the clock shows a matching time
- * is due.
+ * Computes a schedule's due times in a time zone, in milliseconds since the Unix epoch. Daylight saving
+ * changes follow Debian's cron. A fixed time that the clock skips is due right after the jump, and a fixed
+ * time that occurs twice is due only the first time. With `*` for the minute or the hour, every moment at
+ * which the clock shows a matching time is due.
  *
  * Cores must not import this file: its results depend on the node's time zone database.
  */
@@ -56,7 +56,7 @@ function* daysFrom(timetable: Timetable, fromMs: number, step: 1 | -1): Generato
   const schedule = parseSchedule(timetable.schedule ?? "");
   const clock = clockOf(timetable.timeZone ?? "UTC");
   if (!schedule.ok || clock === undefined) return;
-  // Start one day early, because a gap that ends at midnight shifts its times to the next day.
+  // Start one day early, because a daylight saving jump to midnight moves the skipped times to the next day.
   const first = Math.floor((fromMs + offsetAt(clock, fromMs)) / dayMs) - step;
   for (let count = 0; count < daysMax; count += 1) {
     const midnight = (first + count * step) * dayMs;

@@ -1,4 +1,7 @@
-/** The problems of a job's runs. A job needs attention from a due time without success until the next success. */
+/**
+ * Diagnoses the problems of a job's runs. Once a run fails or a scheduled time is missed, the job needs
+ * attention until a run succeeds.
+ */
 import type { DeploymentName } from "../ids.ts";
 import type { JobView, Run } from "./job.ts";
 import type { DeploymentProblem } from "../problems/diagnosis.ts";
@@ -19,9 +22,9 @@ export function hasFailed({ result }: Pick<Run, "result">): boolean {
 }
 
 /**
- * Returns the newest run or due time that did not succeed, unless a run has succeeded since. A skipped time
- * never counts, because the run that was active decides. Neither does a run that a user started or declared
- * and then stopped.
+ * Returns the newest run that failed, or scheduled run that was missed or stopped, unless a run has succeeded
+ * since. A time that was skipped because another run was active does not count, because that run's result
+ * does. Neither does an unscheduled run that a user stopped.
  */
 export function unmetRun<R extends Run>(runs: readonly R[]): R | undefined {
   const isCut = ({ cause, result }: Run): boolean =>
@@ -36,7 +39,8 @@ export function unmetRun<R extends Run>(runs: readonly R[]): R | undefined {
 }
 
 /**
- * Runs on one side of a partition are ordered by number. Runs on different sides can only be ordered by time.
+ * Returns whether a successful run clears the unsuccessful `run`. Runs are compared by number, or by time if
+ * the success happened on the other side of a network partition, where runs were numbered independently.
  */
 function makesUpFor({ number, dueMs, endedMs = dueMs, isOfOtherSide }: Run, run: Run): boolean {
   const atMs = run.untilMs ?? run.dueMs;
@@ -44,7 +48,7 @@ function makesUpFor({ number, dueMs, endedMs = dueMs, isOfOtherSide }: Run, run:
   return number > run.number || (dueMs <= atMs && atMs <= endedMs);
 }
 
-/** Returns whether the active run has outlasted a due time. */
+/** Returns whether the active run is still going after the next scheduled time. */
 export function isOverdue({ working, waiting }: JobView): boolean {
   return working !== undefined && (working.skipped !== undefined || waiting?.cause === "schedule");
 }
@@ -72,8 +76,8 @@ export function problemsOfRuns(
     const { number, reason } = working;
     found.push({ kind: "try-failed", number, reason, needs: "attention", helps: [logs] });
   }
-  // A scheduled run that is still active does not clear a failure. Without a schedule, the active run is a
-  // user's retry.
+  // While a scheduled job runs again, its last failure is still reported. For a job without a schedule it is
+  // not, because the active run is the user's retry.
   if (isStopped === true || (working !== undefined && nextDueMs === undefined)) return found;
   const failed = [last, unmet].find((run) => run !== undefined && hasFailed(run));
   if (failed !== undefined) {

@@ -10,7 +10,7 @@ export interface KeptRun extends Run {
   readonly sealedOutput?: string;
 }
 
-/** One completion that has not succeeded yet. */
+/** A task: one of the `completions` that a run needs, and that has not succeeded yet. */
 export interface Task {
   readonly slot: number;
   readonly completion: number;
@@ -40,15 +40,24 @@ export interface JobState {
   /** Oldest first. */
   readonly runs: readonly KeptRun[];
   readonly work?: ActiveRun;
-  /** The hash of the template whose declaration needs no further run. */
+  /**
+   * The template hash for which a run has already been triggered, so that declaring it again starts no new
+   * run.
+   */
   readonly servedHash?: string;
-  /** Absent until a leader has evaluated this schedule. Without `nextMs`, the schedule is never due. */
+  /**
+   * The next due time, as a leader computed it for `schedule`. Absent until then. Without `nextMs`, the
+   * schedule is never due.
+   */
   readonly plan?: { readonly schedule: string; readonly nextMs?: number };
-  /** The latest due time that has a run, or a record that it had none. */
+  /**
+   * The latest due time that has been handled, either by a run or by a record that it was skipped or missed.
+   */
   readonly lastDueMs?: number;
   /**
-   * An earlier cohort may already have started the run that is due. The first `due` entry clears this flag,
-   * because it has the voters' time (J3).
+   * Set after a recovery: the previous cohort may already have started the run that is due. The first `due`
+   * log entry clears this flag, because it carries the voters' current time (invariant J3 in
+   * docs/internals/protocols/jobs.md).
    */
   readonly isInDoubt?: true;
   /** For a recovered cohort: runs with lower numbers are shared with the previous cohort. */

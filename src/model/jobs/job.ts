@@ -218,7 +218,7 @@ export interface RunView extends Run {
 
 /** The job status in a deployment's view. */
 export interface JobView {
-  /** These two are absent without a schedule, and from a leader of 0.2.0. */
+  /** `schedule` and `timeZone` are absent if the job has no schedule, or if the leader runs version 0.2.0. */
   readonly schedule?: string;
   readonly timeZone?: string;
   /** Absent without a schedule, and while the job is stopped. */

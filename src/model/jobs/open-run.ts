@@ -1,6 +1,6 @@
 /**
- * The status of a try in which one container has exited and others still run. A helper container that never
- * exits keeps such a run open forever.
+ * Detects a job attempt in which one container has exited while others still run. A helper container that
+ * never exits would keep such a run active forever.
  */
 import type { ReplicaView } from "../views.ts";
 

@@ -3,9 +3,9 @@
  * the /96 formed by that prefix and the first 64 bits of its id, and a replica's address ends in its slot
  * number. An address is therefore known before the replica runs, and is the same on every node.
  *
- * A deployment's highest address is its service address, which routes to any of its replicas. Node addresses
- * start with 16 fixed bits. A deployment id rarely starts with the same bits, and then still differs in later
- * bits.
+ * A deployment's highest address is its service address, which routes to any of its replicas. A node's
+ * address is the fleet prefix, 16 fixed bits, and 80 bits of the node's id. Ids are hashes, so a collision
+ * with a deployment's /96 is negligibly unlikely.
  */
 import { assert } from "../assert.ts";
 import { idPattern, type DeploymentId, type NodeId } from "../ids.ts";

@@ -17,7 +17,10 @@ export interface ReplicaNetwork {
   readonly families?: readonly AddressFamily[];
 }
 
-/** One replica that is ready. Its IPv6 address is computed. */
+/**
+ * The endpoint of one replica. The IPv6 address is not sent, because subscribers derive it from the fleet
+ * prefix, the deployment id and the replica number (see `replicaAddress`).
+ */
 export interface ReplicaEndpoint {
   readonly replica: number;
   readonly node: NodeId;
@@ -41,20 +44,26 @@ export interface DeploymentEndpoints extends Reach {
   /** The ports of all containers in the desired template. */
   readonly ports: readonly PortSpec[];
   /**
-   * When each of `ports` was first published. The older of two claims gets the port. Defaults to `declaredMs`
-   * for all.
+   * When each of `ports` was first published. If two deployments publish the same port, the earlier one gets
+   * it. Defaults to `declaredMs` for all.
    */
   readonly portsClaimedMs?: readonly number[];
-  /** The deployment's progress while no replica is listed. Absent if nothing was started. */
+  /** Startup progress, set only while `replicas` is empty. Absent if no replica has been started. */
   readonly progress?: Progress;
   /** Version status for deployments that wait for this one. Absent if the leader runs an earlier release. */
   readonly version?: ListedVersion;
-  /** The names of these programs also appear in `allow`. */
+  /**
+   * The spec's `programs` field: the programs, such as the ingress, that receive this deployment's route.
+   * Their names also appear in `allow`.
+   */
   readonly programs?: Programs;
-  /** Only with `programs`: the template has the field `api`. */
+  /** Whether the template has the field `api`. Set only if the deployment has `programs`. */
   readonly hasApi?: true;
-  /** Only with `programs`: replicas that run and are not listed, because they are not ready or about to be stopped. */
+  /**
+   * Running replicas that are not in `replicas`, because they are not ready or are about to be stopped. Set
+   * only if the deployment has `programs`.
+   */
   readonly draining?: readonly ReplicaEndpoint[];
-  /** By replica. */
+  /** The ready replicas, sorted by replica number. */
   readonly replicas: readonly ReplicaEndpoint[];
 }

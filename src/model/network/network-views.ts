@@ -64,7 +64,7 @@ export interface NodeNetworkView {
   readonly silent?: readonly UnresponsivePeerView[];
   /** Human-readable problems: why the node is not in the network, or which peers it cannot reach and why. */
   readonly problems: readonly string[];
-  /** The commands that `problems` name, as data. */
+  /** The commands that `problems` suggest, in structured form. */
   readonly helps?: readonly Advice[];
   /** Network settings that other software removed or changed and Muster restored, newest last. */
   readonly repairs: readonly { readonly atMs: number; readonly what: string }[];
@@ -176,7 +176,7 @@ export interface TraceStepView {
   readonly detail: string;
   /** The suggested fix if the packet does not pass. */
   readonly advice?: string;
-  /** The commands that `advice` names, as data. */
+  /** The commands that `advice` suggests, in structured form. */
   readonly helps?: readonly Advice[];
 }
 

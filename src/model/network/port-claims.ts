@@ -4,7 +4,7 @@ import type { Problem } from "../problems/problem.ts";
 import { anyPort, deploymentName, type PortSpec } from "../deployment/spec.ts";
 import { placeOf, type HostPort } from "./host-port.ts";
 
-/** Returns the places of the ports that are published under a fixed number. */
+/** Returns the host address and port of each port that is published under a fixed number. */
 export function claimedPlaces(ports: readonly PortSpec[]): readonly HostPort[] {
   return ports.filter(({ published = anyPort }) => published !== anyPort).map(placeOf);
 }
@@ -26,7 +26,7 @@ export interface PortHolder {
   readonly holder: string;
 }
 
-/** A refusal names this many holders at most. */
+/** Maximum number of conflicting ports that an error lists. */
 const holdersShown = 5;
 
 export function takenPortsProblem(
@@ -34,7 +34,8 @@ export function takenPortsProblem(
   taken: readonly PortHolder[],
 ): Problem | undefined {
   if (taken.length === 0) return undefined;
-  // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
+  // Do not reword this message: agents of every release match it to redact deployment names
+  // (server/permissions/redact.ts).
   const reasons = new Set(taken.map((one) => `port ${one.port} is taken by ${one.holder}`));
   return {
     code: "unplaceable",

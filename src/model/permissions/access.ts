@@ -39,7 +39,7 @@ export interface AccessChange {
   readonly token?: string;
   /** Names of the nodes that have not confirmed the change. All others already enforce it. */
   readonly unreachable: readonly string[];
-  /** Those nodes enforce it within this time after they become reachable again. */
+  /** The nodes in `unreachable` enforce the change within this time after they become reachable again. */
   readonly withinMs: number;
 }
 

@@ -1,9 +1,9 @@
 /**
  * Restrictions on callers who are not operators, which prevent privilege escalation.
  *
- * A deployment with host access is reserved to operators entirely, because its image, its command and a shell
- * in it all have that access. Other privileges affect other users but allow no escalation: an editor may keep
- * those that a deployment has, but not add any.
+ * Only operators may change or enter a deployment with host access, because whoever controls its image, its
+ * command or a shell in it gets that access. Other privileges, such as a high priority or a low port, affect
+ * other users but allow no escalation: an editor may keep those that a deployment has, but not add any.
  */
 import type { DeploymentName } from "../ids.ts";
 import { machineAccesses, machineAccessOf, type MachineAccess } from "./machine-access.ts";
@@ -53,8 +53,8 @@ export function specProblem(spec: DeploymentSpec): Problem | undefined {
 }
 
 /**
- * Returns why a deployment is reserved to operators. A held update with host access counts, because it will
- * get the current volumes.
+ * Returns an error if only operators may change the deployment. A held update with host access counts too,
+ * because it will mount the volumes that the current version writes.
  */
 export function viewProblem({
   spec,
@@ -66,7 +66,10 @@ export function viewProblem({
   );
 }
 
-/** `held` is the current spec, or undefined for a new deployment. */
+/**
+ * Returns an error if a restricted caller may not declare `spec`. `held` is the current spec, or undefined
+ * for a new deployment.
+ */
 export function declarationProblem(
   { isConfined }: Confinement,
   spec: DeploymentSpec,
@@ -84,7 +87,10 @@ export function unknownReachProblem(subject: DeploymentName): Problem {
   };
 }
 
-/** `before` is the current spec, or undefined for a new deployment. */
+/**
+ * Returns an error if `spec` adds a privilege that only operators may add. `before` is the current spec, or
+ * undefined for a new deployment.
+ */
 export function privilegeProblem(spec: DeploymentSpec, before?: DeploymentSpec): Problem | undefined {
   const had = before === undefined ? [] : privilegesOf(before);
   const added = privilegesOf(spec).findLast((privilege) => !had.includes(privilege));
@@ -100,8 +106,8 @@ export function isPrivilegedPort({ port }: HostPort): boolean {
 }
 
 /**
- * Returns the privileges as human-readable text. A priority includes the lower ones, so that an editor can
- * lower it.
+ * Returns a spec's privileges as human-readable text. A raised priority also lists the raised priorities
+ * below it, so that lowering it does not count as adding a privilege.
  */
 function privilegesOf({ place, template }: DeploymentSpec): readonly string[] {
   const ranks = priorities.slice(rankOf(undefined) + 1, rankOf(place) + 1);

@@ -1,4 +1,7 @@
-/** The limit on an editor's changes to a deployment with a raised priority: each replica or core that it gains can evict other teams' replicas. */
+/**
+ * Limits how much an editor may grow a deployment that has a raised priority, because each replica or CPU
+ * core that it gains can evict other teams' replicas.
+ */
 import { rankOf, type Place } from "../scheduling/constraints.ts";
 import type { Problem } from "../problems/problem.ts";
 import { isBounding, type Quota } from "../quota/quota.ts";

@@ -21,8 +21,8 @@ export function withheldSpec(spec: DeploymentSpec): DeploymentSpec {
 }
 
 /**
- * Redacts password hashes in `programs` and `labels`, where proxies' users are configured. Everything else in
- * them is public.
+ * Redacts password hashes in `programs` and `labels`, where basic authentication for proxies is configured.
+ * Everything else in those fields is public.
  */
 export function withheldHashes<Plain>(value: Plain): Plain {
   const shown: Plain = JSON.parse(withoutHashes(JSON.stringify(value), withheld));

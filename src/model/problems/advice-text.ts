@@ -1,10 +1,9 @@
 /**
- * Renders suggested commands as CLI text. This is the only file below the CLI and API layers that names
- * commands.
+ * Renders suggested commands as CLI text. Outside the CLI and the API server, only this file knows command
+ * names.
  *
- * It is in the model because hints also leave a node in peer responses and cohort histories, where some
- * programs read only the text. `advise` builds the text and the structured form together, so that they cannot
- * differ.
+ * The file is in the model because hints are also sent to peers and stored in histories, where some clients
+ * read only the text. `advise` builds the text and the structured form together, so that they cannot differ.
  */
 import { helpsField, type Advice, type Advised } from "./advice.ts";
 import type { DeploymentName } from "../ids.ts";

@@ -128,7 +128,7 @@ export const transitionGraceMs = 15_000;
 export const healthyAgainMs = 60_000;
 const restartsCountedMax = 10;
 /**
- * How long a scheduled job may wait for other deployments before it needs attention. It has no due times
+ * How long a scheduled job may wait for other deployments before it needs attention. Its schedule is inactive
  * meanwhile, so no missed run would reveal the wait.
  */
 const scheduleWaitMs = 15 * 60_000;
@@ -164,8 +164,8 @@ export function problemsOfWatched(
   const ofReplicas = view.replicas.flatMap(
     (replica) => ofReplica(view, replica, { nowMs: around.nowMs, isSurplus }) ?? [],
   );
-  // For a job, the run reports how a try ended. A try is never restarted, so its backoff always means a
-  // failed start.
+  // For a job, exits are reported as problems of the run, so only start problems are taken from the replicas.
+  // A job's container is never restarted in place, so `backoff` always means a failed start.
   const ofWork =
     job === undefined
       ? [...ofReplicas, ...ofVersions(view)]
@@ -189,7 +189,7 @@ export function problemsOfWatched(
       : []),
     ...(around.network === undefined ? [] : ofNetwork(view, around.network)),
   ];
-  // A one-off's caller sees the error and the leader cleans up, so nobody else has to act.
+  // Problems of a one-off run never need attention: its caller sees the error, and the leader cleans up.
   if (view.outline.isOneOff === true) return [...unled, ...all.map((one) => problem(one, "time"))];
   return [...unled, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
 }
@@ -290,7 +290,8 @@ function ofVersions(view: Diagnosed): readonly DeploymentProblem[] {
     const { images, reasons } = view.heldUpdate;
     found.push(problem({ kind: "held", images, reasons }, "time"));
   }
-  // Replicas that already have a replacement are replaced despite a pause.
+  // A pause blocks the update only if some new replicas are still missing. Old replicas that already have a
+  // replacement are stopped despite the pause.
   const isHeld = isMixed && fresh.length < desired;
   if (rollout?.status === "paused" && isTakenBack)
     found.push(problem({ kind: "paused" }, isHeld ? "person" : "attention", { kind: "resume", deployment }));
@@ -358,7 +359,10 @@ function ofReplica(
   return problem(symptom, need, { kind: "read-events", deployment });
 }
 
-/** A container that has succeeded may well wait for another worker, so only a failed one needs attention. */
+/**
+ * Reports a job attempt in which one container has exited while others run. Only a failed exit needs
+ * attention, because a container that succeeded may just have finished before the others.
+ */
 function ofOpenRun(deployment: DeploymentName, replica: ReplicaView): readonly DeploymentProblem[] {
   const open = openRunOf(replica);
   if (open === undefined) return [];
@@ -377,7 +381,10 @@ function ofLimits(replica: ReplicaView, nowMs: number): readonly DeploymentProbl
   });
 }
 
-/** A replica that cannot briefly run twice stays on its node. Other replicas move automatically. */
+/**
+ * Reports a replica whose node no longer matches its placement rules. It moves automatically only if it may
+ * briefly run twice. Otherwise the user must act.
+ */
 function ofMisfit(view: Diagnosed, replica: ReplicaView): DeploymentProblem | undefined {
   const { outline, homes = [] } = view;
   const { misfit, nodeName, wantedOn } = replica;
@@ -462,7 +469,10 @@ function ofNetwork(
   return [...cut, ...taken, ...nowhere, ...ofFirewalls(ports, outline, nodes, hosts)];
 }
 
-/** `hosts` are the names of the nodes that run the deployment's replicas. */
+/**
+ * Reports firewalls that block the deployment's traffic. `hosts` are the names of the nodes that run its
+ * replicas.
+ */
 export function ofFirewalls(
   ports: readonly PortSpec[],
   { networkMode }: Pick<Outline, "networkMode">,

@@ -39,7 +39,7 @@ export interface Problem {
   readonly places?: readonly (FilePlace & { readonly message: string })[];
   /** One sentence: what to do next. */
   readonly next?: string;
-  /** The commands that the problem names, as data. */
+  /** The commands that the problem suggests, in structured form. */
   readonly helps?: readonly Advice[];
   /** The request's route does not exist, because the agent and the caller are from different releases. */
   readonly isUnknownRoute?: true;
@@ -63,7 +63,10 @@ export class ProblemError extends Error {
   }
 }
 
-/** The response to a caller that has disconnected. It only shows up in response counters. */
+/**
+ * The error for a request whose caller has disconnected. No client receives it, so it only shows up in
+ * response metrics.
+ */
 export const givenUpProblem: Problem = {
   code: "invalid-request",
   message: "the caller has stopped waiting: nothing was changed",

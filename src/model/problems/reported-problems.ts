@@ -16,7 +16,7 @@ export interface ReportedProblem extends ProgramProblem {
   readonly sinceMs: number;
 }
 
-/** The whole list of one replica. */
+/** All problems that one replica currently reports. */
 export interface ProblemReport {
   readonly problems: readonly ProgramProblem[];
   /** The list expires after this time unless it is reported again. */
@@ -72,7 +72,7 @@ export function problemsOfReports(
           kind: "reported",
           ...problem,
           replicas: [...new Set(same.map((one) => one.replica))].toSorted((a, b) => a - b),
-          // Never `person`: that would end `apply --wait` with a failure.
+          // Never use `person` (user action required), because that would make `apply --wait` fail.
           needs: "attention",
           helps: [
             problem.next === undefined

@@ -46,7 +46,10 @@ export interface Demand {
   readonly name: string;
   readonly replicas: number;
   readonly limits: ReplicaLimits;
-  /** Only `everywhere` matters: then `replicas` follows from the machines. */
+  /**
+   * The placement rules. Only `everywhere` matters here, because the replica count then depends on the number
+   * of nodes.
+   */
   readonly place?: Place;
 }
 
@@ -80,7 +83,7 @@ export function isBounding(quota: Quota): boolean {
   return quotaResources.some((resource) => quota[resource] !== undefined);
 }
 
-/** Returns whether the quota neither bounds nor allows anything. */
+/** Returns whether the quota sets no limit and allows no wildcard host. */
 export function isEmptyQuota(quota: Quota): boolean {
   return isSameQuota(quota, {});
 }

@@ -39,7 +39,10 @@ function growthOf(quota: Quota, before: DeploymentUse | undefined, after: Deploy
   return bounded.map((resource) => after[resource] - (before?.[resource] ?? 0));
 }
 
-/** If this returns false, the change passes regardless of the namespace's other usage. */
+/**
+ * Returns whether the deployment grows in a resource that the quota limits. If not, the change passes
+ * regardless of the namespace's other usage.
+ */
 export function grows(quota: Quota, before: DeploymentUse | undefined, after: DeploymentUse): boolean {
   return growthOf(quota, before, after).some((more) => more > 0);
 }
@@ -76,8 +79,8 @@ export function breachesOf(
 }
 
 /**
- * An order in which several changes pass when each is checked alone. Unlisted deployments keep their order,
- * between the two lists.
+ * An order in which each of several changes passes the quota check on its own. Deployments in neither list
+ * are applied in their given order, after `first` and before the deletions.
  */
 export interface QuotaOrder {
   /** Deployments that free capacity for the others. */

@@ -45,7 +45,10 @@ export interface Site {
   readonly architecture?: string;
   /** If undefined, the labels and taints are unknown, and do not disqualify the node. */
   readonly labelsAndTaints?: LabelsAndTaints;
-  /** Undefined on other nodes, because only the node itself knows what it runs. */
+  /**
+   * Returns whether the node runs a replica of the deployment. Available only when a node evaluates itself,
+   * because other nodes do not know this.
+   */
   readonly runs?: (deployment: DeploymentName) => boolean;
 }
 

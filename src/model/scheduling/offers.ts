@@ -77,7 +77,7 @@ export interface Refusal {
   readonly free?: Resources;
   /** The node that has a shared volume of the replica. */
   readonly home?: NodeId;
-  /** The replica's data was on the refusing node, and has moved to `home`. */
+  /** The replica's data was on the refusing node, and has moved to the node in `home`. */
   readonly hasMoved?: true;
   /** The evictions that the node would make if it were awarded the replica. */
   readonly displaces?: Displacement;

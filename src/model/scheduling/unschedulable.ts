@@ -25,7 +25,7 @@ export interface CommonRefusal {
 export const refusersMax = 100;
 
 export type Obstacle =
-  /** Replicas wait for the node that has their data. */
+  /** Replicas are waiting for the node that has their data. */
   | { readonly kind: "data-away"; readonly nodeName: string; readonly replicas: readonly number[] }
   | {
       readonly kind: "data-refused";

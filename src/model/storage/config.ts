@@ -1,7 +1,7 @@
 /**
- * Configs and secrets: named, versioned contents in a namespace. A secret is a sealed config, so the code
- * says "config" for both. A template refers to them with `from` and carries a copy of each, so that the
- * template alone is enough to start a replica.
+ * Configs and secrets: named, versioned contents in a namespace. A secret is an encrypted ("sealed") config,
+ * so the code says "config" for both. A template refers to them with `from` and embeds a copy of each, so
+ * that the template alone is enough to start a replica.
  */
 import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
 
@@ -15,7 +15,10 @@ export const configNameRule = "a name of at most 63 letters, digits, dots, hyphe
 /** Small enough that the sealed content and its version metadata fit into one store value. */
 export const configBytesMax = 95 * 1024;
 export const configVersionsMax = 10;
-/** Limits per deployment, because each award carries all copies. */
+/**
+ * Limits on the number and total length of the config copies in one template, because each award carries all
+ * of them.
+ */
 export const copiesMax = 64;
 export const copiesLengthMax = 512 * 1024;
 
@@ -89,7 +92,9 @@ export function isSameContent(a: CopyContent | undefined, b: CopyContent): boole
   return a?.content === b.content && a.binary === b.binary;
 }
 
-/** Returns a variable of the template that has the config as its value. */
+/**
+ * Returns the name of an environment variable that takes its value from the config `name`, if there is one.
+ */
 export function variableFrom(template: ReplicaTemplate, name: string): string | undefined {
   return containersOf(template)
     .flatMap(({ env }) => Object.entries(env))
@@ -123,7 +128,7 @@ export function hasDeclined({ configs = [] }: ReplicaTemplate): boolean {
   return configs.some(({ declined }) => declined !== undefined);
 }
 
-/** Returns the template as a user declares it. */
+/** Returns the template without its embedded config copies, as a user declares it. */
 export function withoutCopies({ configs: _configs, ...template }: ReplicaTemplate): ReplicaTemplate {
   return template;
 }

@@ -12,7 +12,10 @@ export const lockReadersMax = 1_000;
 export const lockBeatMs = 2_000;
 /** For a holder that uses confirmations, the node stops renewing the lease this long after the last one. */
 export const lockConfirmMs = 3 * lockBeatMs;
-/** `CLAIM.NODE`: names a holder that confirms, and the node that serves its stream. */
+/**
+ * The format of a lock holder's id, `CLAIM.NODE`: the id of its lock request, and the id of the node that
+ * serves its stream.
+ */
 export const lockHolderPattern = /^([\da-f]{24})\.([\da-f]{32})$/;
 
 /** One client's request for a lock. */
@@ -39,19 +42,24 @@ export interface Locks {
   readonly epoch: number;
 }
 
-/** The leader's response to a claim. `over` means that the client has left or the store is deleted. */
+/**
+ * The leader's response to a lock request. `over` means that the client has disconnected or the store is
+ * deleted.
+ */
 export type ClaimResponse =
   | { readonly kind: "held"; readonly fence: number }
   | { readonly kind: "waiting"; readonly by?: string }
   | { readonly kind: "full"; readonly of: "locks" | "waiters" }
   | { readonly kind: "over" };
 
-/** Identifies a client that has left, by its claim or by its fencing token. */
+/**
+ * Identifies a client that has disconnected or released the lock, by its request id or by its fencing token.
+ */
 export type Leaving = Holding | Pick<Claim, "lock" | "id">;
 
 /**
- * A line of a lock stream. `afterMs` is the time since the agent received the request. The client holds the
- * lock until `afterMs + forMs`, however late it reads the line.
+ * A message of a lock stream. `afterMs` is the time since the agent received the request. The lease ends
+ * `afterMs + forMs` after that request, however late the client reads the message.
  */
 export type LockLine =
   | {

@@ -17,10 +17,15 @@ export const writesPerSecond = 20;
 export const writeBurstMax = 100;
 export const valueKeyLengthMax = 255;
 
-/** The one value that editors may set and remove in the store of a program with `api: namespace`: a request to pause. */
+/**
+ * The key that asks a program with `api: namespace` to pause. It is the only key in that program's store that
+ * editors may set and remove.
+ */
 export const pauseKey = "muster.pause";
 
-/** The value that `muster remove` writes last into an add-on's store. Only operators write it. */
+/**
+ * The key that `muster remove` writes to an add-on's store as its last write. Only operators may write it.
+ */
 export const removalMarkerKey = "muster.removed";
 
 /** A key must be a URL path segment without escapes, and must not look like a command-line flag. */
@@ -105,7 +110,7 @@ export interface ValueWritten {
 export interface StoreView extends StoreKey {
   /** Names of the voting nodes. */
   readonly voters: readonly string[];
-  /** These three are absent if no member responds. */
+  /** `keys`, `bytes` and `freshness` are absent if no member of the store's cohort responds. */
   readonly keys?: number;
   readonly bytes?: number;
   readonly freshness?: StoreFreshness;

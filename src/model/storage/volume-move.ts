@@ -45,7 +45,7 @@ export interface Party {
 export interface MoveSet {
   readonly volumes: readonly MoveSetVolume[];
   readonly parties: readonly Party[];
-  /** For each shared volume, the epoch in which the target node owns it. */
+  /** For each shared volume, the ownership epoch that the target node will have after the move. */
   readonly epochs: readonly { readonly volume: SharedVolume; readonly epoch: number }[];
 }
 
@@ -114,7 +114,7 @@ export interface OldCopyView {
   readonly movedTo?: string;
   /** Absent if measuring the size takes too long. */
   readonly bytes?: number;
-  /** When the copy was set aside, in wall-clock milliseconds since the Unix epoch. */
+  /** When the copy was taken out of use, in wall-clock milliseconds since the Unix epoch. */
   readonly atMs: number;
 }
 

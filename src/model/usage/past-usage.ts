@@ -4,7 +4,7 @@
 import type { NodeId } from "../ids.ts";
 
 export const pastStepMs = 10_000;
-/** The number of steps in one hour. */
+/** The number of sampling intervals (steps) in one hour. */
 export const pastSteps = 360;
 
 /**
@@ -103,7 +103,8 @@ export function pastSeries(view: PastUsageView, subject: PastSubject): PastSerie
     figuresOf(node, subject).map((figures) => ({ figures, untilMs: node.untilMs })),
   );
   if (parts.length === 0) return undefined;
-  // Nodes sample at different moments. A later end would miss some samples and look like a drop.
+  // End the series at the earliest of the nodes' last samples. Nodes sample at different moments, so a later
+  // step would lack some samples and look like a drop in usage.
   const untilMs = Math.min(...parts.map((part) => part.untilMs));
   const sum = (kind: keyof PastFigures): Figures => {
     const sums = Array.from({ length: pastSteps }, (): number | null => null);
@@ -134,8 +135,8 @@ export function pastSeries(view: PastUsageView, subject: PastSubject): PastSerie
 }
 
 /**
- * Returns the names of the nodes whose data is incomplete at this time. A node's own samples show when it was
- * measuring.
+ * Returns the names of the nodes whose data is incomplete at `atMs`. A node counts as measuring if it has a
+ * sample of its total CPU usage for that time.
  */
 function missingAt({ nodes, unreachable, lacking }: PastUsageView, atMs: number): readonly string[] {
   const blind = nodes.filter(({ machine: { cpuMillis }, untilMs, omitted }) => {

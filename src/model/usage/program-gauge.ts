@@ -11,7 +11,7 @@ export interface Gauge {
 export const gaugePrefix = "muster_program_";
 /** The pattern for gauge and label names. */
 export const gaugeNamePattern = /^[a-z][a-z\d_]{0,63}$/;
-/** The agent sets these. */
+/** Labels that the agent adds to every gauge, and that a program may not set. */
 export const reservedGaugeLabels: readonly string[] = ["namespace", "deployment", "replica"];
 export const gaugeLimits = { count: 2_000, labels: 8, labelValue: 256 } as const;
 /** A replica's gauges expire this long after its last report. */

@@ -1,6 +1,6 @@
 /**
- * The routes that a proxy program receives for the deployments that name it. docs/reference/watch.md has the
- * rules.
+ * The routes that a proxy, such as the ingress, receives for the deployments that list it in `programs`.
+ * docs/reference/watch.md has the rules.
  */
 import type { DeploymentName } from "../ids.ts";
 import type { AddressFamily } from "../network/endpoints.ts";
@@ -8,8 +8,9 @@ import type { Json } from "../deployment/programs.ts";
 import type { PortSpec } from "../deployment/spec.ts";
 
 /**
- * How long a replica's stop waits for a program's ack. A proxy on a busy node needs seconds, and requests
- * fail if it is skipped. A hung proxy causes this delay only once.
+ * How long stopping a replica waits for a proxy to acknowledge the route change. A proxy on a busy node needs
+ * seconds, and requests fail if the replica stops sooner. After a timeout the proxy is not waited for again
+ * until its next ack.
  */
 export const ackTimeoutMs = 10_000;
 
@@ -40,7 +41,9 @@ export interface Route {
   readonly draining: readonly RouteReplica[];
 }
 
-/** `n` increases within a stream. An ack with `n` covers this line and all earlier ones. */
+/**
+ * A route message. `n` increases within a stream. Acknowledging `n` covers this message and all earlier ones.
+ */
 export type RouteLine =
   | { readonly route: DeploymentName; readonly n: number; readonly version: string; readonly is: Route }
   /** The deployment is being deleted, or no longer names the program. */

@@ -7,21 +7,24 @@ import type { WatchedDeployment } from "./stream.ts";
 export interface StatusUpdate {
   readonly group: GroupId;
   readonly epoch: number;
-  /** The epoch of the lineage that a user created, as long as the cohort is ranked by that lineage. */
+  /**
+   * The epoch at which a user created the deployment. Recovered lineages inherit it, and it ranks them
+   * against a deployment that was created again.
+   */
   readonly firstEpoch: number;
   readonly index: number;
   /** The total number of events that the history has ever had. */
   readonly historyCount: number;
   /** False if the member knows no leader, or the deployment is deleted. */
   readonly isSteward: boolean;
-  /** The digest of `is`. */
+  /** A hash of the deployment state in `is`. */
   readonly digest: string;
   readonly is: WatchedDeployment;
 }
 
 /**
- * Identifies one history event. In a bookmark, it means that the reader has that lineage's events up to this
- * one.
+ * Identifies one history event by its lineage and number. In a bookmark, it means that the watch client has
+ * that lineage's events up to this one.
  */
 export interface LineId {
   readonly lineage: string;
@@ -29,22 +32,26 @@ export interface LineId {
   /** Whether this is the last event of a deleted deployment. */
   readonly isEnd: boolean;
   /**
-   * For an event that was read in a descendant of its lineage: short digests of the events up to it, newest
-   * first.
+   * Short checksums of the latest events up to this one, newest first. Set if the event was read from a
+   * lineage that inherited it in a recovery, so that the original lineage can find where the histories
+   * diverged.
    */
   readonly trail?: string;
 }
 
-/** One position for each lineage that a reader has read, in the order in which it encountered them. */
+/**
+ * A watch client's resume position in a history: one position for each lineage that it has read, in the order
+ * in which it encountered them.
+ */
 export type Bookmark = readonly LineId[];
 
-/** The next events of a history for one reader. */
+/** The next events of a history for one watch client. */
 export interface Excerpt {
-  /** The position after the events that the reader skips. */
+  /** The client's position after any skipped events, just before `lines`. */
   readonly passed: Bookmark;
   readonly lines: readonly { readonly event: HistoryEvent; readonly mark: LineId }[];
-  /** Whether the reader lacks earlier events that are no longer retained. */
+  /** Whether the client has missed earlier events that are no longer retained. */
   readonly hasGap: boolean;
-  /** Whether the reader has read this lineage or one of its ancestors. */
+  /** Whether the client has read this lineage or one of its ancestors. */
   readonly isRelated: boolean;
 }

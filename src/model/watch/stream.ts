@@ -1,6 +1,7 @@
 /**
- * The request and line types of the watch stream, which reports all changes in the fleet. Each line replaces
- * the reader's state for that object. docs/internals/protocols/watch.md has the rules.
+ * The request and message types of the watch stream, which reports all changes in the fleet. Each message is
+ * one line of JSON, and replaces the state that the client (the "reader") has for that object.
+ * docs/internals/protocols/watch.md has the rules.
  */
 import type { Programs } from "../deployment/programs.ts";
 import type { RouteLine } from "./route.ts";
@@ -41,8 +42,8 @@ export interface Have {
 
 export interface WatchRequest {
   /**
-   * `route` cannot be combined with other kinds. Replica stops wait for its reader, so other lines must not
-   * delay that reader.
+   * The kinds of object to watch. `route` cannot be combined with other kinds: stopping a replica waits for
+   * route acks, so other messages must not delay them.
    */
   readonly kinds?: readonly (WatchKind | "route")[];
   /** The program whose routes to stream. Defaults to the calling replica's deployment. */
@@ -103,7 +104,7 @@ export type ValueLine =
     }
   | { readonly value: string; readonly gone: true };
 
-/** Sent every two seconds. */
+/** The fleet's resource usage, sent every two seconds. */
 export interface UsageLine {
   readonly usage: UsageView;
 }
@@ -115,7 +116,7 @@ export interface UsageLine {
 export interface SyncedLine {
   readonly synced: true;
   readonly unsure: readonly DeploymentName[];
-  /** The same for stores, as `NAMESPACE/STORE`. Present only if the reader watches values. */
+  /** Like `unsure`, for stores, as `NAMESPACE/STORE`. Present only if the client watches values. */
   readonly unsureStores?: readonly string[];
 }
 
