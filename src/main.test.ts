@@ -24,6 +24,6 @@ test("--version prints the same single line with and without --json", async () =
 test("the process exits with the command's exit code and prints its error", async () => {
   const { code, out, errors } = await muster("ps");
   expect([code, out]).toEqual([3, ""]);
-  expect(errors).toContain("no agent answers on");
+  expect(errors).toContain("no agent is listening on");
   expect((await muster("bogus")).code).toBe(2);
 });

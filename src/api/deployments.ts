@@ -64,8 +64,8 @@ export interface DeploymentsApi {
    */
   restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteResponse, Problem>>;
   /**
-   * Resolves image tags to digests at their registries, within two seconds. Fails during an upgrade while
-   * some nodes are too old to accept pinned digests.
+   * Resolves image tags to digests at their registries, within two seconds. A tag that cannot be resolved
+   * gets a `message` instead of a digest.
    */
   tags(references: readonly string[]): Promise<Outcome<readonly ResolvedTag[], Problem>>;
   /** Pauses, resumes or rolls back an update. */

@@ -133,7 +133,7 @@ test("a checkout is read in place with the given variables, and notes are return
   ]);
   expect(existsSync(join(folder, "logs"))).toBe(true);
   await expect(readDeclarations(["compose.yml"], options)).rejects.toMatchObject({
-    problem: { message: "there is no file compose.yml", next: "there is compose.yaml" },
+    problem: { message: "there is no file compose.yml", next: "files in that directory: compose.yaml" },
   });
 });
 

@@ -33,11 +33,11 @@ export class OpenQuestion extends Error {
 function messageOf(question: Question): string {
   switch (question.kind) {
     case "is-whole":
-      return "pruning deletes what is not declared, and the declarations may be only a part of the application";
+      return "cannot prune: the declarations may cover only part of the application, and everything else would be deleted";
     case "may-give-way":
       return `${question.name} was not created: port ${question.port} is used by ${question.holder}, which is not in the file any more`;
     case "which-compose-file":
-      return "variables and profiles are for Compose files, and none is named";
+      return "env files and profiles apply only to Compose files, but no Compose file was given";
   }
 }
 

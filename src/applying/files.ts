@@ -179,8 +179,8 @@ async function readPath(path: string, options: ReadOptions): Promise<readonly Pa
   try {
     const isFolder = (await Bun.file(onDisk(path, options)).stat()).isDirectory();
     const names = isFolder ? await manifestsIn(path, [], options) : [path];
-    if (names.length === 0) throw usageError(`${path} holds no .yaml, .yml or .json file`);
-    if (names.length > filesMax) throw usageError(`${path} holds more than ${filesMax} manifests`);
+    if (names.length === 0) throw usageError(`${path} contains no .yaml, .yml or .json file`);
+    if (names.length > filesMax) throw usageError(`${path} contains more than ${filesMax} manifests`);
     const files: PathFile[] = [];
     for (current of names) {
       const text = await readBounded(onDisk(current, options), current, options);
@@ -208,7 +208,7 @@ async function nearbyFilesHint(path: string, options: ReadOptions): Promise<stri
   const found = names.filter((name) => !name.startsWith(".") && manifestEnding.test(name)).toSorted();
   const [first] = found;
   if (first === undefined) return `${resolve(onDisk(folder, options))} has no .yaml, .yml or .json file`;
-  return `there is ${found
+  return `files in that directory: ${found
     .slice(0, besideMax)
     .map((name) => join(folder, name))
     .join(", ")}`;

@@ -60,7 +60,7 @@ export function parseManifests(
       }
       const kind = defined(
         kinds.find(({ identifyingKeys }) => hasAll(document, identifyingKeys)),
-        "a kind without marks",
+        "a kind without identifying keys",
       );
       const read = kind.read(document, namespace);
       if (read.ok) declarations.push(read.value);

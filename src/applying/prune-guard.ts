@@ -50,8 +50,8 @@ export function refuseUnreadPrune(coverage: Coverage | undefined, left: readonly
     throw usageError(
       "reason" in unread
         ? `${name} would be deleted, but ${path} ${unread.reason} and may declare it`
-        : `${name} would be deleted, but ${path} declares it and is not among the files that are read`,
-      `make ${path} part of the files that are read, or remove it; if ${name} is no longer wanted, run muster delete ${name}`,
+        : `${name} would be deleted, but ${path} declares it and is not among the files being applied`,
+      `include ${path} in the files being applied, or remove it; if ${name} is no longer wanted, run muster delete ${name}`,
     );
   }
 }
@@ -74,7 +74,8 @@ function* unreadOf({ roots, read, within, isCheckout }: Coverage): Generator<Unr
       return yield { path, reason: "is a link out of the repository" };
     const real = realpathSync(path);
     if (seen.has(real)) return;
-    if (seen.add(real).size > entriesMax) return yield { path, reason: `is beyond ${entriesMax} files` };
+    if (seen.add(real).size > entriesMax)
+      return yield { path, reason: `exceeds the scan limit of ${entriesMax} files` };
     if (stat.isFile()) return yield* unreadFile(path, stat.size);
     const names = readdirSync(path).filter((name) => name !== ".git");
     // Git does not track empty directories, so an empty one in a checkout is a submodule.

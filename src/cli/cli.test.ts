@@ -642,6 +642,6 @@ test("an interrupt ends a command immediately when the agent does not respond", 
   interruption.abort();
   const { code, errors } = await run;
   expect(code).toBe(130);
-  expect(errors).toContain("interrupted before the agent had answered");
+  expect(errors).toContain("interrupted before the agent responded");
   await mute.stop(true);
 });

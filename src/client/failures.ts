@@ -31,7 +31,7 @@ function socketProblem(socketPath: string): Problem {
       }
     : {
         code: "unreachable",
-        message: `no agent answers on ${socketPath}`,
+        message: `no agent is listening on ${socketPath}`,
         next: "start one with muster up, or select a running agent with --socket, --data-dir or MUSTER_SOCKET",
       };
 }

@@ -481,7 +481,7 @@ export class MusterClient {
     const { body } = await this.#fetch("POST /v1/images/save", sent, { signal });
     return completeBody(body ?? new Blob([]).stream(), (cause) => {
       if (signal.aborted) throw new Interrupted("interrupted before the archive was complete", { cause });
-      const message = "the archive broke off before it was complete";
+      const message = "the connection was lost before the archive was complete";
       const next = "try again; the agent's log may say why";
       throw new ProblemError({ code: "unreachable", message, next }, { cause });
     });

@@ -152,7 +152,7 @@ export function formatSymptom(symptom: Symptom): string {
     case "run-open":
       return formatOpenRun(symptom);
     case "try-failed":
-      return `a try of run ${symptom.number} failed: ${formatReason(symptom.reason)}`;
+      return `an attempt of run ${symptom.number} failed: ${formatReason(symptom.reason)}`;
     case "run-overdue":
       return formatActiveRun(symptom, symptom.nowMs);
     case "circle":

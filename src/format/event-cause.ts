@@ -13,7 +13,7 @@ const cause: Table = {
   "best of 1 offers, 1 nodes asked": "the only offer, from the only candidate node",
   "best of 1 offers, {nodes} nodes asked": "the only offer from {nodes} queried nodes",
   "best of {offers} offers, {nodes} nodes asked": "best of {offers} offers from {nodes} queried nodes",
-  "it was ready before the old one went": "the node was prepared before the old replica stopped",
+  "it was ready before the old one went": "it replaces an old replica",
   "less important replicas make room": "preempts lower-priority replicas",
   "its data is there": "the node has its data",
   "its node is back, and it goes on in place": "its node is back, and the replica keeps running",

@@ -22,7 +22,7 @@ export function formatRunResult(run: Pick<Run, "result" | "reason" | "completed"
   const reason = run.reason && formatReason(run.reason);
   const isPart = completions > 1 && completed < completions && (completed > 0 || result === "working");
   const details = [
-    ...(reason === undefined ? [] : [result === "working" ? `the last try failed: ${reason}` : reason]),
+    ...(reason === undefined ? [] : [result === "working" ? `the last attempt failed: ${reason}` : reason]),
     ...(isPart ? [`${completed} of ${completions} done`] : []),
   ];
   return `${result === "working" ? "running" : result}${details.length === 0 ? "" : `: ${details.join(", ")}`}`;

@@ -62,7 +62,7 @@ test("a truncated response is reported as an error", async () => {
     .then(gather)
     .catch((error: unknown) => error);
   expect(failure).toBeInstanceOf(ProblemError);
-  expect(String(failure)).toContain("broke off");
+  expect(String(failure)).toContain("lost before the copy was complete");
   copying.mockRestore();
 });
 

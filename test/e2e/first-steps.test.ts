@@ -79,7 +79,7 @@ describe.skipIf(isSkipped)("first steps", () => {
 
   test("a relative data directory is resolved to an absolute path", async () => {
     const { errors } = await run([binaryPath, "--data-dir", "here", "ps"], env);
-    expect(errors).toContain(`no agent answers on ${join(process.cwd(), "here/muster.sock")}`);
+    expect(errors).toContain(`no agent is listening on ${join(process.cwd(), "here/muster.sock")}`);
   });
 
   test("without conmon, doctor names the package to install and up suggests doctor", async () => {

@@ -97,7 +97,7 @@ test("a replica count within the autoscaling range is not drift", async () => {
 
 test.each([
   [{ "a.yaml": service("a"), "b.yaml": "name: b\nimage: web\nreplicas: many" }, /^b\.yaml:3:11: replicas: /],
-  [{ "README.md": "" }, /holds no \.yaml/],
+  [{ "README.md": "" }, /contains no \.yaml/],
   [{ "compose.yaml": "services: {}" }, /no (deployment|service)/],
   [{ "a.yaml": service("gitops") }, /same name as the GitOps add-on/],
   [{ "a.yaml": service("a", "namespace: blog") }, /not in the namespace shop/],

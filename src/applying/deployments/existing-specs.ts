@@ -26,7 +26,7 @@ export async function readExistingSpecs(
     const listed = await Promise.all(namespaces.map((one) => client.deployments(one)));
     return listed.flat().filter((one) => isKnown(one) || sharing.has(deploymentName(one)));
   };
-  const views = allKnown(await readAll(read), "it is not known which volumes it has");
+  const views = allKnown(await readAll(read), "its volumes cannot be determined");
   return new Map(views.map(({ spec }) => [deploymentName(spec), spec]));
 }
 

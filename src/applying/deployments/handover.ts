@@ -62,7 +62,7 @@ export async function handoverOf(
   const views =
     names.size === 0
       ? []
-      : allKnown(await readAll(read), "it is not known whether it replaces another deployment");
+      : allKnown(await readAll(read), "Muster cannot determine whether it replaces another deployment");
   const viewOf = (spec: DeploymentSpec) =>
     views.find((view) => deploymentName(view) === deploymentName(spec));
   const blocked = candidates.filter((spec) => blockersOf(spec, viewOf(spec)).length > 0);
@@ -153,7 +153,7 @@ async function missingImages(
         new ProblemError({
           code: "not-found",
           message: `${deploymentName(spec)} did not replace ${staying}: the image ${image} was not found: ${message}`,
-          next: `correct the image; if only the machines have it, first delete ${staying} with muster delete`,
+          next: `correct the image name; if the image exists only on the nodes, first delete ${staying} with muster delete`,
         }),
       );
     }

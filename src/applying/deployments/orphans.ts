@@ -25,7 +25,7 @@ export async function findOrphans(
     return listed.flat().filter((one) => one.status === "active" && !named.has(deploymentName(one)));
   };
   const others = isToPrune
-    ? allKnown(await readAll(read), "it is not known whether it is to be pruned")
+    ? allKnown(await readAll(read), "Muster cannot determine whether it should be pruned")
     : (await read()).filter(isKnown);
   return others.filter((view) => fullyDeclared.has(`${view.namespace}/${view.spec.application}`));
 }

@@ -117,7 +117,7 @@ test("an apply does not prune while a deployment of the namespace is unknown", a
   isSilent = true;
   const { code, errors } = await apply({ name: "other", application: "shop" }, "--prune --application shop");
   expect(errors).toContain(
-    "no leader of default/app responds, so it is not known whether it is to be pruned",
+    "no leader of default/app responds, so Muster cannot determine whether it should be pruned",
   );
   expect(code).not.toBe(0);
 });

@@ -220,8 +220,8 @@ test("client-side errors are reported before anything is sent", async () => {
     [url, "ps", { MUSTER_TOKEN: undefined }, "$MUSTER_TOKEN is not set"],
     [url, "ps", { MUSTER_TOKEN: "" }, "is empty"],
     [url, "ps", { MUSTER_TOKEN: token.slice(0, -2) }, "has 69 characters instead of 71"],
-    [url, "ps", { MUSTER_TOKEN: `"${token}"` }, "more than the token"],
-    [url, "ps", { MUSTER_TOKEN: `${token}\nci is editor` }, "more than the token"],
+    [url, "ps", { MUSTER_TOKEN: `"${token}"` }, "extra text around the token"],
+    [url, "ps", { MUSTER_TOKEN: `${token}\nci is editor` }, "extra text around the token"],
     [url, "ps", { SSL_CERT_FILE: at("none") }, "cannot be read"],
     [url, "ps", { NODE_EXTRA_CA_CERTS: at("good.key") }, "has no certificate"],
     ...["down", "image prune", "doctor", "backup -"].map(
@@ -274,8 +274,8 @@ test("no request is sent to a server without a trusted certificate for the hostn
 });
 
 test.each([
-  [502, "the API behind it does not answer"],
-  [503, "the API behind it does not answer"],
+  [502, "the API behind it is unavailable"],
+  [503, "the API behind it is unavailable"],
   [404, "muster add ui host=127.0.0.1"],
   [401, "a proxy at"],
   [307, "a redirect"],
@@ -354,7 +354,7 @@ test("a write is retried on the next address only with its request id, and a wat
   const id = defined(writesAt(first)[0], "a request id");
   expect(writesAt(second)).toEqual([id]);
   await expect(client().restartReplica(web, 0)).rejects.toMatchObject({
-    problem: { next: expect.stringContaining("may have been done") },
+    problem: { next: expect.stringContaining("may have been applied") },
   });
   await expect(client().removeVolume(web, "data")).rejects.toThrow("broke off");
   expect([...writesAt(first), ...writesAt(second)].filter((one) => one !== id)).toHaveLength(2);

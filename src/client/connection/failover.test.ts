@@ -82,14 +82,14 @@ test("a write goes to the next machine with the same request id", async () => {
 test("a write is not retried on a machine where the caller is another user, because request ids are per user", async () => {
   const { client, heard: received } = machines(["", whole("{}")], { callers: ["ann", "root"] });
   await expect(client.scale(key, 3)).rejects.toMatchObject({
-    problem: { next: expect.stringContaining("may have been done") },
+    problem: { next: expect.stringContaining("may have been applied") },
   });
   expect(received.map(({ at }) => at)).toEqual(["n1"]);
 });
 
 test("the error for an unanswered write says that it may have been applied", async () => {
   await expect(machines(["", ""]).client.scale(key, 3)).rejects.toMatchObject({
-    problem: { next: expect.stringContaining("went to ssh://n1 first, and may have been done") },
+    problem: { next: expect.stringContaining("first sent to ssh://n1, and may have been applied") },
   });
 });
 
@@ -103,13 +103,13 @@ test("a followed log fails after every machine has dropped it", async () => {
 test("the error for a retried write mentions the first attempt", async () => {
   const { client } = machines(["", whole('{"problem":{"code":"not-found","message":"gone"}}', 404)]);
   await expect(client.delete(key)).rejects.toMatchObject({
-    problem: { code: "not-found", next: expect.stringContaining("went to ssh://n1 first") },
+    problem: { code: "not-found", next: expect.stringContaining("first sent to ssh://n1") },
   });
 });
 
 test("a write without a request id is not retried on another machine", async () => {
   const { client, heard: received } = machines(["", whole("{}")]);
-  await expect(client.restartReplica(key, 0)).rejects.toThrow("ssh://n1 broke off before it responded");
+  await expect(client.restartReplica(key, 0)).rejects.toThrow("ssh://n1 was lost before it responded");
   expect(received.map(({ at }) => at)).toEqual(["n1"]);
 });
 

@@ -98,7 +98,7 @@ function hasCode(error: unknown, code: ProblemCode): boolean {
 }
 
 function afterAttemptAt(host: string, error: unknown): unknown {
-  const advice = `the request went to ${host} first, and may have been done there: check before you retry`;
+  const advice = `the request was first sent to ${host}, and may have been applied there: check before you retry`;
   if (error instanceof AgentUnreachable)
     return new AgentUnreachable(withNext(error.problem, `${advice}; ${error.problem.next ?? ""}`));
   return error instanceof ProblemError
@@ -109,7 +109,7 @@ function afterAttemptAt(host: string, error: unknown): unknown {
 function otherCaller(next: AgentConnection, first: AgentConnection): ProblemError {
   return new ProblemError({
     code: "unreachable",
-    message: `the request was not sent again: you are ${next.caller} on ${next.host}, and were ${first.caller} on ${first.host}`,
+    message: `the request was not retried, because your user differs between machines: ${next.caller} on ${next.host}, but ${first.caller} on ${first.host}`,
   });
 }
 
@@ -120,8 +120,8 @@ function notSentAgain({ host, refusalOf }: AgentConnection, cause: unknown): Pro
       code: "unreachable",
       message: isOfProxy
         ? cause.message
-        : `the connection to the agent on ${host} broke off before it responded`,
-      next: "the request may have been done, so it was not sent to another machine: check before you retry",
+        : `the connection to the agent on ${host} was lost before it responded`,
+      next: "the request may have been applied, so it was not sent to another machine: check before you retry",
     },
     { cause },
   );

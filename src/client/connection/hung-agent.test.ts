@@ -18,7 +18,7 @@ const never = (): Promise<never> => new Promise(() => {});
 test("a request fails when the agent responds to nothing", async () => {
   const silent = Bun.listen({ unix: socketPath, socket: { data() {} } });
   try {
-    await expect(unlessHung({ socketPath }, never(), patienceMs)).rejects.toThrow("does not answer");
+    await expect(unlessHung({ socketPath }, never(), patienceMs)).rejects.toThrow("does not respond");
   } finally {
     silent.stop(true);
   }
@@ -51,7 +51,7 @@ test("a stream delivers the received data and then fails when its agent hangs", 
     });
     const reader = whileResponsive({ socketPath }, body, patienceMs).getReader();
     expect((await reader.read()).value).toEqual(Uint8Array.of(7));
-    await expect(reader.read()).rejects.toThrow("does not answer");
+    await expect(reader.read()).rejects.toThrow("does not respond");
   } finally {
     silent.stop(true);
   }

@@ -30,7 +30,7 @@ export async function unlessHung<T>(
     if (!(await isResponsive(connection, patienceMs)))
       throw new AgentUnresponsive({
         code: "unreachable",
-        message: `the agent on ${connection.host ?? connection.socketPath} accepts connections but does not answer`,
+        message: `the agent on ${connection.host ?? connection.socketPath} accepts connections but does not respond`,
         next: "its process id is in muster.pid in its data directory; if the process resumes, the request may still be applied",
       });
   }

@@ -20,7 +20,7 @@ export function bufferedRequest<const R extends Route>(
     const response = await send({ connection, connector }, route, sent, options);
     const bytes = await response.bytes().catch((error: unknown) => {
       if (options.signal?.aborted !== true) throwTruncated(error);
-      throw new Interrupted("interrupted before the agent had answered", { cause: error });
+      throw new Interrupted("interrupted before the agent responded", { cause: error });
     });
     return { headers: response.headers, bytes };
   });

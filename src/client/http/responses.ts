@@ -24,7 +24,7 @@ export async function refusalIn(connection: AgentConnection, response: Response)
   const text = await response.text();
   const problem = ownProblemIn(text);
   if (connection.refusalOf !== undefined) return connection.refusalOf(response, problem);
-  const message = `the agent answered ${response.status} with an unexpected body: ${text.slice(0, 200)}`;
+  const message = `the agent responded with status ${response.status} and an unexpected body: ${text.slice(0, 200)}`;
   return new ProblemError(problem ?? { code: "internal", message });
 }
 
@@ -58,7 +58,7 @@ export function brokenCopy(cause: unknown): ProblemError {
   return new ProblemError(
     {
       code: "unreachable",
-      message: "the copy broke off before it was complete",
+      message: "the connection was lost before the copy was complete",
       next: "run it again; the agent's log on the replica's node may say why",
     },
     { cause },

@@ -56,7 +56,7 @@ export async function send<const R extends Route>(
   } catch (error) {
     if (error instanceof ProblemError) throw error;
     throw options.signal?.aborted === true
-      ? new Interrupted("interrupted before the agent had answered", { cause: error })
+      ? new Interrupted("interrupted before the agent responded", { cause: error })
       : connector.unreachable(connection, error);
   }
   if (!response.ok) throw await refusalIn(connection, response);

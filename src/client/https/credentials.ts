@@ -34,7 +34,7 @@ function faultOf(text: string): string {
   if (text.startsWith(tokenPrefix) && /^\w*$/.test(text) && text.length !== tokenPrefix.length + digits)
     return `has ${text.length} characters instead of ${tokenPrefix.length + digits}`;
   return text.split(/\W+/).some((word) => tokenPattern.test(word))
-    ? "has more than the token, such as quotes, the word Bearer or a second line"
+    ? "contains extra text around the token, such as quotes, the word Bearer or a second line"
     : `contains no token: a token is ${tokenPrefix} followed by ${digits} hex digits`;
 }
 

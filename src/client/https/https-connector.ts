@@ -219,7 +219,7 @@ export class HttpsConnector implements Connector {
     if (problems.length <= 1) return errors[0];
     return new AgentUnreachable({
       code: "unreachable",
-      message: `the API answers at none of the ${problems.length} addresses of ${this.#host.name}`,
+      message: `the API does not respond at any of the ${problems.length} addresses of ${this.#host.name}`,
       places: problems.map(({ message }) => ({ message })),
       next: [...new Set(problems.flatMap(({ next }) => next ?? []))].join("; or "),
     });

@@ -16,7 +16,7 @@ function codeOf(error: unknown): string {
 
 export function noAddress({ name }: HttpsHost, error: unknown): Problem {
   return problem(
-    `DNS has no address for ${name} (${codeOf(error) || "no answer"})`,
+    `DNS has no address for ${name} (${codeOf(error) || "no response"})`,
     "check the name; its DNS records must point to the ingress machines",
   );
 }
@@ -46,7 +46,7 @@ export function notConnected({ name, port }: HttpsHost, where: string, error: Er
       `check the port; ${onMachine} lists the names and their certificates`,
     );
   return problem(
-    `${where} was not reached: ${code === "ECONNREFUSED" ? "the connection was refused" : (error?.message ?? "no answer in time")}`,
+    `${where} was not reached: ${code === "ECONNREFUSED" ? "the connection was refused" : (error?.message ?? "the connection timed out")}`,
     `check that the ingress runs there, with port ${port} open to this computer; $HTTPS_PROXY is not used`,
   );
 }
@@ -61,13 +61,13 @@ export function foreignResponse({ name }: HttpsHost, where: string, { status, he
   if (status >= 300 && status < 400) {
     const target = URL.parse(headers.get("location") ?? "", `https://${name}`)?.host ?? name;
     return problem(
-      `${where} answers ${status}, a redirect${target === name ? "" : ` to ${target}`}; requests with a token do not follow redirects`,
+      `${where} responds with ${status}, a redirect${target === name ? "" : ` to ${target}`}; requests with a token do not follow redirects`,
       "use the host of the API itself, with no login page in front of it",
     );
   }
   if (isGatewayError(status))
     return problem(
-      `a proxy at ${where} answers ${status}: the API behind it does not answer`,
+      `a proxy at ${where} responds with ${status}: the API behind it is unavailable`,
       `try again; ${onMachine} shows whether ${name} routes to a ready replica of muster/ui`,
     );
   if (status === 401 || status === 403 || status === 413 || status === 429)
@@ -76,7 +76,7 @@ export function foreignResponse({ name }: HttpsHost, where: string, { status, he
       "remove the proxy's password or limit for this host: the API has its own",
     );
   return problem(
-    `${where} answers ${status} with a page that is not Muster's API`,
+    `${where} responds with ${status} and a page that is not Muster's API`,
     `check the name; an operator can serve the API there: muster add ui host=${name}`,
   );
 }

@@ -57,7 +57,7 @@ export class Tunnel {
       ALPNProtocols: ["http/1.1"],
     });
     let isJoined = false;
-    const timer = setTimeout(() => far.destroy(new Error("no answer in time")), handshakeMs);
+    const timer = setTimeout(() => far.destroy(new Error("the connection timed out")), handshakeMs);
     far.once("secureConnect", () => {
       clearTimeout(timer);
       isJoined = true;

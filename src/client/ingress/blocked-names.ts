@@ -21,7 +21,7 @@ export function formatBlock(
   const owner = isNamespace ? `the namespace ${takenBy}` : takenBy;
   if (reserved !== undefined) {
     const command = releaseCommand(reserved);
-    const cause = `${owner} no longer declares ${reserved}, but keeps it for ${formatAge(hostReleaseMs)}`;
+    const cause = `${owner} no longer declares ${reserved}, but the name stays reserved for ${formatAge(hostReleaseMs)}`;
     return { cause, next: `an operator can free it now: ${command}`, command };
   }
   const command = `muster ingress ${quoted(host)}`;

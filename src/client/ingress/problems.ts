@@ -107,7 +107,7 @@ function ofStore(reading: IngressReading | undefined): readonly IngressProblem[]
     fault.code === "no-quorum"
       ? hint(
           command,
-          "bring a voter back; or make sure that the lost voters are off, and discard the writes that only they have: %",
+          "restart a lost voter; or make sure that the lost voters are powered off, and recover without the writes that only they have: %",
         )
       : loggedHelp("each attempt");
   const given = fault.next && { next: fault.next, ...(fault.next.includes(command) ? { command } : {}) };

@@ -221,5 +221,5 @@ function end(pid: number): void {
 }
 
 export function refuseInterrupted(signal: AbortSignal): void {
-  if (signal.aborted) throw new Interrupted("interrupted before the machine had answered");
+  if (signal.aborted) throw new Interrupted("interrupted before the machine responded");
 }

@@ -89,7 +89,7 @@ export class SshConnector<F extends Opened> implements Connector {
     }
     throw new AgentUnreachable({
       code: "unreachable",
-      message: `no agent answers on any of ${this.count} machines`,
+      message: `no agent responds on any of ${this.count} machines`,
       places: problems.map(({ message }) => ({ message })),
       next: problems[0]?.next ?? "",
     });

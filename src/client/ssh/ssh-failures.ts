@@ -103,7 +103,7 @@ function hostWithSocket({ url, socketPath = "" }: Host): string {
 
 export function notAnswering(host: Host): Problem {
   return problem(
-    `the agent on ${host.url} accepts connections but does not answer`,
+    `the agent on ${host.url} accepts connections but does not respond`,
     `check it on that machine: ${formatSshCommand(host)}`,
   );
 }

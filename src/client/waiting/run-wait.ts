@@ -26,7 +26,7 @@ export function waitUntilOver(
       if (run === undefined && runs.some((one) => one.number > number))
         throw new CommandFailure({
           code: "failed",
-          message: `${deployment} no longer keeps run ${number}`,
+          message: `run ${number} is no longer in the history of ${deployment}`,
           next,
         });
       const isOver = run !== undefined && run.result !== "waiting" && run.result !== "working";

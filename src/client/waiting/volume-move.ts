@@ -75,11 +75,11 @@ async function followed(
       await onView(view);
     } else if (unreachable.length === 0) view = await endOf(client, view);
     else if (performance.now() < receivedAt + timeoutMs)
-      onState(`${fromName} has the data, and does not answer`);
+      onState(`${fromName}, which has the data, does not respond`);
     else
       throw new CommandFailure({
         code: "timeout",
-        message: `${fromName} has the data, and does not answer`,
+        message: `${fromName}, which has the data, does not respond`,
         next: `the move finishes or is cancelled when ${fromName} is back; muster volume ls then shows where the data is`,
       });
   }
@@ -170,7 +170,10 @@ async function untilReady(
   };
   const { signal, timeoutMs } = watch;
   await poll(aim, { signal, timeoutMs }, async () => {
-    const views = allKnown(await movedDeployments(client, move), "it is not known whether it runs");
+    const views = allKnown(
+      await movedDeployments(client, move),
+      "Muster cannot determine whether it is running",
+    );
     const missing = views.flatMap(({ name, replicas, desired }) => {
       const wanted = Math.min(desired, awaited.filter((one) => one.name === name).length);
       const there = replicas.filter(

@@ -163,14 +163,14 @@ test("a wait survives a restart of the agent", async () => {
   };
   const options = { timeoutMs: 120_000, signal: new AbortController().signal, onState };
   expect((await waitUntilReady(client, web, write, options)).desired).toBe(5);
-  expect(reported[0]).toContain("no agent answers");
+  expect(reported[0]).toContain("no agent is listening");
   atFirstLook(async () => void (await again)?.close(0));
   using _clock = holdClockUntilSecondPoll();
   expect(await muster("scale web 4 --wait --timeout 300ms")).toEqual({
     code: 4,
     out: "",
     errors:
-      `${note}muster: default/web is still not ready after 0s: no agent answers on ${node.socketPath}\n` +
+      `${note}muster: default/web is still not ready after 0s: no agent is listening on ${node.socketPath}\n` +
       "next: the change remains in effect; muster events web -n default shows its progress\n",
   });
 });

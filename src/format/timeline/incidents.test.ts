@@ -63,7 +63,7 @@ test.each([
 test("the steps and lanes of a failover are timed from the last contact with the node", () => {
   const death = reported(transcript("steward-dies")).at(-1);
   expect(death?.steps.map(({ afterMs, words }) => `${formatOffset(afterMs)} ${words}`)).toEqual([
-    "+0.00 n1 was last heard",
+    "+0.00 last contact with n1",
     "+1.05 n4 was elected leader",
     "+1.05 replica 0 on n1 is lost: n1 is dead",
     "+1.05 replica 0 is assigned to n4: best of 3 offers from 3 queried nodes",

@@ -20,7 +20,7 @@ export function stepsOf(moments: readonly TimedEvent[], names: NodeNames): reado
       lastSeen.set(node, {
         afterMs: heardMs,
         kind: "heard",
-        words: sanitize(`${names(node)} was last heard`),
+        words: sanitize(`last contact with ${names(node)}`),
       });
     const words = sanitize(formatStep(moment, names));
     const times = (byText.get(words)?.times ?? 0) + 1;

@@ -60,5 +60,5 @@ test("losing the agent is reported once, not once per deployment", async () => {
     return declare(spec, options);
   });
   const { errors } = await apply("--wait");
-  expect(errors.match(/no agent answers/g)).toHaveLength(1);
+  expect(errors.match(/no agent is listening/g)).toHaveLength(1);
 });

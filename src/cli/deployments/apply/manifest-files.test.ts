@@ -54,7 +54,7 @@ test("the error for a missing file lists the files that exist", async () => {
   await Bun.write(`${folder}/compose.yaml`, "");
   expect(await node.muster(missing)).toMatchObject({
     code: 2,
-    errors: `muster: there is no file ${folder}/compose.yml\nnext: there is ${folder}/compose.yaml\n`,
+    errors: `muster: there is no file ${folder}/compose.yml\nnext: files in that directory: ${folder}/compose.yaml\n`,
   });
   expect((await node.muster(`apply -f ${folder}/no/compose.yml`)).errors).toContain(
     `next: there is no folder ${folder}/no either\n`,
