@@ -515,7 +515,7 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
 
   test("a failed reload that no site caused is reported, and the old worker still tracks the replicas", async () => {
     const wanted = wantedFor({ "shop/web": routeOf(["shop.test"], port, [3]) });
-    const broken = { ...wanted, frame: { ...wanted.base, name: "frame-broken", text: "unknown words\n" } };
+    const broken = { ...wanted, base: { ...wanted.base, name: "frame-broken", text: "unknown words\n" } };
     await waitFor("the proxy has applied the valid changes", () => driver.reconcile(broken));
     expect([driver.fault?.kind, (await visit("shop.test")).seen?.n]).toEqual(["reload", 3]);
     await bring(wanted);
