@@ -74,8 +74,8 @@ export class DnsSockets {
    * (query-holder.ts).
    */
   respond({ packet, address, port }: HeldQuery): void {
-    void this.#handler(packet, address, false).then((handler) => {
-      if (handler !== undefined && !this.#isClosed) this.#datagrams.send(handler, port, address);
+    void this.#handler(packet, address, false).then((response) => {
+      if (response !== undefined && !this.#isClosed) this.#datagrams.send(response, port, address);
     });
   }
 

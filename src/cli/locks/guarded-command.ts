@@ -72,9 +72,9 @@ export class GuardedCommand {
     if (this.#sawControlC && code === 128 + constants.signals.SIGINT) dieBy("SIGINT");
   }
 
-  #send(send: GuardMessage): void {
+  #send(message: GuardMessage): void {
     try {
-      this.#guard?.send(send);
+      this.#guard?.send(message);
     } catch {
       // The guard has already exited. `run` is waiting for that exit and handles it.
     }

@@ -363,23 +363,23 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
 
   /** Replies to a pending request with the stored response, plus notes that only this member can add. */
   #replyFromState(requestId: string): void {
-    const replyFromState = this.#state?.requests.get(requestId);
-    if (replyFromState === undefined || !this.#waiting.delete(requestId)) return;
-    this.#reply(requestId, replyFromState.ok ? this.#withNotes(replyFromState) : replyFromState);
+    const earlierOutcome = this.#state?.requests.get(requestId);
+    if (earlierOutcome === undefined || !this.#waiting.delete(requestId)) return;
+    this.#reply(requestId, earlierOutcome.ok ? this.#withNotes(earlierOutcome) : earlierOutcome);
   }
 
-  #withNotes(replyFromState: Extract<RequestOutcome, { ok: true }>): RequestOutcome {
-    if (this.#fleet === undefined) return replyFromState;
+  #withNotes(accepted: Extract<RequestOutcome, { ok: true }>): RequestOutcome {
+    if (this.#fleet === undefined) return accepted;
     const voters = this.#config?.voters ?? this.#state?.voters ?? [];
     const paused = pauseNote(this.#state);
     const outage =
-      replyFromState.value.changed && this.#state !== undefined ? outageWarning(this.#state) : undefined;
+      accepted.value.changed && this.#state !== undefined ? outageWarning(this.#state) : undefined;
     const notes = [
       ...toleranceNotes(voters, this.#fleet, this.#state?.spec ?? {}),
       ...(paused === undefined ? [] : [paused.next]),
       ...(outage === undefined ? [] : [outage]),
     ];
-    return ok({ ...replyFromState.value, notes, ...helpsField(paused?.helps) });
+    return ok({ ...accepted.value, notes, ...helpsField(paused?.helps) });
   }
 
   #refuseNoSteward(requestId: string): void {

@@ -49,7 +49,7 @@ export class Roster {
   readonly #options: MembershipOptions;
   readonly #suspects = new Set<NodeId>();
   readonly #gone = new Set<NodeId>();
-  readonly #ban = new Set<NodeId>();
+  readonly #banned = new Set<NodeId>();
   #self: MemberRecord;
   #hasTurnover = false;
 
@@ -100,7 +100,7 @@ export class Roster {
   }
 
   isBanned(id: NodeId): boolean {
-    return this.#ban.has(id);
+    return this.#banned.has(id);
   }
 
   /**
@@ -108,8 +108,8 @@ export class Roster {
    * revive it (invariant M11 in docs/internals/protocols/membership.md).
    */
   ban(id: NodeId, now: Instant): void {
-    if (id === this.#self.id || this.#ban.has(id)) return;
-    this.#ban.add(id);
+    if (id === this.#self.id || this.#banned.has(id)) return;
+    this.#banned.add(id);
     this.#parts.lost.drop(id);
     const member = this.#parts.view.get(id);
     if (member !== undefined && member.record.status !== "left")
@@ -118,7 +118,7 @@ export class Roster {
 
   /** Merges one gossiped update. Returns true if it revived a dead or left member. */
   apply(update: Update, now: Instant): boolean {
-    if (this.#ban.has(update.kind === "alive" ? update.record.id : update.id)) return false;
+    if (this.#banned.has(update.kind === "alive" ? update.record.id : update.id)) return false;
     if (update.kind === "alive") {
       if (update.record.id !== this.#self.id) return this.#applyAlive(update.record, now);
       this.#handleOwnRecord(update.record);
@@ -145,7 +145,7 @@ export class Roster {
   applyState(state: FullState, now: Instant): Notice[] {
     const notices: Notice[] = [];
     for (const { record, evidence, goneForMs } of state.members) {
-      if (this.#ban.has(record.id)) continue;
+      if (this.#banned.has(record.id)) continue;
       if (record.id === this.#self.id) {
         this.#handleOwnRecord(record);
         continue;
@@ -236,7 +236,7 @@ export class Roster {
   /** Registers a node that is not in the member list for periodic pings, in case it is still alive. */
   markLost(id: NodeId, address: string, now: Instant): void {
     const givenUp =
-      id === this.#self.id || this.#ban.has(id) ? undefined : this.#parts.lost.add({ id, address }, now);
+      id === this.#self.id || this.#banned.has(id) ? undefined : this.#parts.lost.add({ id, address }, now);
     if (givenUp !== undefined) this.#parts.outbox.event({ kind: "member-given-up", id: givenUp.id });
   }
 

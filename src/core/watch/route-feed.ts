@@ -55,7 +55,7 @@ export class RouteFeed {
   /** Acks all lines up to `n`. Returns false if line `n` has not been sent. */
   ack(n: number): boolean {
     if (n > this.#lastSent) return false;
-    for (const [route, pendingAck] of this.#pendingAck) if (pendingAck <= n) this.#pendingAck.delete(route);
+    for (const [route, awaited] of this.#pendingAck) if (awaited <= n) this.#pendingAck.delete(route);
     if (this.#missed !== undefined && this.#missed <= n) this.#missed = undefined;
     return true;
   }

@@ -108,9 +108,9 @@ export class Groups {
    * true if replicas remain to be scheduled, so the member must start without delay.
    */
   lead(group: GroupId, isUrgent: boolean): void {
-    const createdCount = this.#groups.get(group);
-    if (createdCount === undefined) this.#joining.get(group)?.feed({ kind: "founded", isUrgent });
-    else void createdCount.lead();
+    const member = this.#groups.get(group);
+    if (member === undefined) this.#joining.get(group)?.feed({ kind: "founded", isUrgent });
+    else void member.lead();
   }
 
   all(): readonly Group[] {

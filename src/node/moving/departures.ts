@@ -109,8 +109,8 @@ export class Departures {
   }
 
   async #pass(move: Move, isLast: boolean, signal: AbortSignal): Promise<StepResult> {
-    const contextOf = this.#contextOf(move);
-    const transfer = (contextOf.transfer ??= await this.#ports.copies.open(
+    const context = this.#contextOf(move);
+    const transfer = (context.transfer ??= await this.#ports.copies.open(
       move.to,
       move.id,
       move.cargo.volumes,
@@ -199,11 +199,11 @@ export class Departures {
    */
   async #rollBack(move: Move, reason: string | undefined, signal: AbortSignal): Promise<StepResult> {
     const { peers, clock, logger } = this.#ports;
-    const contextOf = this.undertakings.get(move.id);
+    const context = this.undertakings.get(move.id);
     logger.info("volume move abandoned", { move: move.id, reason });
-    contextOf?.transfer?.close();
+    context?.transfer?.close();
     void peers.call(move.to, methods.dropMove, { id: move.id }, offerTimeoutMs).catch(() => undefined);
-    if (contextOf !== undefined && contextOf.isAnnounced !== true) return done;
+    if (context !== undefined && context.isAnnounced !== true) return done;
     for (let attempt = 1; attempt <= notifyAttemptsMax && !signal.aborted; attempt++)
       try {
         await notifyCohorts(this.#ports, move, "stayed", reason);

@@ -171,10 +171,10 @@ export class MoveRequests implements MovesApi {
 
   #findTarget(wanted: string): MemberRecord {
     const members = this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
-    const findTarget = nodesNamed(members, wanted);
+    const matches = nodesNamed(members, wanted);
     const found =
-      findTarget.length > 0
-        ? findTarget
+      matches.length > 0
+        ? matches
         : members.filter(({ id }) => wanted.length >= 4 && id.startsWith(wanted));
     const [member] = found;
     const hint = advise`${{ kind: "list-nodes" }} lists the nodes`;

@@ -70,8 +70,8 @@ export class StoreRoute {
     for (const { charter } of await groups.allCreated())
       if (isStore(charter) && (namespace ?? charter.namespace) === charter.namespace)
         ids.add(charter.deployment);
-    const create = await Promise.all([...ids].map(async (id) => this.#lookUp(id)));
-    return create
+    const lookups = await Promise.all([...ids].map(async (id) => this.#lookUp(id)));
+    return lookups
       .flatMap(({ charter }) => (charter === undefined || charter.deleted ? [] : [charter]))
       .sort((a, b) => (`${a.namespace}/${a.name}` < `${b.namespace}/${b.name}` ? -1 : 1));
   }
@@ -137,8 +137,8 @@ export class StoreRoute {
       const first = changeStore(emptyStore, change, { store, epoch: 1 });
       if (!first.ok) return first;
       if (!first.value.changed) return ok({ version: 0, changed: false });
-      const getOrCreate = await this.create(store);
-      if (!getOrCreate.ok) return getOrCreate;
+      const created = await this.create(store);
+      if (!created.ok) return created;
       charter = await this.charterOf(store);
     }
     return charter.ok ? this.#sendWrite(charter.value, { requestId: options.requestId, change }) : charter;
@@ -149,9 +149,9 @@ export class StoreRoute {
     for (let attempt = 0; ; attempt++) {
       const charter = await this.charterOf(store);
       if (charter.ok || charter.error.code !== "not-found" || attempt === conflictsMax) return charter;
-      const getOrCreate = await this.create(store);
-      if (getOrCreate.ok) continue;
-      if (getOrCreate.error.code !== "conflict") return getOrCreate;
+      const created = await this.create(store);
+      if (created.ok) continue;
+      if (created.error.code !== "conflict") return created;
       await pause(this.#ports.clock, conflictPauseMs);
     }
   }
@@ -172,12 +172,12 @@ export class StoreRoute {
       if (saved === undefined && (await this.#ports.directory.storesOf(store.namespace)).length >= storesMax)
         return refused(tooManyStores(store));
       const spec = specOf(store);
-      const getOrCreate = await bootstrapCohort(this.#ports, {
+      const created = await bootstrapCohort(this.#ports, {
         ...{ deployment, spec, templateHash: templateHashOf(spec.template), requestId: "first write" },
         ...{ epoch: ((saved ?? charter)?.epoch ?? 0) + 1, volunteers: undefined },
         ...(saved === undefined ? {} : { store: saved.state }),
       });
-      return getOrCreate.ok ? ok(true) : getOrCreate;
+      return created.ok ? ok(true) : created;
     });
   }
 
@@ -220,7 +220,7 @@ export class StoreRoute {
 
   async read(charter: Charter, selection: Selection, isStale: boolean): Promise<Outcome<Found, Problem>> {
     const { peers, clock, view } = this.#ports;
-    const sendWrite = async (node: NodeId, timeoutMs: number, ofMember = false) => {
+    const sendRead = async (node: NodeId, timeoutMs: number, ofMember = false) => {
       const request = { group: charter.group, ...selection, isStale: ofMember };
       const response = await peers.call(node, methods.readStore, request, timeoutMs).catch(failedCall);
       if (response.kind !== "read") return response;
@@ -231,12 +231,12 @@ export class StoreRoute {
       isDeleted ? refused(noStore(storeKeyOf(charter))) : ok({ state, freshness });
     if (!isStale || hasMajority(charter, view)) {
       const response = isStale
-        ? await callSteward(this.#ports, charter, clock.now() + staleMs, sendWrite)
-        : await callStewardForUser(this.#ports, charter, sendWrite);
+        ? await callSteward(this.#ports, charter, clock.now() + staleMs, sendRead)
+        : await callStewardForUser(this.#ports, charter, sendRead);
       if (response.ok) return toOutcome(response.value);
     }
     const pending = isStale
-      ? this.#members(charter).map(async (node) => sendWrite(node, staleMs + peers.leewayMs, true))
+      ? this.#members(charter).map(async (node) => sendRead(node, staleMs + peers.leewayMs, true))
       : [];
     const [newest] = (await Promise.all(pending))
       .flatMap((response) => (response.kind === "done" ? [response.value] : []))

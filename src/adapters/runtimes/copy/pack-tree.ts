@@ -41,11 +41,11 @@ interface Packing {
 }
 
 /**
- * Archives the absolute `path`. `fullName` is the name of the top-level directory if `path` is `/`. Throws
+ * Archives the absolute `path`. `rootName` is the name of the top-level directory if `path` is `/`. Throws
  * BadPathError before writing anything if `path` does not exist.
  */
 export async function packTree(
-  { path, name: fullName }: { readonly path: string; readonly name: string },
+  { path, name: rootName }: { readonly path: string; readonly name: string },
   ownerBase: number,
   sink: ArchiveSink,
 ): Promise<void> {
@@ -53,7 +53,7 @@ export async function packTree(
   if (!clean.startsWith("/")) throw new BadPathError(`${path} is not an absolute path`);
   if (lstatSync(clean, { throwIfNoEntry: false }) === undefined)
     throw new BadPathError(`there is no ${path}`);
-  const name = clean === "/" ? fullName || wholeTreeName : basename(clean);
+  const name = clean === "/" ? rootName || wholeTreeName : basename(clean);
   const packing: Packing = { sink, waitingBytes: 0, ownerBase, firstNames: new Map() };
   await pack(packing, bytesOf(clean), bytesOf(name));
   write(packing, tarEnd);

@@ -94,17 +94,17 @@ export class ServerSession {
     void handle();
   }
 
-  #respond(id: number, respond: Uint8Array): void {
-    if (respond.byteLength > frameBytesMax) {
-      this.#refuse(id, `the response of ${respond.byteLength} bytes is too large`);
+  #respond(id: number, response: Uint8Array): void {
+    if (response.byteLength > frameBytesMax) {
+      this.#refuse(id, `the response of ${response.byteLength} bytes is too large`);
       return;
     }
     const { connection } = this.#ports;
-    if (connection.queuedBytes + respond.byteLength > responseBytesMax) {
+    if (connection.queuedBytes + response.byteLength > responseBytesMax) {
       connection.abort("the peer is not reading its responses");
       return;
     }
-    connection.send(respond.byteLength > fragmentBytes ? "bulk" : "urgent", frameTypes.answer, id, respond);
+    connection.send(response.byteLength > fragmentBytes ? "bulk" : "urgent", frameTypes.answer, id, response);
   }
 
   #refuse(id: number, detail: string): void {

@@ -102,8 +102,8 @@ export function applyDue(draft: Draft, change: DueChange): void {
   if (whyIdle(draft) !== undefined || schedule !== scheduleKey(settingsOf(draft))) return;
   if (job.plan === undefined ? wasMs !== undefined : wasMs === undefined || wasMs !== job.plan.nextMs) return;
   const plan = nextMs === undefined ? { schedule } : { schedule, nextMs };
-  const { isInDoubt = false, ...suspendJob } = job;
-  revise(draft, { ...suspendJob, plan, lastDueMs: runMs ?? nowMs });
+  const { isInDoubt = false, ...rest } = job;
+  revise(draft, { ...rest, plan, lastDueMs: runMs ?? nowMs });
   if (wasMs === undefined || runMs === undefined) return;
   const { startWithinMs = Infinity } = settingsOf(draft);
   const reason = isInDoubt

@@ -222,14 +222,14 @@ export class Scheduler {
   #open(step: StewardStep, missing: readonly number[]): void {
     if (this.#retry !== undefined && step.now < this.#retry.at) return;
     const request = requestFor(step.state, missing.length);
-    const { first, rest: reset } = this.#policy.sample(this.#candidates(step), request);
+    const { first, rest } = this.#policy.sample(this.#candidates(step), request);
     this.#round = new OfferRound(
       {
         id: this.#nextCallId,
         request,
         templateHash: step.state.templateHash,
         first,
-        rest: reset,
+        rest,
       },
       step.now + this.#timeoutMs(),
     );

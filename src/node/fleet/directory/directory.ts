@@ -304,21 +304,21 @@ export class Directory {
   }
 
   async #request<Reply>(
-    waiting: Map<number, (resolve: Reply) => void>,
+    waiting: Map<number, (reply: Reply) => void>,
     send: (requestId: number) => void,
   ): Promise<Reply> {
     const { leewayMs } = this.#ports.peers;
     if (leewayMs !== this.#leewayMs) this.#lane.feed({ kind: "leeway", leewayMs });
     this.#leewayMs = leewayMs;
     const requestId = this.#nextRequest++;
-    const resolve = new Promise<Reply>((resolve) => {
+    const pendingReply = new Promise<Reply>((resolve) => {
       waiting.set(requestId, resolve);
       send(requestId);
     });
     const { clock, turn } = this.#ports;
     // A database that has refused one commit rarely accepts the next, so use a shorter timeout.
     const timeoutMs = turn.failure === undefined ? responseTimeoutMs + leewayMs : stuckTimeoutMs;
-    return withTimeout(clock, timeoutMs, resolve, () => {
+    return withTimeout(clock, timeoutMs, pendingReply, () => {
       waiting.delete(requestId);
       return new ProblemError({
         code: "internal",
@@ -364,9 +364,9 @@ export class Directory {
     }
   }
 
-  #resolve<Reply>(waiting: Map<number, (resolve: Reply) => void>, requestId: number, resolve: Reply): void {
+  #resolve<Reply>(waiting: Map<number, (reply: Reply) => void>, requestId: number, reply: Reply): void {
     // The state machine also responds to requests that have already timed out.
-    waiting.get(requestId)?.(resolve);
+    waiting.get(requestId)?.(reply);
     waiting.delete(requestId);
   }
 }

@@ -65,10 +65,10 @@ export class CloneDetector {
     const { transport, logger } = this.#ports;
     try {
       const own = encode(this.#start());
-      const respond = await transport.call({ id: this.#self.id, addresses }, cloneCheckMethod, own, {
+      const response = await transport.call({ id: this.#self.id, addresses }, cloneCheckMethod, own, {
         timeoutMs,
       });
-      this.#settle(decodeAs(verdictSchema, respond).isCopy, addresses[0] ?? "");
+      this.#settle(decodeAs(verdictSchema, response).isCopy, addresses[0] ?? "");
     } catch (error) {
       logger.debug("no other machine with this identity", { at: addresses.join(", "), error: String(error) });
     } finally {

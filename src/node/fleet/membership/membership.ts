@@ -99,7 +99,7 @@ export class Membership {
   readonly #lastDatagramAt = new Map<NodeId, Instant>();
   readonly #newcomer: Newcomer;
   readonly #cache: MemberCache;
-  readonly #ban = new Set<NodeId>();
+  readonly #banned = new Set<NodeId>();
   #refusal: string | undefined;
   /** The last logged reason why a member refused this node, so that each reason is logged only once. */
   #loggedRefusal: string | undefined;
@@ -194,7 +194,7 @@ export class Membership {
     places: readonly Address[],
   ): Promise<void> {
     await this.#newcomer.start(written.length === 0 && seeds.length + places.length > 0);
-    const members = written.filter(({ id }) => !this.#ban.has(id));
+    const members = written.filter(({ id }) => !this.#banned.has(id));
     for (const member of members) {
       this.#remembered.set(member.id, member);
       this.#met.set(member.id, member.name);
@@ -281,7 +281,7 @@ export class Membership {
   /** Excludes these nodes from membership permanently, even if gossip or the member cache lists them. */
   ban(ids: readonly NodeId[]): void {
     for (const id of ids) {
-      this.#ban.add(id);
+      this.#banned.add(id);
       this.#remembered.delete(id);
       this.#met.delete(id);
       for (const [address, seed] of this.#seeds) if (seed === id) this.#seeds.delete(address);
