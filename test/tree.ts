@@ -39,3 +39,10 @@ export function linesWith(paths: readonly string[], pattern: RegExp): readonly s
       .flatMap((line, index) => (pattern.test(line) ? [`${path}:${index + 1}: ${line.trim()}`] : [])),
   );
 }
+
+/** Returns a document without its code blocks and inline code. */
+export function proseOf(path: string): string {
+  return textOf(path)
+    .replace(/^(```|~~~)[\s\S]*?^\1/gm, "")
+    .replace(/`[^`\n]*`/g, "");
+}

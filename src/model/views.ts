@@ -53,9 +53,9 @@ export interface NodeView {
 
 /** The member that admitted a joining node. */
 export interface Admitter {
-  /** The address at which it was contacted. */
+  /** The address at which the node was contacted. */
   readonly address: string;
-  /** Its self-reported name. Undefined if its release does not report one. */
+  /** The node's self-reported name. Undefined if its release does not report one. */
   readonly name?: string;
 }
 
@@ -187,7 +187,7 @@ export interface HeldUpdateView {
   readonly limits: ReplicaLimits;
   /** The update's host access. Absent if it has none. */
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
-  /** The configs and secrets that it uses; absent when there are none. */
+  /** The configs and secrets that the deployment uses; absent when there are none. */
   readonly configNames?: readonly string[];
   /** The prerequisites in `after` that have not been met yet. */
   readonly awaits: Prerequisites;
@@ -242,9 +242,9 @@ export interface FormerVersionView {
   readonly limits?: ReplicaLimits;
   /** The resources that one replica reserves; absent under a leader of 0.2.0. */
   readonly reserved?: Resources;
-  /** The configs and secrets that it uses; absent when there are none. */
+  /** The configs and secrets that the deployment uses; absent when there are none. */
   readonly configNames?: readonly string[];
-  /** Its published ports; absent when there are none. */
+  /** The deployment's published ports; absent when there are none. */
   readonly ports?: readonly PortSpec[];
   readonly pins?: readonly Pin[];
   readonly outcome: OpenEnum<VersionOutcome>;

@@ -42,7 +42,7 @@ export interface PortSpec {
 /** The `published` value that lets the node choose a free port and report it. */
 export const anyPort = 0;
 
-/** What one replica reserves on its node; 0 means nothing is reserved and no limit is set. */
+/** The resources that one replica reserves on its node; 0 means nothing is reserved and no limit is set. */
 export interface Resources {
   /** Thousandths of a core. */
   readonly cpuMillis: number;

@@ -6,7 +6,7 @@ import type { NodeId } from "../ids.ts";
 import type { OpenEnum } from "../open-enum.ts";
 
 /**
- * What happens to a run that is due while another is active: it is skipped, waits (one at most), or replaces
+ * The policy for a run that is due while another is active: it is skipped, waits (one at most), or replaces
  * the active run.
  */
 export const overlaps = ["skip", "wait", "replace"] as const;
@@ -138,7 +138,7 @@ export function runVariables(run: RunTerms): Readonly<Record<string, string>> {
   };
 }
 
-/** What triggered a run: the schedule, the job's declaration, or a user's request. */
+/** The trigger of a run: the schedule, the job's declaration, or a user's request. */
 export const runCauses = ["schedule", "declared", "asked"] as const;
 export type RunCause = (typeof runCauses)[number];
 

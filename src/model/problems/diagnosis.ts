@@ -22,7 +22,7 @@ import type { WatchedDeployment } from "../watch/stream.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 
 /**
- * What a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
+ * The kind of response that a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
  * `person`: a user must act.
  */
 export const needs = ["time", "attention", "person"] as const;

@@ -7,7 +7,7 @@ export interface ProgramProblem {
   /** Stable while the problem lasts. Replicas that report the same id report one problem. */
   readonly id: string;
   readonly message: string;
-  /** What a user can do about it. */
+  /** The action that a user can take to fix the problem. */
   readonly next?: string;
 }
 

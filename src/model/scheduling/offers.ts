@@ -73,7 +73,7 @@ export interface Refusal {
   readonly node: NodeId;
   readonly reason: (typeof refusalReasons)[number];
   readonly detail: string;
-  /** What the node has free, when the reason is cpu or memory. */
+  /** The node's free amount of the resource, when the reason is cpu or memory. */
   readonly free?: Resources;
   /** The node that has a shared volume of the replica. */
   readonly home?: NodeId;

@@ -13,7 +13,7 @@ export interface CommonRefusal {
   readonly reason: OpenEnum<Refusal["reason"]>;
   /** The sorted names of the first `refusersMax` nodes. */
   readonly nodes: readonly string[];
-  /** What one replica needs: millicores for `cpu`, bytes for `memory`. */
+  /** The amount that one replica needs: millicores for `cpu`, bytes for `memory`. */
   readonly needs?: number;
   /** The most that any of the nodes had free, in the same unit. */
   readonly most?: number;

@@ -173,9 +173,7 @@ export class MoveRequests implements MovesApi {
     const members = this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
     const matches = nodesNamed(members, wanted);
     const found =
-      matches.length > 0
-        ? matches
-        : members.filter(({ id }) => wanted.length >= 4 && id.startsWith(wanted));
+      matches.length > 0 ? matches : members.filter(({ id }) => wanted.length >= 4 && id.startsWith(wanted));
     const [member] = found;
     const hint = advise`${{ kind: "list-nodes" }} lists the nodes`;
     if (member === undefined || found.length > 1)

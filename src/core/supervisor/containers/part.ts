@@ -39,7 +39,7 @@ export type RunState =
       /** True once the restart policy has been applied to this exit. */
       readonly isSettled: boolean;
       /**
-       * What is left of the exited container. `logs`: it is kept for its output. `nothing`: it was removed.
+       * The remains of the exited container. `logs`: it is kept for its output. `nothing`: it was removed.
        * `doubtful`: it may still be running, because it survived SIGKILL or lost its monitor process, so it
        * must be removed before the restart policy is applied.
        */

@@ -196,7 +196,7 @@ export class LayerWriter implements TarSink {
       this.#createOnce(entry, place, shown);
     } catch (error) {
       if (!hasErrno(error, EEXIST)) throw error;
-      // Of two entries with the same name, the later one wins.
+      // If two entries have the same name, the later one wins.
       if (this.#kindOf(parent, place.name) === "directory") removeTree(this.#libc, parent, place.name);
       else this.#libc.unlink(parent, place.name);
       this.#closeParent();

@@ -53,7 +53,7 @@ function isShared(path: string): boolean {
     );
     return point !== "" && isWithin(path, point) ? [{ point, rest }] : [];
   });
-  // Of several mounts at one point, the last is visible.
+  // If several mounts have the same mount point, only the last is visible.
   const last = around.reduce<(typeof around)[number] | undefined>(
     (best, one) => (best === undefined || one.point.length >= best.point.length ? one : best),
     undefined,

@@ -1,0 +1,77 @@
+/** Checks that the documentation's links, file names and structure match the source tree. */
+import { expect, test } from "bun:test";
+import { existsSync } from "node:fs";
+import { basename, dirname, join, normalize } from "node:path";
+import { code, documents, list, proseOf, root, textOf, texts } from "./tree.ts";
+
+/** The anchor that a heading gets. */
+const anchorOf = (heading: string): string =>
+  heading
+    .toLowerCase()
+    .replace(/[^\p{L}\p{N}\s_-]/gu, "")
+    .trim()
+    .replace(/\s/g, "-");
+
+function hasAnchor(path: string, anchor: string): boolean {
+  const text = textOf(path).replace(/^(```|~~~)[\s\S]*?^\1/gm, "");
+  return [...text.matchAll(/^#+ (.*)$/gm)].some((match) => anchorOf(match[1] ?? "") === anchor);
+}
+
+test("no link in the docs is broken", () => {
+  const breaches = documents.flatMap((path) =>
+    [...proseOf(path).matchAll(/\]\(([^)\s]+)\)/g)].flatMap((match) => {
+      const link = match[1] ?? "";
+      if (/^[a-z]+:/.test(link)) return [];
+      const [file = "", anchor] = link.split("#");
+      const target = file === "" ? path : normalize(join(dirname(path), file));
+      if (!existsSync(join(root, target))) return [`${path}: ${link}`];
+      if (anchor !== undefined && texts.has(target) && !hasAnchor(target, anchor))
+        return [`${path}: ${link}: no such heading`];
+      return [];
+    }),
+  );
+  expect(breaches).toEqual([]);
+});
+
+test("files that documents name exist", () => {
+  // The docs may name build output, which does not exist in a fresh clone.
+  const made = /^(dist|node_modules|\.tools)\//;
+  const breaches = documents
+    .filter((path) => path !== "CHANGELOG.md")
+    .flatMap((path) =>
+      [...textOf(path).matchAll(/`((?:src|test|sim|bench|docs|examples|scripts)\/[\w./-]*)`/g)]
+        .map((match) => match[1] ?? "")
+        // Capital letters mark a placeholder.
+        .filter((named) => !/[A-Z]{3}/.test(named))
+        .filter((named) => !made.test(named) && !existsSync(join(root, named)))
+        .map((named) => `${path}: ${named}`),
+    );
+  expect(breaches).toEqual([]);
+});
+
+test("the tree in ARCHITECTURE.md names every module, and no other", () => {
+  const [, tree = ""] = /^src\/\n([\s\S]*?)^```/m.exec(textOf("ARCHITECTURE.md")) ?? [];
+  let layer = "";
+  const named = [...tree.matchAll(/^( {2,4})(\w+)\//gm)].map(([, indent, name = ""]) => {
+    if (indent === "  ") layer = name;
+    return indent === "  " ? name : `${layer}/${name}`;
+  });
+  const folders = code.filter((path) => path.startsWith("src/")).map((path) => path.split("/").slice(1, -1));
+  const modules = folders
+    .filter(([top = ""]) => ["core", "node"].includes(top))
+    .map((parts) => parts.slice(0, 2).join("/"));
+  const there = new Set([...folders.map(([top = ""]) => top), ...modules].filter((name) => name !== ""));
+  expect(named.toSorted()).toEqual([...there].toSorted());
+});
+
+test("every document has one title", () => {
+  const breaches = documents.filter((path) => (proseOf(path).match(/^# /gm) ?? []).length !== 1);
+  expect(breaches).toEqual([]);
+});
+
+test("decisions are numbered, each number once", () => {
+  const names = list("docs/internals/decisions/*").map((path) => basename(path));
+  expect(names.filter((name) => !/^\d{4}-[a-z0-9-]+\.md$/.test(name))).toEqual([]);
+  const numbers = names.map((name) => name.slice(0, 4));
+  expect(numbers.filter((number, index) => numbers.indexOf(number) !== index)).toEqual([]);
+});
