@@ -116,8 +116,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
         return;
       case "volunteers":
         if (stage.kind !== "calling") return;
-        // F4: retry once. All responses can be late together if every node does the same slow work, or if
-        // this node stalled.
+        // Retry once (rule F4). All offers can be late together if every node is busy with the same slow
+        // work, or if this node stalled.
         return input.nodes.length === 0 && !stage.isAgain ? this.#requestOffers(true) : this.#choose(input);
       case "witnessed":
         if (stage.kind === "witnessing") this.#onWitnesses(stage, input.testimonies);
@@ -184,20 +184,23 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   #choose({ nodes, votersMax, isPlaceable }: InputOf<"volunteers">): void {
     const voters = nodes.slice(0, votersMax).toSorted();
     const [first] = nodes;
-    // F4
+    // A bootstrap needs at least one voter and a node that can run a replica (rule F4).
     if (first === undefined || voters.length === 0) return this.#refuse({ kind: "nobody" });
     if (!isPlaceable) return this.#refuse({ kind: "unplaceable" });
     const charter = this.#charterOf(voters, nodes.length);
     const lead = voters.includes(this.#self) ? this.#self : first;
     const { isExclusive, ancestry, deployment } = defined(this.#declared, "a declaration");
-    // A recovery after quorum loss skips the witnesses: they are lost, and the user who requested it knows
-    // that.
+    // A recovery after quorum loss (`ancestry` is set) skips the witness check. The witnesses may be among
+    // the lost nodes, and only a user can start the recovery of an exclusive deployment.
     if (!isExclusive || ancestry !== undefined) return this.#admit({ charter, lead });
     this.#stage = { kind: "witnessing", charter, lead };
     this.#effects.push({ kind: "ask-witnesses", deployment });
   }
 
-  /** F10 */
+  /**
+   * Refuses an exclusive deployment if a node knows a cohort for it, or if no majority of the witnesses
+   * responded (rule F10).
+   */
   #onWitnesses(draft: Draft, testimonies: readonly WitnessResponse[]): void {
     if (knownCohorts(testimonies).length > 0) return this.#refuse({ kind: "exists" });
     const silent = missingWitnesses(testimonies, this.#options.witnesses);
@@ -216,8 +219,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   }
 
   /**
-   * Applies F10 on an elected leader. It waits for the same witnesses as the bootstrap node, because the
-   * cohort has not started anything yet.
+   * Runs the witness check (rule F10) on an elected leader. The leader needs the same majority of witnesses
+   * as the bootstrap node did, because the cohort has not started any replica yet.
    */
   #onWitnessesAsLeader(charter: Charter, testimonies: readonly WitnessResponse[], now: Instant): void {
     if (hasEarlierRival(charter, knownCohorts(testimonies)))
@@ -227,7 +230,10 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     else this.#search(undefined);
   }
 
-  /** Builds the directory record. F3: the lineage id ranks higher when more nodes took part. */
+  /**
+   * Builds the directory record. The first digit of the lineage ID encodes the number of participating nodes,
+   * so that the larger side of a partition wins if both sides bootstrap the deployment (rule F3).
+   */
   #charterOf(voters: readonly NodeId[], participants: number): Charter {
     const declared = defined(this.#declared, "a declaration");
     const { deployment, namespace, name, epoch, random, ancestry, declaration } = declared;
@@ -244,8 +250,9 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   }
 
   /**
-   * Claims the name and asks the voters to persist the cohort. Without a claim, a cohort whose bootstrap node
-   * has a lower id would win over one that was just acknowledged.
+   * Claims the name at the directory nodes and asks the voters to persist the cohort. Without a claim, a
+   * concurrent bootstrap from a node with a lower ID could displace a cohort that was already acknowledged to
+   * the user.
    *
    * The claim is sent first, because the voters' requests take longer. This node writes to its own disk last,
    * because it receives no messages during the fsync.
@@ -286,7 +293,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     const isMajority = durable.size > voters / 2;
     if (claimed === undefined || ownAt !== undefined) return;
     if (!isMajority && durable.size + failures.length < voters) return;
-    // F1, F4
+    // Roll back unless a majority of the voters has persisted the cohort (rules F1 and F4).
     if (!isMajority) {
       const [reason] = failures;
       return this.#rollBack(charter, { kind: "no-quorum", durable: durable.size, voters, reason });
@@ -295,8 +302,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     const isFirst = claim?.charter.group === charter.group;
     const isKnownToAll = suspect.length === 0 && alive.every((node) => charter.voters.includes(node));
     if (!isFirst || !claim.isCertain || !isKnownToAll) return this.#onClaimResult(charter, lead, claim, now);
-    // F2: no other record can win, and no node needs the directory to find this cohort, so its leader can
-    // publish the record later.
+    // Every directory node granted the claim, so no other record can win. Every live node is a voter, so none
+    // needs the directory to find this cohort. The leader can therefore publish the record later (rule F2).
     this.#stage = { kind: "accepted", lead, at: now };
     this.#effects.push({ kind: "accept", charter });
   }

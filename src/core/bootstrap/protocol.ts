@@ -13,7 +13,8 @@ export interface Declared {
   readonly name: string;
   readonly epoch: number;
   /**
-   * Eight random hex digits, so that a retried bootstrap never collides with the state of an earlier attempt.
+   * Eight random hex digits for the lineage ID, so that a retried bootstrap never collides with the state of
+   * an earlier attempt.
    */
   readonly random: string;
   /** Set when the deployment is recovered after quorum loss. */
@@ -71,7 +72,7 @@ export type BootstrapInput =
 export type BootstrapFailure =
   /** This node has not reached any other node of its fleet. */
   | { readonly kind: "no-fleet" }
-  /** See `objected`. */
+  /** The driver refused the deployment with the `objected` input. */
   | { readonly kind: "objection" }
   | { readonly kind: "unplaceable" }
   /** F10: a node knows an active cohort of the exclusive deployment. */
@@ -99,7 +100,10 @@ export type BootstrapEffect =
   | { readonly kind: "call"; readonly isAgain: boolean }
   /** Ask the fleet's nodes, including those that seem down, which cohort of the deployment they know. */
   | { readonly kind: "ask-witnesses"; readonly deployment: DeploymentId }
-  /** Check that a deployment may be created in this namespace. State may be written after this step. */
+  /**
+   * Check that a deployment may be created in this namespace. Nothing is written to disk before this check
+   * passes.
+   */
   | { readonly kind: "admit" }
   | { readonly kind: "claim"; readonly charter: Charter }
   /** Ask these voters to persist the initial snapshot, together with their vote for `lead`. */

@@ -1,6 +1,6 @@
 /**
- * A member's standing: what it may do once Raft has elected it leader. Raft alone cannot decide that, because
- * it knows nothing of other lineages or of an unfinished bootstrap.
+ * A Raft member's `Standing`: whether it may act for its cohort once Raft has elected it leader. Raft alone
+ * cannot decide that, because it knows nothing of other lineages or of an unfinished bootstrap.
  *
  * The rules F5, F6, R1 and R3 are in docs/internals/protocols/bootstrap.md.
  */

@@ -14,8 +14,8 @@ export type VoterInput =
   /** A caller needs the member. */
   | { readonly kind: "needed" }
   /**
-   * A majority has persisted the cohort, and this node is its first leader. `isUrgent` means that it has more
-   * work than the awards already sent.
+   * A majority has persisted the cohort, and this node is its first leader. With `isUrgent`, the leader has
+   * work beyond the initial awards, so the member is created without the usual delay.
    */
   | { readonly kind: "founded"; readonly isUrgent: boolean }
   | { readonly kind: "taken-back" }
@@ -62,7 +62,7 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
     // Delete immediately. If the agent died first, the state on disk would campaign after the restart and
     // might beat the surviving cohort.
     if (this.#acceptsRollback) return this.#end({ kind: "forget" });
-    // F1
+    // Acknowledge once, when the first writes have become durable (rule F1).
     const acknowledgement = wasWriting ? [{ kind: "acknowledge" } as const] : [];
     if (!this.#isNeeded && now < (this.#makeAt ?? now)) return acknowledgement;
     return [...acknowledgement, ...this.#end({ kind: "make", isToLead: this.#isToLead })];

@@ -1,6 +1,7 @@
 /**
- * F10: the witness check before an exclusive deployment is created. Without it, each side of a network
- * partition could create a cohort with the same name, and both would run the deployment.
+ * The witness check before an exclusive deployment is created (rule F10 in
+ * docs/internals/protocols/bootstrap.md). Without it, each side of a network partition could create a cohort
+ * with the same name, and both would run the deployment.
  *
  * The witnesses are the nodes that would store the directory record if every node were up. A majority of them
  * must respond. Only one side can have that majority, and a witness knows of any existing cohort.
@@ -32,9 +33,10 @@ export function missingWitnesses(testimonies: readonly WitnessResponse[], count:
 }
 
 /**
- * Returns true if another cohort preceded this one, regardless of the directory. Two cases are left to the
- * directory: this cohort was also published, so a user may have been told that it exists; or the other cohort
- * has an earlier epoch, so it was deleted or is this one's ancestor.
+ * Returns true if the witnesses know a rival cohort that was created first, so that this one must be rolled
+ * back without asking the directory. Returns false, and lets the directory decide, in two cases:
+ * - A witness also knows this cohort, so a user may have been told that it exists.
+ * - The other cohort has an earlier epoch, so it was deleted or is this cohort's ancestor.
  */
 export function hasEarlierRival({ group, epoch }: Charter, known: readonly GroupId[]): boolean {
   return !known.includes(group) && known.some((other) => epochOf(other) >= epoch);

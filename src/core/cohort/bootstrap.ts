@@ -30,7 +30,10 @@ export interface BootstrapParams {
   readonly templateHash: string;
   readonly pins?: readonly Pin[];
   readonly voters: readonly NodeId[];
-  /** Leader of the first term. Its state is complete, so it may act before it has written an entry. */
+  /**
+   * Leader of the first term. That node has the complete initial state, so it may act before it has written a
+   * log entry.
+   */
   readonly lead?: NodeId;
   /**
    * Nodes that offered to run the first replicas, in slot order. The leader starts with these awards and
@@ -65,7 +68,8 @@ export function initialCohortState(params: BootstrapParams): CohortState {
   const state = declaredState(params);
   const { places = [], templateHash, atMs, founder: actor } = params;
   if (state.spec.job !== undefined) {
-    // A job gets no initial awards, because it may have no run yet. The leader schedules its tries.
+    // A job gets no initial awards, because it may have no run yet. The leader schedules replicas when a run
+    // starts.
     const draft = openDraft(state, bootstrapIndex, { atMs, actor });
     settleJob(draft);
     return closeDraft(draft);

@@ -47,8 +47,9 @@ export function declarationOf(state: CohortState): CharterDeclaration | undefine
 /**
  * Returns the version to roll back to if the update in progress fails.
  *
- * A fallback changes the directory record when the update completes, so all voters must support fallbacks.
- * Pins prove that they do, because both features came with the same protocol version.
+ * The fallback is part of the directory record, so every voter must support it to compute the same record. It
+ * is omitted unless the state has pins: pins and fallbacks came with the same protocol version, so pins show
+ * that all voters support both.
  */
 export function fallbackOf({
   rollout,

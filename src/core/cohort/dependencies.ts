@@ -1,6 +1,7 @@
 /**
- * Start order: the dependencies that a new deployment waits for before its first replica (H21). The state
- * holds the unmet conditions. A condition is removed once it has been met and is never checked again.
+ * Start order: the dependencies that a new deployment waits for before its first replica (invariant H21 in
+ * docs/internals/protocols/cohort.md). The state holds the unmet conditions. A condition is removed once it
+ * has been met and is never checked again.
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import {
@@ -33,7 +34,10 @@ export function isWaiting({ awaits }: Pick<CohortState, "awaits">): boolean {
   return Object.keys(awaits).length > 0;
 }
 
-/** Returns the reasons why nothing is scheduled. The key changes with the dependencies' problems. */
+/**
+ * Returns the `unplaced` field of a waiting deployment: one reason for each awaited dependency, and a key
+ * that changes whenever a dependency's problem changes.
+ */
 export function waitingFor(
   awaits: Prerequisites,
   standings: ReadonlyMap<DeploymentName, Standing> = new Map(),

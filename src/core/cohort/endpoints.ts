@@ -45,8 +45,8 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
 }
 
 /**
- * Returns the progress of the current template only. An outdated replica that has exited says nothing about
- * its successor.
+ * Returns the startup progress of the current template's replicas. Replicas of older templates are ignored,
+ * because their exit says nothing about the new version.
  */
 function progressOf({
   promises,
@@ -81,8 +81,8 @@ function listedVersion(state: CohortState): ListedVersion {
 }
 
 /**
- * Returns the status of the current version. A version makes progress only once no other version serves:
- * until then clients reach both, and the update may still fail.
+ * Returns the status of the current version. The status is `idle` or `paused` while replicas of another
+ * version still serve, because clients then reach both versions and the update may still fail.
  */
 function standingOf(state: CohortState): ListedVersion["standing"] {
   const { spec, rollout, templateHash } = state;

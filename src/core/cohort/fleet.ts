@@ -62,8 +62,8 @@ export function lossOf(
 
 /**
  * Returns whether scheduling is worth a retry: "node" if a node came up, accepts replicas again or has new
- * labels, and "free" if a node has more free capacity. With `isNear`, a change in the replicas that a node
- * runs also counts.
+ * labels, and "free" if a node has more free capacity. Set `isNear` if placement depends on other
+ * deployments' replicas: a change in a node's replica count then also returns "free".
  */
 export function hintsImproved(
   before: KnownFleet | undefined,

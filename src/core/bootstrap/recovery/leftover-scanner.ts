@@ -1,7 +1,9 @@
 /**
- * Periodic garbage collection of the members and promises that this node keeps for cohorts that have moved on
- * without it. A scan sends one request at a time and applies the verdicts of leftovers.ts. It checks members
- * first, then promises.
+ * Periodic garbage collection of the Raft members and promises that this node still has for cohorts that were
+ * deleted, superseded or continued without it. A scan sends one request at a time and applies the decisions
+ * of leftovers.ts. It checks members first, then promises.
+ *
+ * The numbered rules are in docs/internals/protocols/bootstrap.md.
  */
 import { defined, unreachable } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
@@ -33,7 +35,7 @@ export class LeftoverScanner {
   readonly #self: NodeId;
   readonly #promisees = new StalePromiseTracker();
   #turn = 0;
-  /** The purpose of the pending survey. */
+  /** The phase of the scan that waits for a `survey`, the driver's list of local members and promises. */
   #awaited: "members" | "promises" | undefined;
   /** The remaining steps of this scan. Each step sends a request and ends by calling `#next`. */
   #steps: (() => void)[] = [];
@@ -87,7 +89,8 @@ export class LeftoverScanner {
   }
 
   #stepsForMembers({ members, promised }: Survey): (() => void)[] {
-    // Any member without a leader may be stale. For other cohorts, only the leader checks, a batch at a time.
+    // Every member without a leader is checked, because it may be stale. A cohort with a leader is checked
+    // only by that leader, in batches.
     const headless = members.filter(({ isHeadless: isLeaderless }) => isLeaderless);
     const leading = this.#batchOf(members.filter(({ isSteward }) => isSteward));
     const reported = promised[this.#turn % Math.max(1, promised.length)]?.promisee.group;
@@ -98,7 +101,8 @@ export class LeftoverScanner {
       ...this.#batchOf(headless).map(
         (kept) => () => this.#lookUp(kept, (member, living) => this.#suspect(member, living)),
       ),
-      // L3
+      // Resend one cohort's replica status on each scan, so that a leader whose log was rolled back learns of
+      // replicas that it does not know (rule L3).
       ...(reported === undefined
         ? []
         : [() => this.#requesterFor(reported)({ kind: "report-again" }, () => this.#next())]),
@@ -142,13 +146,19 @@ export class LeftoverScanner {
     }
   }
 
-  /** A9 */
+  /**
+   * Starts a recovery check for a cohort that has no leader, because its voters may have lost their state
+   * (rule A9).
+   */
   #suspect(member: Member, living: Charter | undefined): void {
     if (mayBeForgotten(member, living)) this.#quorumRecovery.recoverIfForgotten(living);
     this.#next();
   }
 
-  /** F9 */
+  /**
+   * Drops the member if at least half of the voters do not know its cohort, which means that the bootstrap
+   * failed (rule F9).
+   */
   #pollVoters({ charter, serial }: Member): void {
     const { group } = charter;
     const voters = charter.voters.filter((node) => node !== this.#self);
@@ -161,7 +171,10 @@ export class LeftoverScanner {
     );
   }
 
-  /** L1, L4: polls the voters in turn until the leader responds. */
+  /**
+   * Polls the voters one by one until the leader responds, and drops the local member if that leader does not
+   * list it (rules L1 and L4).
+   */
   #pollSteward(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
     const { group } = holding;
     if (voter === undefined) return this.#next();

@@ -49,7 +49,8 @@ export function judgeMember(member: KeptMember, living: Charter | undefined, sel
     return isUntouched ? "ask-voters" : "keep";
   }
   if (living.group !== charter.group) return "stand-down";
-  // L4
+  // A voter with a rolled-back disk can split a cohort into two halves, each with a leader. The leader that
+  // is not a voter in the directory record must give way (rule L4).
   const isOtherHalf = isCurrentSteward && !living.deleted && !living.voters.includes(self);
   if (!isLeaderless && !isOtherHalf) return "keep";
   if (living.deleted) return "drop";
@@ -93,9 +94,9 @@ export interface LookedUp {
 }
 
 /**
- * Returns true if the directory has a different, lower-ranked cohort. The directory may not know this cohort
- * yet, the cohort may have ended without the directory's knowledge, or its true rank may be unknown here.
- * Only its voters can tell which.
+ * Returns true if the directory names a different cohort that does not supersede `promisee`. The directory
+ * may not know `promisee` yet, `promisee` may have ended without the directory's knowledge, or this node may
+ * have outdated data about its precedence. Only its voters can tell which.
  */
 export function mayHaveEnded(promisee: Rank, living: Charter | undefined): boolean {
   return living !== undefined && isOtherThan(living, promisee) && !isDeposedBy(living, promisee);
@@ -105,13 +106,16 @@ export function mayHaveEnded(promisee: Rank, living: Charter | undefined): boole
 export interface ReleaseReason {
   readonly living: Charter;
   /**
-   * True if `living` outranks the cohort. Otherwise the promises cannot pass to the current cohort, whatever
-   * its leader reports.
+   * True if the cohort in `living` supersedes this one. If false, the promises are released without being
+   * offered to that cohort's leader.
    */
   readonly isDeposed: boolean;
 }
 
-/** L2: tracks, across scans, the cohorts to which this node has made promises. */
+/**
+ * Tracks, across scans, the cohorts to which this node has made promises. A promise is released only when two
+ * consecutive scans find its cohort gone (rule L2).
+ */
 export class StalePromiseTracker {
   /** Cohorts that the previous scan found to be gone. */
   #suspects: ReadonlySet<GroupId> = new Set();

@@ -1,7 +1,7 @@
 /**
  * Merges a losing lineage into the winning one. The node hands over its spec and its running replicas, then
- * deletes its member. The directory records decide which lineage wins, except under R4 and R7, where the
- * leader makes its own cohort win with a new epoch.
+ * deletes its Raft member. The directory records decide which lineage wins, except under R4 and R7, where the
+ * leader makes its own cohort win with a new epoch. The rules are from docs/internals/protocols/bootstrap.md:
  *
  * - R1: A spec is not dropped until the winning lineage's leader has it in its log.
  * - R2: A replica keeps running until that leader decides whether to adopt it.
@@ -57,8 +57,8 @@ export class LineageMerger {
   }
 
   /**
-   * L4, R1: hands this leader's state to the leader of the cohort's other half. `next` receives whether it
-   * was accepted.
+   * Hands this leader's state to the other leader of a cohort that disk rollbacks have split in two (rules L4
+   * and R1). `next` receives whether the other leader accepted the state.
    */
   rejoin(here: LocalCohortState, holding: Charter, next: (isTaken: boolean) => void): void {
     const { group } = holding;
@@ -103,7 +103,8 @@ export class LineageMerger {
       return over();
     }
     if (member?.isCurrentSteward === true) {
-      // R4
+      // This leader never lost its quorum, so it does not yield to a cohort that was recovered from its own
+      // (rule R4).
       if (isDescendant(holding, group)) return this.#hold(round, member);
       this.#context.emit({ kind: "stand", group, news: "yields" });
     }
@@ -124,7 +125,8 @@ export class LineageMerger {
         else if (isTaken) this.#leave(round, now);
         else this.#checkWinnerExists(round, now);
       });
-    // R2, R5
+    // The winner is deleted, or is unrelated and was created later. Either way a user deleted this
+    // deployment, so its replicas stop (rules R2 and R5).
     this.#context.emit({ kind: "release", group, reason: "the deployment was deleted" });
     const state = here.member?.applied;
     if (state !== undefined && hasDiscardedSpec(state, holding))
@@ -132,7 +134,7 @@ export class LineageMerger {
     this.#leave(round, here);
   }
 
-  /** R1, R2 */
+  /** Sends the local spec and running replicas to the winning lineage's leader (rules R1 and R2). */
   #handOver(
     { send, holding }: Pick<Round, "send" | "holding">,
     here: LocalCohortState,
@@ -142,7 +144,7 @@ export class LineageMerger {
     if (brought === undefined && !here.isRunning) return next(here, true);
     send({ kind: "hand-over", to: holding }, (now, { reply }) => {
       if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(holding);
-      // In the meantime, the cohort may have had a leader and accepted a new spec.
+      // The handover is incomplete if the local cohort accepted a newer spec while the request was in flight.
       const version = versionIn(now);
       next(now, reply === "taken" && (version === undefined || version === (brought ?? 0)));
     });
@@ -195,7 +197,8 @@ export class LineageMerger {
       charter,
       other: holding.group,
     });
-    // The other cohort may rank higher despite a lower epoch.
+    // Start from the higher of the two epochs, because the other cohort can take precedence even with a lower
+    // epoch.
     const epoch = Math.max(holding.epoch, applied?.charter.epoch ?? 0);
     const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAfter(epoch);
     const requestId = `hold/${group.slice(-12)}/${holding.group.slice(-12)}/${holding.epoch}`;
@@ -203,7 +206,7 @@ export class LineageMerger {
   }
 }
 
-/** Returns true if a cohort with this state outranks `other`. */
+/** Returns true if a cohort with this state takes precedence over the cohort in `other`. */
 export function outranks(state: LineageState, other: Charter): boolean {
   return compareCharters(state.charter, other) > 0;
 }

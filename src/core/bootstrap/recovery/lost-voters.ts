@@ -1,4 +1,7 @@
-/** Determines which voters of a leaderless cohort are lost (A9). */
+/**
+ * Detection of the lost voters of a cohort that has no leader: voters that do not respond, have no state, or
+ * have lost committed entries (rule A9 in docs/internals/protocols/bootstrap.md).
+ */
 import type { NodeId } from "../../../model/ids.ts";
 
 /** The extent of a node's copy of a cohort's log. */
@@ -19,8 +22,8 @@ export function lostVoters(
 ): readonly NodeId[] {
   const decided = Math.max(0, ...[...responses.values()].map((log) => log?.decided ?? 0));
   const behind = voters.filter((node) => responses.has(node) && (responses.get(node)?.index ?? 0) < decided);
-  // A minority may lag, but a majority once had every committed entry. If it does not any more, its disks
-  // were rolled back and it cannot elect a leader.
+  // A minority may lag, but every committed entry was once on a majority. If half of the voters lack such an
+  // entry, disks were rolled back to an older state, and those voters count as lost.
   const areRolledBack = behind.length >= voters.length / 2;
   const isLost = (node: NodeId): boolean =>
     responses.get(node) === undefined || (areRolledBack && behind.includes(node));

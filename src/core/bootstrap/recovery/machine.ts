@@ -16,7 +16,8 @@ import { LineageMerger } from "./lineage-merge.ts";
 export interface RecoveryOptions {
   readonly self: NodeId;
   /**
-   * Time for which most voters must be dead before recovery starts. Undefined disables automatic recovery.
+   * Time for which a cohort must have lost its quorum before recovery starts. Undefined disables automatic
+   * recovery.
    */
   readonly recoverAfterMs: number | undefined;
 }

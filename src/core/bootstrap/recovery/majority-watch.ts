@@ -123,7 +123,8 @@ export class MajorityWatch implements Machine<MajorityInput, RecoverEffect> {
   }
 
   #diedFor(node: NodeId, now: Instant): Instant {
-    // A2
+    // A node that this agent run has never seen alive may still be booting, so it counts as dead only after
+    // `unseenMs` (rule A2).
     return this.#seenAlive.has(node) ? now : Math.max(now, this.#startedAt + this.#options.unseenMs);
   }
 

@@ -36,7 +36,7 @@ export class OutdatedStateHandler {
     this.#merger = parts.merger;
   }
 
-  /** R3 */
+  /** Checks the directory before a member that was loaded from disk may lead (rule R3). */
   elected({ request, group, serial }: InputOf<"elected">): void {
     const respond = (mayLead: boolean): void => this.#context.emit({ kind: "may-lead", request, mayLead });
     const send = this.#context.requesterFor(group, (error) => {
@@ -58,7 +58,8 @@ export class OutdatedStateHandler {
       if (member.isSteward) this.#reapplySpec(member, living);
     }
     if (!isDescendant(living, charter.group)) return true;
-    // The previous leader appended a winning epoch before it was lost. This leader will commit that entry.
+    // The previous leader appended an entry that raises the epoch above the recovered cohort's, and was then
+    // lost. This leader will commit that entry.
     if (newest !== undefined && outranks(newest, living)) return true;
     this.#merger.merge(charter.group, living);
     return false;
@@ -81,7 +82,10 @@ export class OutdatedStateHandler {
     );
   }
 
-  /** R8 */
+  /**
+   * Asks the leader to start a new epoch, because most voters have lost state that this member has (rule R8).
+   * Retries with backoff.
+   */
   overruled(overruled: InputOf<"overruled">, pauseMs = retryMinMs): void {
     const { cohort, epoch } = overruled;
     const again = (): void => {
@@ -96,8 +100,9 @@ export class OutdatedStateHandler {
   }
 
   /**
-   * R8 for a node without a member. A deposed leader cannot commit the request. A lost request is repeated by
-   * the next scan for stale state.
+   * Asks the leader to start a new epoch (rule R8), on a node that has a promise but no Raft member. This is
+   * harmless if that leader was deposed, because it cannot commit the request. If the request is lost, the
+   * next scan for stale state repeats it.
    */
   outranked({ steward, cohort: { group, epoch } }: InputOf<"outranked">): void {
     this.#context.emit({ kind: "tell-steward", steward, group, ...newEpochAfter(epoch) });

@@ -34,7 +34,8 @@ export interface Member extends KeptMember, Configuration {
   /** The applied state. Undefined before the member's first snapshot. */
   readonly applied: LineageState | undefined;
   /**
-   * The state after all log entries, committed or not. Undefined if there is none or it cannot be trusted.
+   * The state after all log entries, committed or not. Undefined if the member has no state, or if it has
+   * lost entries that it acknowledged.
    */
   readonly newest: LineageState | undefined;
 }
@@ -48,7 +49,7 @@ export interface LocalCohortState {
   readonly isRunning: boolean;
 }
 
-/** Enough to find a cohort's steward. */
+/** The fields that are needed to find a cohort's leader. */
 export type CohortAddress = Pick<Charter, "deployment" | "group" | "voters">;
 
 export type LineageChange = { readonly kind: "hold"; readonly epoch: number } | { readonly kind: "delete" };
@@ -167,7 +168,10 @@ export interface FleetInput {
   readonly kind: "fleet";
   readonly alive: readonly NodeId[];
   readonly dead: readonly NodeId[];
-  /** This node's members of deployments that are not deleted. Both lists may be empty while nobody is dead. */
+  /**
+   * This node's Raft members of deployments that are not deleted. `members` and `guarded` may be empty while
+   * no node is dead.
+   */
   readonly members: readonly (CohortAddress & Configuration & { readonly learners: readonly NodeId[] })[];
   /** The directory records that this node stores, each with its directory nodes, nearest first. */
   readonly guarded: readonly { readonly charter: Charter; readonly directoryNodes: readonly NodeId[] }[];
@@ -248,7 +252,9 @@ export type RecoveryEffect =
       readonly request: RecoveryRequest;
     }
   | { readonly kind: "survey" }
-  /** Update the standing of the group's local member. */
+  /**
+   * Set whether the group's local member yields to another lineage (`yields`) or stops yielding (`holds`).
+   */
   | { readonly kind: "stand"; readonly group: GroupId; readonly news: "yields" | "holds" }
   /** Release all promises to the group. */
   | { readonly kind: "release"; readonly group: GroupId; readonly reason: string }

@@ -112,7 +112,7 @@ export class QuorumRecovery {
     const send = this.#context.requesterFor(charter.group, (error) => refuse({ kind: "failed", error }));
     const decide = (gathered: Gathered): void => {
       if (gathered === undefined) refuse({ kind: "unanswered" });
-      // A8
+      // An exclusive deployment may still run on the lost nodes, so the user must accept that risk (rule A8).
       else if (gathered.isExclusive && !mayRunTwice) refuse({ kind: "exclusive" });
       else send({ kind: "found-anew", left: gathered.left, request }, () => undefined);
     };
@@ -134,7 +134,7 @@ export class QuorumRecovery {
       this.#context.emitEvent({ kind: "failed", at: "founding", group, error });
       end();
     });
-    // A5
+    // A node whose own link is down may be the isolated one, and recovers nothing (rule A5).
     send({ kind: "check-link" }, (_here, { isLinked }) => {
       if (this.#isLinked && !isLinked) this.#context.emitEvent({ kind: "unlinked" });
       this.#isLinked = isLinked;
@@ -158,10 +158,12 @@ export class QuorumRecovery {
     const { left, candidates } = gathered;
     // The voters may have come back in the meantime.
     if (!hasLostMajority(left)) return end();
-    // A9, A2: if no voter has lost its state, wait for the dead voters as usual.
+    // If all lost voters are dead and none has lost its state, leave the recovery to `MajorityWatch`, which
+    // waits for the configured delay.
     if (isForgotten && !left.remains.some(({ node }) => left.lost.includes(node))) return end();
     if (!isForgotten && candidates === undefined) return this.#recover(attempt, gathered);
-    // A9, A10: another member may have applied the end of the change, and lead.
+    // Check for a leader first: another member may have completed the voter change and been elected (rules A9
+    // and A10).
     send({ kind: "poll", cohort: { group, voters: candidates ?? left.voters } }, (_here, { responses }) =>
       anyHasLeader(responses) ? end() : this.#recover(attempt, gathered),
     );
@@ -169,7 +171,7 @@ export class QuorumRecovery {
 
   #recover({ send, end }: Attempt, { left, isExclusive }: NonNullable<Gathered>): void {
     const { charter } = left;
-    // A8
+    // Only a user may recover an exclusive deployment (rule A8).
     if (isExclusive) {
       this.#logOnce("exclusive-waits", charter);
       return end();
@@ -187,7 +189,7 @@ export class QuorumRecovery {
   #gather(send: SendRequest, charter: Charter, next: (gathered: Gathered) => void): void {
     const { deployment, group, declaration } = charter;
     send({ kind: "gather", deployment, voters: charter.voters }, (_here, { remains, silent, suspect }) => {
-      // A6
+      // Every live node must respond, or the newest log could be missed (rule A6).
       if (silent.length > 0) return next(undefined);
       const logs = new Map(remains.map(({ node, log }) => [node, log?.group === group ? log : undefined]));
       const [newest] = [...logs]
@@ -202,7 +204,8 @@ export class QuorumRecovery {
           // A member that left the cohort, or lagged, does not know the later voters.
           const isOutdated = compareCharters(known, charter) < 0;
           const left = leftOf(isOutdated ? charter.voters : known.voters);
-          // A10: the cohort's state names new voters only after Raft has changed them.
+          // The cohort's state lists new voters only after a voter change completes, so also check this
+          // member's Raft configuration (rule A10).
           const own = logs.get(this.#self);
           const hasNewest = !isOutdated && own?.term === newest.term && own.index === newest.index;
           const sets = member !== undefined && hasNewest ? voterSetsOf(member) : [];

@@ -1,4 +1,6 @@
-/** Functions that interpret the voters' responses to a poll. */
+/**
+ * Functions that interpret the responses of a cohort's voters when the recovery machine asks them who leads.
+ */
 import type { VoterResponse } from "./protocol.ts";
 
 /** Returns true if the cohort has a leader. Other cohorts must then not adopt its promises. */

@@ -383,7 +383,10 @@ export class BootstrapSimulation {
     }
   }
 
-  /** F6 */
+  /**
+   * Lets an elected leader finish a bootstrap that the bootstrap node did not complete (rule F6 in
+   * docs/internals/protocols/bootstrap.md).
+   */
   #settle(node: SimulatedNode, charter: Charter): void {
     const { group } = charter;
     const feed = this.#drive(node, new BootstrapMachine(node.id), ({ kind }) => {

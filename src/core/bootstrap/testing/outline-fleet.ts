@@ -1,6 +1,7 @@
 /**
  * A simplified model of one deployment's lineages on a few nodes. A leader commits instantly to the voters
- * that it reaches, if they are a majority. Every node is a directory node. Standings use the production code.
+ * that it reaches, if they are a majority. Every node is a directory node. The production code in standing.ts
+ * decides whether an elected member may lead.
  */
 import { defined } from "../../../model/assert.ts";
 import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";

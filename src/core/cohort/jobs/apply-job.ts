@@ -1,6 +1,7 @@
 /**
- * Applies the log entries about runs, and updates a job after any other entry. This code reads neither the
- * calendar nor a clock (J2).
+ * Applies the log entries about a job's runs, and updates the job after any other entry. This code reads
+ * neither the calendar nor a clock, so that all voters compute the same state (invariant J2 in
+ * docs/internals/protocols/jobs.md).
  */
 import type { RunChange } from "../../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -53,8 +54,9 @@ function whyIdle(draft: Draft): string | undefined {
 }
 
 /**
- * Ends all open runs. If that ends the run that applying the spec started, the job runs again when it is
- * restarted. Scheduled times that pass in between are not made up.
+ * Ends all unfinished runs, because the job was stopped, deleted or must wait. If one of them was triggered
+ * by applying the spec, the job runs again when it resumes. Scheduled times that pass while the job is
+ * suspended are skipped.
  */
 function suspendJob(draft: Draft, why: string): void {
   const open = jobOf(draft).runs.filter(isOpen);
@@ -75,7 +77,8 @@ function followDeclaration(draft: Draft): void {
   const job = jobOf(draft);
   const next = runWithResult(job, "waiting");
   if (job.work === undefined || next?.cause !== "declared") return;
-  // The new template may fix the failure, so wait only for a try that has already started.
+  // A new template is waiting and may fix the active run's failure. End the active run, unless one of its
+  // attempts has already started and `overlap` does not allow replacing it.
   const isBusy = job.work.tasks.some(({ isBegun }) => isBegun === true);
   if (!isBusy || settings.overlap === "replace")
     closeRun(draft, job.work.number, "ended", `run ${next.number} took its place`);

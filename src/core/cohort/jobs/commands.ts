@@ -2,8 +2,8 @@
 
 export type DueChange =
   /**
-   * Ignored unless `wasMs` is still this schedule's next due time. Without `wasMs`, ignored unless the
-   * schedule has no due time yet.
+   * A scheduled time has come, or the next one is being set. The entry is ignored unless `wasMs` equals the
+   * job's stored next due time (or both are absent), so a duplicate starts no second run.
    */
   | {
       readonly kind: "due";

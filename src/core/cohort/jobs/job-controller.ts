@@ -1,5 +1,6 @@
 /**
- * The leader's job controller. It proposes runs when they are due and schedules the tries of the active run.
+ * The leader's job controller. It proposes runs when they are due, and schedules a replica for each attempt
+ * ("try") of the active run.
  */
 import type { Calendar, JobSpec } from "../../../model/jobs/job.ts";
 import type { JobState, Task, ActiveRun } from "../../../model/jobs/job-state.ts";
@@ -17,8 +18,8 @@ import { VotersClock } from "./voters-clock.ts";
 /** Longest wait before the time is read again, because wall clocks can be adjusted. */
 const clockPollMs = 60_000;
 /**
- * If the clocks go back by more than this, they were wrong before and the schedule continues from the
- * present. After a smaller step back, no due time repeats.
+ * If the clocks go back by more than this, the earlier time is assumed to have been wrong, and the schedule
+ * restarts from the new time. After a smaller step back, the job waits, so that no due time runs twice.
  */
 const correctionMs = 7 * 24 * 3_600_000;
 
@@ -64,7 +65,7 @@ export class JobController {
     for (const until of this.#pauses.values())
       if (until > now) this.#deadline = earlier(this.#deadline, until);
     const held = [...state.promises.values()].filter(isOccupying);
-    // The previous run may still be running in any slot.
+    // Start nothing while a replica of the previous run is still stopping, in any slot.
     if (held.some(({ stage, phase }) => stage === "releasing" && phase !== "completed")) return [];
     return idle
       .filter((task) => (this.#pauses.get(keyOf(task)) ?? now) <= now)
@@ -115,7 +116,8 @@ export class JobController {
 }
 
 /**
- * Returns whether the previous cohort may have run the next due time. False for a schedule that is never due.
+ * Returns whether the cohort that was lost before a recovery may already have started the run for the next
+ * due time. False for a schedule that is never due.
  */
 function isInDoubt(job: JobState): boolean {
   return job.isInDoubt === true && job.plan?.nextMs !== undefined;

@@ -16,8 +16,8 @@ export function progressOfJob(job: JobState, templateHash: string): { readonly p
 }
 
 /**
- * Describes how a run ended. Only a failed run's reason is clear without a prefix: the reason of an ended run
- * can be just `by a user`.
+ * Describes how a run ended. A failed run's reason is returned alone. Other results get the prefix `run N
+ * <result>`, because their reason can be a fragment such as `by a user`.
  */
 export function causeOfRun({ number, result, reason }: KeptRun): string {
   if (result === "failed" && reason !== undefined) return reason;

@@ -11,7 +11,8 @@ import type { CohortState } from "../state.ts";
 import { bounded, isPlaceholder, isOpen, revise } from "./runs.ts";
 
 /**
- * If the other side's latest due time is further ahead of this side's clock than this, its clock was wrong.
+ * Tolerated clock skew when two lineages merge. If the other lineage's last due time is further in the future
+ * than this, its clock was wrong and its schedule position is ignored.
  */
 const aheadMaxMs = 60_000;
 
@@ -22,8 +23,9 @@ function lost(run: KeptRun, reason: string, atMs: number): KeptRun {
 }
 
 /**
- * Returns the job's state after recovery from quorum loss. The surviving state may lack the last entries, so
- * a job that must not run twice starts nothing that those entries may have started.
+ * Returns the job's state after recovery from quorum loss. The surviving log may lack the last entries, which
+ * may have started more attempts. If the job must not run twice, its unfinished runs are marked as lost,
+ * except an active run whose remaining attempts all have a known promise.
  */
 export function jobRecovered({ job, spec, promises }: CohortState, atMs: number): JobState | undefined {
   if (job === undefined) return undefined;
@@ -54,7 +56,9 @@ export function jobRestored(last: Run, templateHash: string, atMs: number): JobS
   };
 }
 
-/** Merges the runs of a yielding lineage into the list. Work that it has done is not repeated here. */
+/**
+ * Merges the runs of a losing lineage into this job's run list, so that work done there is not repeated here.
+ */
 export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined): void {
   const { job } = draft;
   if (job === undefined || other === undefined) return;
@@ -63,7 +67,7 @@ export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined
   const [own, its] = [job.sharedBelow ?? 0, other.sharedBelow ?? 0];
   const sharedBelow = isOlder ? own : isYounger ? its : Math.min(own, its);
   const isSame = (a: Run, b: Run): boolean => a.number === b.number && a.dueMs === b.dueMs;
-  // A third side of the partition may have used the same number for the same time.
+  // Compare start times too, because a third lineage may have used the same run number for the same due time.
   const isSameOfOther = (one: Run, run: Run): boolean =>
     isSame(one, run) &&
     (one.begunMs === run.begunMs ||
