@@ -1,7 +1,7 @@
 /**
  * The state machine of one deployment on one member of its cohort. Raft is a separate core: committed entries
  * arrive as inputs, and new entries leave as proposals. Every member applies entries, but only the leader
- * (`Steward`) acts on them. The invariants H1.. are in docs/internals/protocols/cohort.md.
+ * (`Steward`) acts on them. The invariants are in docs/internals/protocols/cohort.md.
  */
 import { noCalendar, type Calendar } from "../../model/jobs/job.ts";
 import { helpsField } from "../../model/problems/advice.ts";
@@ -60,7 +60,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #leader: NodeId | undefined;
   /**
    * Voters that lost part of their log. Raft reports each only once, possibly before this member may act as
-   * leader (H13).
+   * leader, so they are buffered here.
    */
   readonly #votersWithLostLog = new Set<NodeId>();
   #retireAt: Instant | undefined;
@@ -95,8 +95,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   }
 
   /**
-   * Whether this member is the leader and has an unscheduled replica, so that other nodes' free capacity
-   * matters.
+   * Whether this member is the leader and needs updates on other nodes' free capacity: a replica is
+   * unscheduled, or a rebalancing move or leadership transfer is pending.
    */
   get isSearching(): boolean {
     return this.#steward?.isSearching ?? false;

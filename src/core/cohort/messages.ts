@@ -32,7 +32,7 @@ export interface NamedNode {
   readonly isForgotten?: boolean;
   /** For a dead node, the wall-clock time of this node's last contact with it. */
   readonly heardMs?: number;
-  /** The node responds but cannot write to its store, so it cannot be leader. */
+  /** The node responds but cannot write to its local database, so it cannot be leader. */
   readonly isStalled?: boolean;
 }
 
@@ -75,8 +75,8 @@ export interface Members {
 }
 
 /**
- * A node's response to `prepare`: it is ready, is pulling images, or refuses the replica. `fault` is a
- * problem with the spec itself: its images cannot be pulled.
+ * A node's response to `prepare`: it is ready, is pulling images, or refuses the replica. `fault` means that
+ * the spec's images cannot be pulled, which the user must fix.
  */
 export type PreparationResponse =
   | { readonly kind: "ready" }
@@ -283,7 +283,8 @@ export type CohortEffect =
       readonly place?: Place;
     }
   /**
-   * Asks a replica's node whether the replica has files that a move would destroy (`model/storage/unnamed-data.ts`).
+   * Asks a replica's node whether the replica has files outside named volumes, which a move would destroy
+   * (`model/storage/unnamed-data.ts`).
    */
   | { readonly kind: "ask-unnamed-data"; readonly to: NodeId; readonly promise: PromiseId }
   /** Asks a node for the CPU usage of the deployment's containers in the last `steps` samples. */
@@ -294,7 +295,10 @@ export type CohortEffect =
       readonly name: string;
       readonly steps: number;
     }
-  /** Asks a node for all its reports for this group. The node sends future reports to `cohort`. */
+  /**
+   * An inquiry: asks a node for the status of all its replicas of this group. The node sends future status
+   * reports to `cohort`.
+   */
   | {
       readonly kind: "inquire";
       readonly to: NodeId;
@@ -304,7 +308,7 @@ export type CohortEffect =
        * fields.
        */
       readonly isAnew?: true;
-      /** Config copies to reload in place, if any. */
+      /** The contents of the configs that are reloaded without a restart, if any. */
       readonly copies?: readonly ConfigCopy[];
       readonly cohort: CohortRef;
     }
@@ -337,7 +341,7 @@ export type CohortEffect =
    * succeeds.
    */
   | { readonly kind: "publish-charter"; readonly charter: Charter }
-  /** Emitted on every member, once for each history line, as entries are applied. */
+  /** Emitted on every member, once for each history event, as entries are applied. */
   | { readonly kind: "event"; readonly event: HistoryEvent }
   /** The deployment is deleted, so the driver should drop this Raft group. */
   | { readonly kind: "retire" };

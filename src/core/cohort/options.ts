@@ -1,6 +1,8 @@
 /** Timeouts and delays of a cohort's state machine, in milliseconds. */
 export interface CohortOptions {
-  /** Timeout for a round of offers. It doubles after each failed round, up to `callTimeoutMaxMs`. */
+  /**
+   * Timeout for a round of requests for offers. It doubles after each failed round, up to `callTimeoutMaxMs`.
+   */
   readonly callTimeoutMs: number;
   readonly callTimeoutMaxMs: number;
   /**
@@ -15,18 +17,27 @@ export interface CohortOptions {
   /** Interval for checking an accepted release until its replica has stopped. */
   readonly releaseCheckMs: number;
   readonly inquiryResendMs: number;
-  /** Longest time that a status read waits for the responses to a new leader's inquiries. */
+  /**
+   * Longest time that a status read waits while a new leader collects the current replica status from the
+   * nodes.
+   */
   readonly briefingMs: number;
-  /** An award is broken if a live node does not respond to it within this time. */
+  /**
+   * If a live node does not respond to an award within this time, the promise is broken and its slot is
+   * rescheduled.
+   */
   readonly awardTimeoutMs: number;
   /** Initial backoff after a refused award or a failed round. It doubles up to `backoffMaxMs`. */
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
-  /** Minimum time between rounds that are triggered only by changes in gossiped capacity. */
+  /** Minimum time between rounds of offers that are triggered only by changes in gossiped capacity. */
   readonly hintPauseMs: number;
   /** A replica's node that is unknown to the membership protocol counts as dead after this time. */
   readonly unknownGraceMs: number;
-  /** Time for which a replica stays on a node whose labels appear to have stopped matching. */
+  /**
+   * Grace period before a replica is moved off a node whose gossiped labels no longer match its placement
+   * constraints.
+   */
   readonly unfitGraceMs: number;
   /**
    * Time that the first replica of a new template must run before the update continues, unless it has probes.

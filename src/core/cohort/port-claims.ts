@@ -1,4 +1,7 @@
-/** The age of a deployment's claims on its published ports, derived from the versions that it keeps. */
+/**
+ * Computes since when a deployment has claimed each of its published ports, from its version history. If two
+ * deployments publish the same port, the older claim wins.
+ */
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import { claimedPlaces, isCovered } from "../../model/network/port-claims.ts";
 import { placeOf, type HostPort } from "../../model/network/host-port.ts";
@@ -8,7 +11,10 @@ import type { CohortState } from "./state.ts";
 
 type Versions = Pick<CohortState, "declaredMs" | "spec" | "rollout" | "promises" | "templates">;
 
-/** Omits the field when every claim is as old as the deployment. */
+/**
+ * Returns the `portsClaimedMs` field of the endpoint list: the start of the claim on each port. The field is
+ * omitted when every claim is as old as the deployment.
+ */
 export function portsClaimedField(state: Versions): Pick<DeploymentEndpoints, "portsClaimedMs"> {
   const times = portsOf(state.spec.template).map((port) =>
     claimedPlaces([port]).length === 0 ? state.declaredMs : claimedMs(state, placeOf(port)),
@@ -21,14 +27,15 @@ function claimedMs({ declaredMs, rollout, promises, templates }: Versions, place
   if (rollout === undefined) return declaredMs;
   const publishes = (template: ReplicaTemplate | undefined): boolean =>
     template !== undefined && isCovered(claimedPlaces(portsOf(template)), place);
-  // A cancelled held update has a higher number, and never took effect.
+  // Ignore versions with a higher number: they are cancelled held updates, which never took effect.
   const earlier = rollout.former.filter(({ version }) => version < rollout.version);
   let first: { readonly version: number; readonly declaredMs: number } = rollout;
   for (const version of earlier.toSorted((a, b) => b.version - a.version)) {
     if (!publishes(version.template)) return first.declaredMs;
     first = version;
   }
-  // Older versions are not kept. Only the owner of a port gets a replica that publishes it.
+  // All versions in the history publish the port, but older ones may have been trimmed. If a replica
+  // publishes the port, this deployment owns it, so date the claim from the deployment's creation.
   const hasReplica = promises.values().some(({ templateHash }) => publishes(templates.get(templateHash)));
   return first.version === 1 || hasReplica ? declaredMs : first.declaredMs;
 }

@@ -14,7 +14,7 @@ export function isSpent(
   promise: PromiseRecord,
 ): boolean {
   const { stage, phase, templateHash } = promise;
-  // A job's run accounts for its lost tries separately.
+  // A job handles lost replicas itself, as failed attempts of a run.
   if (stage !== "promised" || job !== undefined) return false;
   const restart = templates.get(templateHash)?.restart;
   return restart === "never" ? phase !== "admitted" : restart === "on-failure" && phase === "completed";

@@ -48,7 +48,7 @@ export interface EncodedState extends Omit<
   readonly rollout?: Rollout;
   /** Omitted if empty. */
   readonly pins?: readonly (readonly [string, readonly Pin[]])[];
-  /** Omitted if the cohort has no related lineages. */
+  /** Omitted if the cohort was never recovered or merged with another lineage. */
   readonly relations?: Relations;
   /** Omitted for a service. */
   readonly job?: JobState;
@@ -95,7 +95,8 @@ export function decodeState(encoded: EncodedState): CohortState {
   return {
     ...rest,
     steward: steward ?? undefined,
-    // Fall back to the oldest history line that is kept, which may be later than the real creation.
+    // Fall back to the time of the oldest history event that is kept, which may be later than the real
+    // creation.
     declaredMs: declaredMs ?? encoded.history[0]?.atMs ?? 0,
     promises: new Map(encoded.promises.map((promise) => [promise.id, promise] as const)),
     templates,

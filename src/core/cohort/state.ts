@@ -160,9 +160,9 @@ export interface CohortState {
     /** The commands that the reasons suggest, as data. */
     readonly helps?: readonly Advice[];
   };
-  /** The newest `historyMax` lines, oldest first. */
+  /** The newest `historyMax` events, oldest first. */
   readonly history: readonly HistoryEvent[];
-  /** Total number of history lines ever written. */
+  /** Total number of history events ever written. */
   readonly historyCount: number;
 }
 
@@ -173,7 +173,7 @@ export function protocolOfState({ spec }: CohortState): number {
 
 /** Number of responses that are kept for retried requests. */
 export const requestsMax = 256;
-/** History lines kept in the state. */
+/** Number of history events kept in the state. */
 export const historyMax = 1_000;
 /**
  * Number of broken promises that are kept for release. The oldest are dropped, and any later report on them
@@ -186,7 +186,7 @@ export function isOccupying(promise: PromiseRecord): boolean {
   return promise.stage !== "broken";
 }
 
-/** Returns whether the promise serves its slot or is about to. */
+/** Returns whether the promise is awarded or promised, that is, neither being released nor broken. */
 export function isServing(promise: PromiseRecord): boolean {
   return promise.stage === "awarded" || promise.stage === "promised";
 }

@@ -57,7 +57,10 @@ function addRun(draft: Draft, run: Pick<Run, "cause" | "dueMs" | "result"> & Par
   return number;
 }
 
-/** Trims the list of runs. Each side of a partition keeps its own latest runs. */
+/**
+ * Trims the list to the latest `runsKept` runs, plus all unfinished runs, the last success and the last
+ * failure. Runs that were merged from another lineage have a separate limit of the same size.
+ */
 export function bounded(runs: readonly KeptRun[]): readonly KeptRun[] {
   const own = runs.filter((run) => run.isOfOtherSide !== true);
   const kept = new Set([
@@ -124,7 +127,7 @@ export function promote(draft: Draft): void {
   note(draft, { kind: "run", cause: `run ${number} begins` });
 }
 
-/** Ends a run. Its active tries then belong to no run and are released. */
+/** Ends a run. The promises of its unfinished attempts are then released. */
 export function closeRun(draft: Draft, number: number, result: RunResult, why?: string): void {
   const reason = why === undefined ? {} : { reason: why.slice(0, reasonMax).toWellFormed() };
   amendRun(draft, number, ({ reason: _reason, ...run }) => ({
@@ -142,7 +145,7 @@ export function closeRun(draft: Draft, number: number, result: RunResult, why?: 
   note(draft, { kind: "run", cause: `run ${number} ${result}${why === undefined ? "" : `: ${why}`}` });
 }
 
-/** Returns whether no try of the run has been awarded to a node. */
+/** Returns whether no attempt of the run has been awarded to a node. */
 export function isUnstarted({ work }: JobState, { number, tries }: Run): boolean {
   return tries === 0 && (work?.number !== number || work.tasks.every(({ promise }) => promise === undefined));
 }

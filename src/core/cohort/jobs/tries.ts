@@ -1,6 +1,7 @@
 /**
- * Tracks the tries of a run. Each promise is one try of one completion. Log entries about promises do not
- * mention runs, so after each entry the active run is updated from the state of its promises.
+ * Tracks the attempts ("tries") of a job's run. A run needs a number of successful completions, and each
+ * promise is one attempt at one of them. Log entries about promises do not mention runs, so after each entry
+ * the active run is updated from the state of its promises.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { pauseAfterMs, runVariables } from "../../../model/jobs/job.ts";
@@ -77,8 +78,8 @@ function awardedTo({ promises, base }: Draft, work: ActiveRun, { slot }: Task): 
 }
 
 /**
- * Returns how the try ended, or undefined while it is active. An unacknowledged award may have started, so it
- * counts as a try too.
+ * Returns how the attempt ended, or undefined while it is active. An award that the node never acknowledged
+ * counts as a lost attempt, because its replica may have started.
  */
 function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
   const promise = promises.get(id);
@@ -100,8 +101,8 @@ function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
 }
 
 /**
- * Returns whether the container succeeded. A container that its node stopped has not, whatever its exit code,
- * unless it is a sidecar.
+ * Returns whether the container succeeded. A container that the agent stopped counts as failed even with exit
+ * code 0, unless it is a sidecar.
  */
 function hasSucceeded({ exitCode, lastEnd = "exited with 0" }: ContainerReport): boolean {
   return exitCode === 0 && (lastEnd === "exited with 0" || lastEnd === sidecarStopCause);
@@ -134,8 +135,9 @@ function putTask(draft: Draft, slot: number, task: Task | undefined): void {
 }
 
 /**
- * Returns the extra terms in the award of a try. The node never restarts a try, because the leader schedules
- * retries.
+ * Returns the fields that a job adds to an award: the run's details, and a template with the run's
+ * environment variables and `restart: never`. The node never restarts an attempt, because the leader
+ * schedules retries.
  */
 export function termsOfTry(
   { job }: Pick<CohortState, "job">,

@@ -1,6 +1,6 @@
 /**
  * The clock for job schedules: the median of the voters' wall clocks, so that one wrong clock has no effect
- * (J3).
+ * (invariant J3 in docs/internals/protocols/jobs.md).
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";

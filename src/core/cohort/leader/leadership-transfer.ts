@@ -1,7 +1,7 @@
 /**
- * Transfers leadership away from a nearly full or much smaller machine. Leading is cheap, but a full machine
- * has nothing to spare. To prevent flapping, the successor must have three times the free share that triggers
- * a transfer, and every transfer is delayed.
+ * Transfers leadership away from a machine that is nearly full, or much smaller than another voter. Leading
+ * needs few resources, but a full machine has none to spare. To prevent flapping, every transfer is delayed,
+ * and the successor must have 30% of its CPU and memory free, while a machine counts as full below 10%.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { Resources } from "../../../model/deployment/spec.ts";
@@ -29,7 +29,7 @@ export class Leadership {
     return this.#deadline;
   }
 
-  /** Whether a transfer is pending, so that changes in free capacity matter. */
+  /** Whether a transfer is pending, so that the leader needs updates on the voters' free capacity. */
   get isWatching(): boolean {
     return this.#since !== undefined;
   }

@@ -16,8 +16,8 @@ import { earlier, type StewardStep } from "./steward-step.ts";
 
 export class Leases {
   /**
-   * The latest time at which each lease may have been granted. For the leases of earlier leaders, this is
-   * when this leader knew that they had lost their quorum.
+   * The latest time at which each promise's lease may have been granted. For leases of earlier leaders, this
+   * is when this leader took over, because they could grant none after that.
    */
   readonly #grantedAt = new Map<PromiseId, Instant>();
   /** Promises that their nodes no longer report. */
@@ -71,8 +71,8 @@ export class Leases {
   }
 
   /**
-   * Records that the node has forgotten the promise. The node may not have discovered its running containers
-   * yet.
+   * Records that the node no longer reports the promise. The slot stays occupied until the lease expires,
+   * because the node may not have discovered its running containers yet.
    */
   missing(promise: PromiseId): void {
     this.#missing.add(promise);

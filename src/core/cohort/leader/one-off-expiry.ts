@@ -1,6 +1,6 @@
 /**
- * A one-off is normally deleted by its caller. If the caller has died, the leader deletes it after an hour
- * without a running replica.
+ * Time for which a one-off run is kept without a running replica. Its caller normally deletes it. If the
+ * caller has died, the leader deletes it after this time.
  */
 import type { Instant } from "../../machine.ts";
 import type { StewardStep } from "./steward-step.ts";

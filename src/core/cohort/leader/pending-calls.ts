@@ -1,7 +1,7 @@
 /**
- * The calls that a leader retries until the node responds: awards, releases and inquiries (requests for all
- * of a node's reports). The pending calls are derived from the replicated state on each pass. Only the send
- * times are kept here, so a new leader simply resends everything.
+ * The calls that a leader retries until the node responds: awards, releases and inquiries (requests for the
+ * status of all replicas on a node). Pending awards and releases are derived from the replicated state on
+ * each step. Only the send times are kept here, so a new leader simply resends everything.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
@@ -214,8 +214,9 @@ const kindsThatChangeCopies: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Returns the nodes to send an inquiry to after this entry, because an inquiry carries the config copies that
- * are reloaded in place. An award that was in flight has older copies.
+ * Returns the nodes that need an inquiry after this entry, because an inquiry also delivers the contents of
+ * configs that are reloaded without a restart. This includes a node that has just accepted an award, which
+ * may have carried older contents.
  */
 export function nodesToReload({ spec, promises }: CohortState, command: CohortCommand): readonly NodeId[] {
   if (!kindsThatChangeCopies.has(command.kind) || reloadedCopies(spec.template).length === 0) return [];
@@ -225,8 +226,8 @@ export function nodesToReload({ spec, promises }: CohortState, command: CohortCo
 }
 
 /**
- * Returns whether the node's reports lack replica networks, as they do if the first release wrote its data
- * directory.
+ * Returns whether the logged status of a replica on this node lacks its network addresses. This happens if
+ * Muster 0.1.0 wrote the node's data directory.
  */
 function lacksNetworks({ state }: StewardStep, node: NodeId): boolean {
   return [...state.promises.values()].some(
@@ -234,7 +235,10 @@ function lacksNetworks({ state }: StewardStep, node: NodeId): boolean {
   );
 }
 
-/** Builds the full terms that a node admits from the promise's replicated record. */
+/**
+ * Builds the terms of an award (the template, pins and identity of the replica) from the promise's replicated
+ * record.
+ */
 export function termsOf(state: CohortState, promise: PromiseRecord): PromiseTerms {
   const template = state.templates.get(promise.templateHash) ?? state.spec.template;
   const kept = keptImages(state, promise.templateHash);

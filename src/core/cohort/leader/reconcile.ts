@@ -25,11 +25,16 @@ export interface Wanted {
 
 /** The current limits on a rolling update. */
 export interface Pace {
-  /** The desired template has proved itself, so running replicas may be replaced. */
+  /**
+   * Whether a replica of the desired template has passed its trial period, so that running replicas may be
+   * replaced.
+   */
   readonly isTried: boolean;
   /** Maximum number of slots that may be updated at a time. */
   readonly parallel: number;
-  /** Returns whether a new replica has run for its full watch period. */
+  /**
+   * Returns whether a new replica has run for the whole period in which the update monitors it for failure.
+   */
   readonly isWatched: (promise: PromiseRecord) => boolean;
   /** Returns whether a replica on a lost node may still be running under its lease. If omitted, none is. */
   readonly isLeased?: (promise: PromiseId) => boolean;
@@ -70,9 +75,9 @@ export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean,
 }
 
 /**
- * Returns the next outdated promise to replace. The update waits while `parallel` slots are unavailable for a
- * reason other than being outdated. Outdated replicas that are not serving go first, even before the new
- * template has proved itself.
+ * Returns the next outdated promise to replace, or undefined while `parallel` slots are empty or have a new
+ * replica that is not yet available and monitored. Outdated replicas that are not available are replaced
+ * first, even before the new template has passed its trial period.
  */
 function nextOutdated(
   state: CohortState,
@@ -82,9 +87,10 @@ function nextOutdated(
   if (state.status !== "active") return undefined;
   let idle: PromiseRecord | undefined;
   let available: PromiseRecord | undefined;
-  // Until the leader has logged empty slots as unschedulable, they may be filled at any moment.
+  // Empty slots count against `parallel`, except those that the update did not empty and that the leader has
+  // logged as unschedulable.
   const tolerated = state.unplaced.key === "" ? 0 : state.emptyOtherwise;
-  // Always wait for a replacement that must serve before the old replica stops, even if it is unschedulable.
+  // A slot for a start-first replacement always counts against `parallel`, even if it is unschedulable.
   const successors = new Set(
     [...state.replacements]
       .filter(([slot]) => bySlot.get(slot)?.templateHash !== state.templateHash)
@@ -104,8 +110,8 @@ function nextOutdated(
 }
 
 /**
- * Returns the promise with the higher slot. Updates start at the top, so that if the new version fails,
- * scaling down removes it and keeps the running replicas.
+ * Returns the promise with the higher slot number. Updates start at the highest slot, so that if the new
+ * version fails, scaling down removes the failed replicas and keeps the running ones.
  */
 function higher(a: PromiseRecord | undefined, b: PromiseRecord): PromiseRecord {
   return a === undefined || b.replica > a.replica ? b : a;

@@ -20,8 +20,8 @@ export class ReportBatcher {
   readonly #waiting = new Map<NodeId, Map<PromiseId, InstanceReport>>();
   readonly #inFlight = new Set<PromiseId>();
   /**
-   * The highest sequence number received for each promise. It filters out delayed reports that are still
-   * newer than the logged one.
+   * The highest sequence number received for each promise. Some reports are never logged, so the logged
+   * sequence number alone cannot identify a report that arrives out of order.
    */
   readonly #highestSeq = new Map<PromiseId, number>();
 
@@ -151,9 +151,9 @@ function ownOf(state: CohortState, node: NodeId, id: PromiseId): PromiseRecord |
 }
 
 /**
- * Returns whether the report must be logged. Progress within a phase is skipped, because the log holds
- * history and not telemetry. The log does record which containers of a running replica are unready, and the
- * first reason.
+ * Returns whether the status report must be written to the Raft log. Progress within a phase is skipped,
+ * because the log holds history and not telemetry. For a running replica, the log does record which
+ * containers are unready, and the first message that explains why.
  */
 function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
   if (report.seq <= promise.seq) return false;

@@ -10,7 +10,10 @@ export class ReturningNodes {
   /** The last known boot ID of each node. A node gossips it only for a while after it starts. */
   readonly #bootIds = new Map<NodeId, number>();
 
-  /** Nodes that reported another lineage before the membership protocol marked them as alive again. */
+  /**
+   * Nodes that reported state of another lineage while the membership protocol did not list them as alive.
+   * They are queried once they are alive.
+   */
   readonly #awaited = new Set<NodeId>();
 
   met(node: NodeId, fleet: KnownFleet): void {

@@ -170,8 +170,8 @@ export class Steward {
   }
 
   report(step: StewardStep, input: Input<"report">): void {
-    // A promise table that was rolled back does not know what its machine runs. Ignore such a report while
-    // the lease lasts; the node is queried again.
+    // A node whose disk was restored to an older state reports the promise as absent, although the container
+    // may still run. Ignore that report while the lease lasts. The node is queried again later.
     const isKnown = ({ promise, seq }: InstanceReport): boolean => seq < absentSeq || !step.isLeased(promise);
     this.#reports.receive(step, input.node, input.reports.filter(isKnown));
     if (input.inquiry === undefined) return;
@@ -338,8 +338,8 @@ export class Steward {
   }
 
   /**
-   * Merges the components' deadlines into the leader's. Pass only components that have just advanced:
-   * another's deadline may have passed while its proposal is in flight.
+   * Merges the components' deadlines into the leader's. Pass only components that advanced in this step. A
+   * skipped component's deadline may already be in the past, and would fire repeatedly.
    */
   #waitFor(...parts: readonly { deadline(): Instant | undefined }[]): void {
     for (const part of parts) this.#deadline = earlier(this.#deadline, part.deadline());

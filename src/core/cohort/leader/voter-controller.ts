@@ -27,8 +27,8 @@ export class VoterController {
   /** The voter that receives leadership once the reason is logged. */
   #successor: NodeId | undefined;
   /**
-   * The deadline of what the last step waits for. Any other deadline would not be handled and would fire
-   * forever.
+   * The deadline for the operation that the last step is waiting on. Other deadlines are left out, because no
+   * step would clear them and they would fire forever.
    */
   #deadline: Instant | undefined;
 
@@ -63,7 +63,9 @@ export class VoterController {
     return this.#deadline;
   }
 
-  /** Whether changes in the voters' free capacity matter. */
+  /**
+   * Whether a leadership transfer is pending, so that the leader needs updates on the voters' free capacity.
+   */
   get isWatching(): boolean {
     return this.#leadership.isWatching;
   }

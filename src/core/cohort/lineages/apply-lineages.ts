@@ -1,4 +1,7 @@
-/** Merges a yielding lineage of the deployment into this one: its spec changes and its running replicas. */
+/**
+ * Applies the log entries that merge a losing lineage of the deployment into this one: its spec changes and
+ * its running replicas.
+ */
 import type { JobState } from "../../../model/jobs/job-state.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
@@ -45,7 +48,8 @@ export function applyMet(
   if (declared !== undefined && isNews) {
     const isOnlyThere = draft.specVersion <= common;
     const isForgotten = from.group === draft.base.group;
-    // Continue from the version number that this cohort had forgotten.
+    // The spec comes from this cohort's own directory record, after the voters lost it. Continue from that
+    // record's version number.
     if (isForgotten) draft.specVersion = from.specVersion;
     const where = isForgotten ? "last, as its guardians know" : "where this cohort was not heard";
     const settings = comparesSettings === true ? changesBeside(draft.spec, declared.spec) : [];
@@ -58,13 +62,14 @@ export function applyMet(
   };
   if (from.group !== draft.base.group) draft.relations = hasMet(draft.relations, known);
   mergeJob(draft, from, declared?.job);
-  // A job's tries are not adopted, because each belongs to a run of its own lineage.
+  // A job's replicas are not adopted, because each is an attempt of a run in the other lineage.
   if (draft.spec.job === undefined) for (const one of held) adoptReplica(draft, node, one);
 }
 
 /**
- * Makes this cohort authoritative from `epoch` on. Other nodes know another cohort, or a later state than a
- * majority of the voters remembers, and the voters' state wins.
+ * Raises this cohort's epoch to `epoch`, so that its state takes precedence. This is needed when other nodes
+ * know a competing cohort, or a later state that most voters have lost. Returns false if the epoch is already
+ * that high.
  */
 export function applyHeld(draft: Draft, { epoch }: Change<"hold">): boolean {
   if (epoch <= draft.epoch) return false;
@@ -105,7 +110,8 @@ function adoptDeclaration(
   const text = isDeleted
     ? "deleted"
     : `declared as ${spec.replicas} ${spec.replicas === 1 ? "replica" : "replicas"} of ${[formatImages(spec.template), ...settings].join(", ")}`;
-  // The same version replaces no replica, and a running replica cannot change its guarantee.
+  // If only the guarantee differs, adopting the spec would replace no replica, and a running replica cannot
+  // change its guarantee. Treat that as a conflict.
   const isOtherGuarantee = isSame && !isDeleted && spec.guarantee !== draft.spec.guarantee;
   if (!isOnlyThere || isOtherGuarantee) {
     const helps = restoreCommands(draft, declared, settings.length > 0);
@@ -175,7 +181,7 @@ function adoptReplica(draft: Draft, node: NodeId, { replica, templateHash, repor
   const rival = [...draft.promises.values()].find((one) => one.replica === replica && isOccupying(one));
   if (rival !== undefined) {
     if (!yieldsSlot(draft, rival, report)) return;
-    // Reinsert the promise at the end of the map, like every broken promise.
+    // Reinsert the promise at the end of the map, because the oldest broken promises are dropped first.
     draft.promises.delete(rival.id);
     draft.promises.set(rival.id, { ...rival, stage: "broken", sinceMs: draft.atMs });
     note(draft, { kind: "broken", cause: "another replica has run in its place for longer" }, rival);

@@ -1,4 +1,7 @@
-/** Rebuilds a cohort's spec from its directory record, when the members have forgotten it or are lost. */
+/**
+ * Rebuilds a cohort's state from the spec in its directory record, when the members are lost or have lost
+ * their data.
+ */
 import { defined } from "../../../model/assert.ts";
 import type { Charter, Fallback } from "../../../model/cohort/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -36,7 +39,8 @@ function onTrial(state: CohortState, fallback: Fallback): Pick<CohortState, "rol
 }
 
 /**
- * Returns the change that restores the directory record's spec to a state for which `lacksDeclared` is true.
+ * Returns the log entry that restores the directory record's spec, or its deletion, to a cohort that has lost
+ * it (see `lacksDeclared`).
  */
 export function restoreChangeOf(charter: Charter, node: NodeId): UserChange {
   const { group, deleted } = charter;

@@ -1,7 +1,8 @@
 /**
- * Avoids a conflict between two lineages that have only adopted new versions of secrets or configs, since the
- * store decides which version is current. Their hashes can still differ, because each update puts its number
- * into the hash and they may have updated in different steps.
+ * Avoids a false conflict when two lineages merge and differ only in the versions of their secrets or
+ * configs. That is no real conflict, because the store of secrets and configs decides which version is
+ * current. The template hashes can still differ, because each rotation puts the spec version into the hash,
+ * and the lineages may have rotated in different steps.
  */
 import { commonVersion } from "../../../model/cohort/ancestry.ts";
 import { newerCopiesFor } from "../../../model/storage/config.ts";
@@ -14,8 +15,9 @@ import type { CohortState } from "../state.ts";
 type Met = Extract<UserChange, { readonly kind: "met" }>;
 
 /**
- * Returns the entry with this lineage's own declaration in place of one that differs only by its copies. Every release applies that
- * entry without a conflict, and the leader then reads the newest versions from the store.
+ * Returns the merge entry. If the other lineage's spec differs only in its config or secret versions, this
+ * lineage's own spec is substituted. Every release applies that entry without a conflict, and the leader then
+ * fetches the newest config versions.
  */
 export function withoutRotation(met: Met, state: CohortState): Met {
   const { from, declared } = met;
@@ -33,7 +35,8 @@ export function withoutRotation(met: Met, state: CohortState): Met {
     ) &&
     changesBeside(spec, other.spec).length === 0 &&
     pins.every(({ image, digest }) => (pinFor(ownPins, image)?.digest ?? digest) === digest);
-  // Otherwise the other hash comes from a restart, which this side would silently miss.
+  // Substitute only if this lineage has replaced its replicas since the split, or is about to for newer
+  // configs. Otherwise the other hash comes from a user's restart, which would be lost silently.
   const isReplacedHere =
     numberInHash(templateHash) > common ||
     newerCopiesFor(spec.template, other.spec.template.configs ?? []).length > 0;

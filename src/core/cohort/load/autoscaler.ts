@@ -57,8 +57,8 @@ export class Autoscaler {
   }
 
   #poll({ state, now, emit }: StewardStep): void {
-    // For replicas that were ready before the first poll, only their nodes' samples show how long they have
-    // run.
+    // Skip the warm-up period for replicas that were ready before this leader's first poll. The number of
+    // samples on their nodes shows whether they have run long enough.
     const since = this.#nextAt === undefined ? -Infinity : now;
     const promises = [...state.promises.values()];
     this.#ready = new Map(
@@ -129,13 +129,17 @@ function isStarted({ stage, phase }: PromiseRecord): boolean {
   return stage === "promised" && phase === "running";
 }
 
-/** Returns whether the replica is ready, or has been since its last start. A new leader learns the latter from the history. */
+/**
+ * Returns whether the replica is ready, or was ready at some time since its last start. A new leader learns
+ * about earlier readiness from the event history.
+ */
 function hasServed({ history }: CohortState, promise: PromiseRecord): boolean {
   if (isRunning(promise) || !isStarted(promise)) return isRunning(promise);
   const events = history.filter((event) => event.promise === promise.id);
   const start = events.findLast(({ kind }) => kind === "running");
   const since = events.filter(({ index }) => index >= (start?.index ?? 0));
-  // The entry that reports a start also adds `unready`, unless the replica is ready at once.
+  // The log entry that reports a start also adds an `unready` event, unless the replica was ready
+  // immediately.
   const wasReadyAtStart =
     start !== undefined && !since.some(({ kind, index }) => kind === "unready" && index === start.index);
   return wasReadyAtStart || since.some(({ kind }) => kind === "ready");

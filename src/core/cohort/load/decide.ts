@@ -1,7 +1,7 @@
 /**
- * The autoscaling rule (docs/internals/protocols/cohort.md, L1 to L3). It uses the total load of all
- * replicas, which does not depend on their number. Samples from before a step therefore recommend the same
- * count again and never cause a second step.
+ * The autoscaling rule (L1 to L3 in docs/internals/protocols/cohort.md). It uses the total load of all
+ * replicas, which does not depend on their number. Samples from before a scaling step therefore recommend the
+ * same count again, and never cause a second step.
  */
 import { withinRange, type Scale } from "../../../model/deployment/autoscaling.ts";
 import type { Instant } from "../../machine.ts";
@@ -24,7 +24,8 @@ export interface LoadSample {
    */
   readonly percents: readonly number[];
   /**
-   * Number of such replicas without samples, because they have just started or their machine is unresponsive.
+   * Number of replicas that are or were ready but have no samples, because they have just started or their
+   * machine is unresponsive.
    */
   readonly unmeasured: number;
   /** Whether a rolling update is in progress. */
@@ -38,9 +39,9 @@ export interface Decision {
   readonly replicas: number;
   /** Mean load, or undefined without samples. */
   readonly loadPercent: number | undefined;
-  /** Undefined means unchanged. */
+  /** Whether the load needs more than `scale.max` replicas. Undefined means unchanged. */
   readonly isOverloaded: boolean | undefined;
-  /** Input for the next poll. */
+  /** The recent recommendations, to pass to the next call of `decide`. */
   readonly wishes: Recommendations;
 }
 

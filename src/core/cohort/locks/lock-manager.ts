@@ -1,6 +1,6 @@
 /**
  * The leader's in-memory view of a store's locks for one term: the wait queue and each holder's lease. The
- * rules K1.. are in docs/internals/protocols/locks.md.
+ * rules are in docs/internals/protocols/locks.md.
  */
 import { leaseWaitMs } from "../../../model/cohort/lease.ts";
 import { lockBeatMs, locksMax, waitersMax } from "../../../model/storage/lock.ts";
@@ -68,7 +68,8 @@ export class LockManager {
     if (id === undefined) return;
     this.#waiters.delete(id);
     this.#left.set(id, now + waiterTimeoutMs);
-    // Evict the oldest entry. At worst, its lock is then blocked for one lease period.
+    // Evict the oldest entry. At worst, a late request of that client then acquires the lock and blocks it
+    // for one lease period.
     if (this.#left.size > waitersMax) this.#left.delete(this.#left.keys().next().value ?? id);
   }
 
@@ -81,7 +82,8 @@ export class LockManager {
     const { now, state } = view;
     this.#deadline = undefined;
     if (isInFlight || state.status !== "active") return undefined;
-    // Propose nothing yet, because any entry in this epoch tells the next leader that the wait is over.
+    // Leases of a previous epoch may still be valid. Propose nothing until they expire, because a later
+    // leader takes any lock entry in this epoch as proof that they have.
     if (now < opensAt) {
       if (this.#waiters.size > 0) this.#deadline = opensAt;
       return undefined;
@@ -116,11 +118,12 @@ export class LockManager {
     if (isFirst) this.#opensAt = isSuccessor ? now + leaseWaitMs : now;
     const held = state.locks?.held ?? [];
     for (const { id, fence } of held) {
-      // Even a holder that this cohort knows may since have lost the lock to another.
+      // Release every inherited lock, because the previous cohort may have granted it to another client in an
+      // entry that was lost.
       if (isSuccessor) this.#releasing.add(fence);
       if (this.#expiresAt.has(fence)) continue;
-      // A previous leader may have renewed the lease until now. If this leader granted the lock, the client
-      // does not know that until its next request.
+      // An inherited lock gets a full lease period, because the previous leader may have just renewed it. A
+      // lock that this leader granted expires sooner, because its client has no lease until its next request.
       this.#expiresAt.set(fence, now + (isFirst ? leaseWaitMs : waiterTimeoutMs));
       this.#waiters.delete(id);
     }

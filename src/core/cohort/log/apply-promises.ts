@@ -51,7 +51,8 @@ export function applyAward(draft: Draft, change: Change<"award">): void {
     draft.promises.set(promise.id, promise);
     note(draft, { kind: "awarded", cause: change.reason }, promise);
   }
-  // A releasing slot counts as empty, because its placement may just have been given to another slot.
+  // A slot whose replica is being released counts as empty, because this award may have taken the capacity
+  // that its next replica needs.
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
 }
 
@@ -166,8 +167,8 @@ function recordDataNode(
 }
 
 /**
- * Adds a history line when readiness changes. A replica without probes is ready as soon as it runs, which
- * gets no line.
+ * Adds a history event when readiness changes. A replica that is ready as soon as it runs, such as one
+ * without probes, gets no event.
  */
 function noteReadiness(draft: Draft, promise: PromiseRecord, report: InstanceReport): void {
   const wasRunning = promise.phase === "running";

@@ -49,8 +49,8 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
   if (keepsAdvice !== true) dropSuggestions(draft, requestId, response);
   if (!response.ok) return;
   if (change.kind === "declare" && change.endsFailure === true) endFailure(draft);
-  // Clear the scheduling failures, so that a client that waits for this request does not abort because of an
-  // earlier one.
+  // Clear the scheduling failures, so that a client that waits for this request does not abort because of a
+  // failure from before the request.
   const { obstacles: _obstacles, ...unplaced } = draft.unplaced;
   draft.unplaced = unplaced;
 }
@@ -115,7 +115,8 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     return replicasProblem(change.replicas) ?? scale(draft, change);
   }
   if (change.kind === "forget-data") return forgetData(draft, change.node);
-  // Skip a version number, because the held update's hash may already contain the next one.
+  // A held update may already have passed `specVersion + 1` to `restartedHash`. Skip that number to keep the
+  // hashes distinct.
   if (change.kind === "restart" && waitingUpdate(draft) !== undefined) draft.specVersion += 1;
   if (change.kind === "move") return receipt(draft, applyMove(draft, change));
   if (change.kind === "restart")
@@ -170,11 +171,12 @@ function applyStore(draft: Draft, change: StoreChange): RequestOutcome {
 function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestOutcome {
   const hadDeclined = hasDeclined(draft.spec.template);
   const update = takeCopies(draft, copies);
-  // The store and the deployment agree again, so clear the failure. Applying the manifest of a rolled-back
-  // version has the same effect.
+  // The stored configs again match those that the deployment runs with, so clear the failed-rollout status.
+  // Reapplying the manifest of the version that was rolled back to also clears it.
   if (update === true && hadDeclined && !hasDeclined(draft.spec.template)) endFailure(draft);
   if (typeof update === "boolean") return receipt(draft, update);
-  // Skip a version number, because the held update's hash may already contain the next one.
+  // A held update may already have passed `specVersion + 1` to `restartedHash`. Skip that number to keep the
+  // hashes distinct.
   if (waitingUpdate(draft) !== undefined) draft.specVersion += 1;
   const templateHash = restartedHash(draft.templateHash, draft.specVersion + 1);
   return applyPinned(draft, update.spec, templateHash, {
@@ -201,12 +203,14 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
   const { runsAgain, isConfined } = change;
   // Applying the running template again changes nothing, even if a restart has changed its hash.
   const isSame = change.templateHash === hashAlone(draft.templateHash);
-  // Keep the current config copies. Newer ones arrive in a separate log entry.
+  // Keep the config contents that are embedded in the current template. Newer contents arrive in a separate
+  // `configs` log entry.
   const spec = isSame
     ? { ...change.spec, template: withCopies(change.spec.template, draft.spec.template.configs ?? []) }
     : withKeptCopies(draft, change.spec);
   const before = waitingUpdate(draft);
-  // Skip a version number, because the held update's hash may already contain the next one.
+  // The held update's hash was derived from `specVersion + 1`, so skip that number to keep the hashes
+  // distinct.
   if (before !== undefined && before.templateHash !== hashAlone(before.templateHash)) draft.specVersion += 1;
   const again = runsAgain === true ? restartedHash(draft.templateHash, draft.specVersion + 1) : undefined;
   const isTaken = isHashTaken(draft, spec.template, change.templateHash);
@@ -341,7 +345,8 @@ function undo(
   if (isCurrent) return receipt(draft, dropUpdate(draft, why));
   const former = formerVersion(draft, to);
   if (!former.ok) return former;
-  // Skip a version number, because the held update's hash may already contain the next one.
+  // The dropped update may have passed `specVersion + 1` to `restartedHash`. Skip that number to keep the
+  // hashes distinct.
   if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
   const response = applySpec(draft, { ...draft.spec, template }, templateHash, {

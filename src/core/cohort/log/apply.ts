@@ -31,7 +31,7 @@ import { applySized } from "../load/apply-sized.ts";
 
 export interface Applied {
   readonly state: CohortState;
-  /** History lines added by this entry. */
+  /** History events added by this entry. */
   readonly history: readonly HistoryEvent[];
 }
 
@@ -66,7 +66,7 @@ export function applyCommand(state: CohortState, command: CohortCommand, index: 
   return { state: closeDraft(draft), history: draft.history };
 }
 
-/** Returns the history line for a new leader. */
+/** Returns the history event for a new leader. */
 export function stewardEvent(
   node: NodeId,
   term: number,

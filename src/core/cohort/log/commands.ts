@@ -73,8 +73,8 @@ type RequestedChange =
   | { readonly kind: "forget-data"; readonly node: NodeId }
   | DataMove
   /**
-   * Rolls back to version `to`, by default the last one that ran. The leader adds `keepsCopies`: see
-   * `versions/undo.ts`.
+   * Rolls back to version `to`, by default the last one that ran. The leader adds `keepsCopies`, which makes
+   * the restored template keep the current contents of configs and secrets (see `versions/undo.ts`).
    */
   | { readonly kind: "undo"; readonly to?: number; readonly keepsCopies?: true }
   /**
@@ -86,8 +86,8 @@ type RequestedChange =
   | { readonly kind: "pause" }
   | { readonly kind: "resume" }
   /**
-   * A node reports the spec or the running replicas of another lineage, which yields to this one. Neither
-   * this entry nor `hold` is requested by a user.
+   * A node reports the spec or the running replicas of a losing lineage, to be merged into this one. Agents
+   * send this change and `hold` automatically; users do not.
    */
   | {
       readonly kind: "met";
@@ -95,12 +95,15 @@ type RequestedChange =
       readonly from: Branch;
       readonly declared?: OtherDeclaration;
       readonly held: readonly HeldInstance[];
-      /** Added by the leader: declarations also differ by `update`, `job`, `application` and `guarantee`. */
+      /**
+       * Added by the leader: differences in `update`, `job`, `application` and `guarantee` also count when
+       * the two specs are compared.
+       */
       readonly comparesSettings?: true;
     }
   /**
-   * Makes this cohort authoritative from `epoch` on. Logged when other nodes know another cohort of the
-   * deployment, or a later state of this one, that a majority of its voters does not know.
+   * Raises this cohort's epoch, so that its state takes precedence. Logged when other nodes know a competing
+   * cohort of the deployment, or a later state of this one that most voters have lost.
    */
   | { readonly kind: "hold"; readonly epoch: number }
   | { readonly kind: "delete" };
@@ -175,7 +178,7 @@ export type StewardChange =
    * version history.
    */
   | { readonly kind: "failed"; readonly templateHash: string; readonly cause: string }
-  /** The desired version has run in all replicas for a while. */
+  /** The desired version has run in all replicas for the monitoring period, so the update is complete. */
   | { readonly kind: "settled"; readonly templateHash: string }
   /** The slots of a deployment that runs on every node: one for each eligible node. */
   | { readonly kind: "fitted"; readonly slots: readonly number[] }

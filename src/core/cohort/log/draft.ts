@@ -19,7 +19,7 @@ import {
   type RequestOutcome,
 } from "../state.ts";
 
-/** Maximum length of a cause, in characters. This also bounds text that nodes report. */
+/** Maximum length of a history event's `cause`, in characters. This also bounds text that nodes report. */
 const causeMax = 1_000;
 
 export interface Draft {
@@ -28,7 +28,9 @@ export interface Draft {
   readonly atMs: number;
   readonly actor: NodeId | "user";
   readonly by: string | undefined;
-  /** Whether the entry has the `checksEnds` flag. */
+  /**
+   * Whether the entry has the `checksEnds` flag: a replica that ended without an exit code counts as failed.
+   */
   readonly checksEnds: boolean;
   epoch: number;
   status: CohortState["status"];

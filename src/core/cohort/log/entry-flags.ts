@@ -1,4 +1,7 @@
-/** The fields that the leader adds to a user's change before it enters the log. Stored entries lack them, and keep their old effect. */
+/**
+ * The flags that the leader adds to a user's change before it enters the log. Each flag opts into newer
+ * behavior. Entries from older releases lack the flags, so replaying them gives the same state as before.
+ */
 import {
   checksEndsSince,
   comparesSettingsSince,

@@ -35,8 +35,8 @@ export function restrictedChangeProblem(draft: Draft, change: UserChange): Probl
 }
 
 /**
- * Prevents an automatic rollback to a version that `undo` would refuse. Otherwise an editor could reach that
- * version by making an update fail.
+ * Prevents an automatic rollback to a version that `undo` would refuse. Otherwise a user with the editor role
+ * could reach that version by making an update fail.
  */
 export function restrictFallback(draft: Draft): void {
   const { rollout, spec } = draft;
@@ -51,8 +51,8 @@ export function restrictFallback(draft: Draft): void {
 }
 
 /**
- * Checks the earlier versions that still have replicas, because those replicas share volumes with their
- * successors.
+ * Refuses the change if an earlier version with access to the machine still has replicas, because those
+ * replicas share volumes with their successors.
  */
 function lingeringProblem(draft: Draft): Problem | undefined {
   const held = [...draft.promises.values()].filter(isOccupying);

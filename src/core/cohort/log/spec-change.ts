@@ -69,7 +69,11 @@ export function beginDeletion(draft: Draft): void {
   draft.replacements = new Map();
 }
 
-/** Ranks the slots to keep: first those that run the desired version, then those that run any version. */
+/**
+ * Returns a function that ranks slots for scaling down, where lower ranks are kept. Slots with a healthy
+ * replica come first. If the template changes, replicas that already run the new template come before the
+ * others.
+ */
 function preference(draft: Draft, spec: DeploymentSpec, templateHash: string): (slot: number) => number {
   // Replicas with data keep the lowest slots, because applications number their data from 0.
   if (keepsData(spec.template)) return () => 0;
@@ -78,7 +82,8 @@ function preference(draft: Draft, spec: DeploymentSpec, templateHash: string): (
       .filter((one) => isAvailableIn(draft, one) && !isRestartedSince(one, draft.atMs - steadyMs))
       .map((one) => [one.replica, one.templateHash] as const),
   );
-  // During an update, the new replicas have not proved themselves yet.
+  // Prefer replicas by template only when the template changes, as in a rollback. Scaling during an update
+  // must not prefer the new replicas, which may still fail.
   const isBack = templateHash !== draft.templateHash;
   return (slot) => {
     const hash = steady.get(slot);
@@ -96,9 +101,9 @@ function isRestartedSince({ phase, restarts, sinceMs }: PromiseRecord, atMs: num
 }
 
 /**
- * Returns the rollout record of the deployment's first version. That version counts as having run if most
- * replicas have run it and no other version serves. They need not be running now, because users often apply a
- * new version just after something has gone wrong.
+ * Returns the rollout record of the deployment's first version. That version counts as working, and so as a
+ * rollback target, if at least half of the replicas have run it and no other version serves. They need not be
+ * running now, because users often apply a new version just after something has gone wrong.
  */
 export function firstRollout(draft: Draft): Rollout {
   const ran = slotsThatRan(draft.base.history, draft.atMs);
@@ -123,7 +128,8 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
   const { version, declaredMs, isUnderWay, isPaused } = before;
   const failed = failure ?? before.failure;
   const hasFailed = failed?.templateHash === draft.templateHash;
-  // A user who sees a version running in all replicas may apply the next one before it has settled.
+  // A version that runs in most replicas counts as working even if its monitoring period is not over, because
+  // a user may apply the next version that early.
   const hasRun = !isUnderWay || before.hasRun === true || isFullyRolledOut(draft);
   const about = {
     ...{ version, declaredMs, templateHash: draft.templateHash, template: draft.spec.template },

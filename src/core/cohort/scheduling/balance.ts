@@ -3,8 +3,8 @@
  * waits for its own staggered delay and checks again before it moves a replica, so it sees earlier moves and
  * makes no needless one. Every move reduces the imbalance, which prevents flapping.
  *
- * A replica with unnamed data stays, because a move would destroy its files. The leader checks this with the
- * replica's node just before each move.
+ * A replica with "unnamed data" (files outside named volumes) stays, because a move would destroy those
+ * files. The leader checks this with the replica's node just before each move.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit, mostPerNode, preference } from "../../../model/scheduling/constraints.ts";
@@ -25,8 +25,8 @@ export interface Move {
 }
 
 /**
- * A move is worthwhile if a node has at least `surplusMin` more promises than another, and the difference is
- * at least `surplusShare` of its own.
+ * A move is worthwhile if the source node has at least `surplusMin` more promises than the target, and the
+ * difference is at least `surplusShare` of the source's promises.
  */
 const surplusMin = 3;
 const surplusShare = 0.2;
@@ -38,7 +38,7 @@ export class Balance {
   #move: Move | undefined;
   /** Nodes that did not accept a replica that was to move there. */
   readonly #avoided = new Set<NodeId>();
-  /** Promises with unnamed data. */
+  /** Promises whose replicas must not move, because they have files outside named volumes. */
   readonly #pinned = new Set<PromiseId>();
   #query: { readonly promise: PromiseId; readonly againAt: Instant; readonly isFree: boolean } | undefined;
   #deadline: Instant | undefined;
@@ -53,7 +53,7 @@ export class Balance {
     return this.#deadline;
   }
 
-  /** Whether a move is pending, so that changes in the nodes' promise counts matter. */
+  /** Whether a move is pending, so that the leader needs updates on the nodes' promise counts. */
   get isWatching(): boolean {
     return this.#unevenSince !== undefined;
   }
@@ -120,7 +120,8 @@ function isUnderWay({ promises, replacements, status }: CohortState, { promise, 
 function isSteady(state: CohortState): boolean {
   const { status, spec, promises, replacements, templateHash, unplaced } = state;
   if (status !== "active" || replacements.size > 0 || unplaced.key !== "") return false;
-  // Only a node itself knows whether it runs a replica of another deployment.
+  // A replica with a `runs` constraint is not rebalanced, because the leader cannot tell which nodes run
+  // replicas of the other deployment.
   const isBound = isEverywhere(spec.place) || (spec.place?.on ?? []).some((one) => one.startsWith("runs"));
   if (isBound || spec.guarantee === "exclusive" || !canOverlap(spec.template)) return false;
   const running = [...promises.values()].filter((one) => isRunning(one) && one.templateHash === templateHash);
@@ -158,7 +159,8 @@ function bestMove(
       if (spread < 1 || isWorseSpread || isWorse) continue;
       const surplus = from.promises - to.promises;
       const isSurplus = surplus >= Math.max(surplusMin, from.promises * surplusShare);
-      // Spreading one deployment may make the target node busier, but only slightly.
+      // Without a surplus on the source, move only to spread this deployment's replicas, and only to a node
+      // that is no busier than the source.
       if (!isSurplus && (spread < 2 || surplus < 0)) continue;
       const gain = spread * 1_000 + surplus;
       if (best !== undefined && best.gain >= gain) continue;

@@ -1,6 +1,6 @@
 /**
- * A data move, as reported to the cohort. The two machines decide the move
- * (docs/internals/protocols/moving.md), and the cohort follows.
+ * A move of volume data between two nodes, as reported to the cohort. The source and target nodes carry out
+ * the move (docs/internals/protocols/moving.md), and the cohort records the result.
  */
 import type { HistoryKind } from "../../../model/cohort/event.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -9,7 +9,7 @@ import { isServing } from "../state.ts";
 
 export interface DataMove {
   readonly kind: "move";
-  /** Only `moved` changes the state. The other stages only add a history line. */
+  /** Only `moved` changes the state. The other stages only add a history event. */
   readonly stage: Extract<HistoryKind, "moving" | "moved" | "stayed">;
   readonly from: NodeId;
   readonly to: NodeId;

@@ -41,8 +41,8 @@ export function slotsByHome(
 }
 
 /**
- * Returns whether the replica has started. In earlier phases only init containers have run, and those can run
- * again elsewhere.
+ * Returns whether the replica's main containers have started. In earlier phases only init containers have
+ * run, and those can run again on another node.
  */
 export function hasRun(phase: InstancePhase): boolean {
   return phase === "running" || phase === "backoff" || phase === "completed";
@@ -83,9 +83,9 @@ export function homesOf(
 }
 
 /**
- * Assigns the slots of a new deployment to the data that an earlier deployment of the same name left.
- * `places` is ordered newest first. Each slot goes to the node where it last was, and data of an unknown slot
- * goes to the next unassigned slot.
+ * Assigns the slots of a new deployment to nodes that still have data of an earlier deployment with the same
+ * name. `places` is ordered newest first. Each slot goes to the node that last had its data. Data without a
+ * slot number goes to the next unassigned slot.
  */
 export function homesAmong(
   places: readonly { readonly node: NodeId; readonly replica?: number }[],

@@ -1,7 +1,7 @@
 /**
  * Chooses the version for a missing replica. This is normally the desired version. But until that version has
- * proved itself, a lost replica restarts in its old version, so that a bad update costs no capacity even if
- * nodes die during it.
+ * passed its trial period, a lost replica restarts in its old version, so that a bad update costs no capacity
+ * even if nodes die during it.
  */
 import type { CohortState } from "../state.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "../versions/versions.ts";
@@ -19,7 +19,7 @@ export function isFilling(state: Wanted, templateHash: string): boolean {
 
 /**
  * Returns the slots to fill next and their common version.
- * - `isDecided`: the desired version has proved itself, or the old one cannot be scheduled.
+ * - `isDecided`: the desired version has passed its trial period, or the old one cannot be scheduled.
  * - `isEmptied`: the update itself emptied the slot.
  */
 export function nextFilling(
@@ -30,8 +30,8 @@ export function nextFilling(
   const back = mayFail(state.rollout) && !isDecided ? lastThatRan(state.rollout) : undefined;
   if (back !== undefined && back.template.restart !== "never") {
     const successors = new Set(state.replacements.values());
-    // A lost node's promise is still recorded, with its version. A new slot has no promise, and a completed
-    // replica must not run again.
+    // Find each slot's previous version from the broken promise of its lost node. New slots have no promise,
+    // and completed replicas are skipped, so both get the desired version.
     const held = new Map(
       [...state.promises.values()]
         .filter(({ phase }) => phase !== "completed")

@@ -1,6 +1,6 @@
 /**
- * Ensures that no slot waits for data on a node that the fleet has forgotten (H15). The command that forgets
- * a node notifies each leader, but a cohort may have no leader at that moment, or a lease may still hold the
+ * Ensures that no slot waits for data on a node that was permanently removed with `muster node forget`. That
+ * command notifies each leader, but a cohort may have no leader at that moment, or a lease may still hold the
  * slot.
  */
 import { shortId } from "../../../model/ids.ts";
@@ -8,7 +8,10 @@ import type { Instant } from "../../machine.ts";
 import { isOccupying } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 
-/** Delay that lets the user's command go first, because its entry names the caller in the history. */
+/**
+ * Delay before the leader abandons the data on its own. The request from `muster node forget` should arrive
+ * first, because it records the user's name in the history.
+ */
 const commandMs = 5_000;
 
 export class ForgottenHomes {

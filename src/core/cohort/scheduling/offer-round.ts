@@ -3,7 +3,10 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import type { Instant } from "../../machine.ts";
 
-/** Number of extra responses to wait for. With fewer, the nearest nodes would win every award. */
+/**
+ * Number of responses to wait for beyond the number of replicas. Without a choice, the nodes that respond
+ * fastest would win every award.
+ */
 const choiceMin = 2;
 
 export class OfferRound {
@@ -59,8 +62,8 @@ export class OfferRound {
   }
 
   /**
-   * Returns `close` once there are enough slots and some choice. Otherwise waits, then queries the remaining
-   * nodes, if any.
+   * Returns `close` once the offers cover all replicas and `choiceMin` extra nodes have responded. Otherwise
+   * returns `wait` until the timeout, and then `widen` if more slots are needed and unqueried nodes remain.
    */
   verdict(now: Instant): "wait" | "widen" | "close" {
     const responseCount = this.#offers.size + this.#refusals.size;

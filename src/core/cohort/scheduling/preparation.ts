@@ -168,7 +168,8 @@ function nextOf(
   const others = [...state.promises.values()].filter((promise) => promise.id !== id && isServing(promise));
   const heldIn = heldInZones(state, fleet, outdated);
   const isBound = state.homes.has(replica) || isEverywhere(place);
-  // If the old replica would have to stop first on its own node, prefer other nodes.
+  // If the old replica's node is at its limit for this deployment, the old replica would have to stop first,
+  // so prefer other nodes.
   const isLast = isFull(state, own);
   const beside = (node: NodeId): number => others.filter((promise) => promise.node === node).length;
   return [...fleet.alive.values()]

@@ -47,7 +47,8 @@ export function refusedData(
   }: { readonly node: NodeId; readonly replicas: readonly number[]; readonly refusal: Refusal },
 ): Reasons {
   const site = fleet.alive.get(node);
-  // A placement refusal may be caused by other replicas on the node, which is temporary.
+  // A placement refusal is permanent only if the node's labels or taints cause it. A conflict with other
+  // replicas on the node is temporary.
   const unfit = refusal.reason === "place" && site !== undefined ? misfit(state.spec.place, site) : undefined;
   const name = nodeName(fleet, node);
   const obstacle = {
@@ -64,8 +65,9 @@ export function refusedData(
 }
 
 /**
- * Returns the reasons for a round without offers. `commonRefusals` has the IDs of the nodes that refused. The failure
- * is not permanent while a node is down, because that node's labels are unknown.
+ * Returns the reasons for a round of requests that produced too few offers. `commonRefusals` has the IDs of
+ * the nodes that refused. The failure is not marked as permanent while a node is down, because that node
+ * might match the constraints.
  */
 export function noPlace(
   { state, fleet }: StewardStep,

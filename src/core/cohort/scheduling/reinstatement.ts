@@ -1,7 +1,7 @@
 /**
- * Reinstates replicas when a node that was declared dead returns and their slots are still free, because
- * their data is on that node, they are bound to it, or no other node had capacity. Restarting them would only
- * cause an outage, so they keep running.
+ * Reinstates the replicas of a node that was declared dead and returns while their slots are still free. A
+ * slot stays free if its data is on that node, if it is bound to that node, or if no other node had capacity.
+ * Restarting these replicas would only cause an outage, so they keep running.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
@@ -20,7 +20,7 @@ type State = Pick<CohortState, "status" | "spec" | "templateHash" | "rollout" | 
  */
 export function mayReinstate(state: State, promise: PromiseRecord): boolean {
   const { node, replica, templateHash } = promise;
-  // A job's run has already counted the try as lost.
+  // A job's replica is never reinstated, because the run has already counted that attempt as lost.
   if (state.spec.job !== undefined) return false;
   // An exclusive replica stopped when its lease expired, and its successor needs a higher fencing token.
   if (isOccupying(promise) || state.status !== "active" || state.spec.guarantee !== undefined) return false;

@@ -3,7 +3,10 @@ import { encodeState } from "../state-codec.ts";
 import { isOccupying } from "../state.ts";
 import type { SimulatedNode } from "./simulated-node.ts";
 
-/** Checks the invariants H1 and H2 at every log index on every member. */
+/**
+ * Checks, at every log index, that no slot has two promises and that all members have the same state
+ * (invariants H1 and H2 in docs/internals/protocols/cohort.md).
+ */
 export class Agreement {
   readonly #statesAt = new Map<number, string>();
 
