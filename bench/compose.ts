@@ -20,7 +20,7 @@ import { Glob } from "bun";
 import { parseAllDocuments } from "yaml";
 import { readCompose, type Composed } from "../src/manifest/compose/compose.ts";
 import { isComposeText } from "../src/manifest/compose/files/detect.ts";
-import { surroundingsOf } from "../src/manifest/compose/files/disk.ts";
+import { diskHost } from "../src/manifest/compose/files/disk.ts";
 import type { ComposeHost } from "../src/manifest/compose/files/compose-host.ts";
 import type { Fault } from "../src/manifest/yaml/source.ts";
 import { ok, type Outcome } from "../src/model/outcome.ts";
@@ -133,7 +133,7 @@ function readWithRequiredInputs(
   const files = new Set<string>();
   let usesDockerSocket = false;
   for (;;) {
-    const disk = surroundingsOf(variables);
+    const disk = diskHost(variables);
     const missing = new Set<string>();
     const surroundings: ComposeHost = {
       ...disk,

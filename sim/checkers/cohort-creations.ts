@@ -12,7 +12,7 @@ import type { Clock } from "../../src/ports/clock.ts";
  * queried the directory nodes this long ago: it first reserves the deployment's name there and then publishes
  * its directory record, and each request waits for unresponsive nodes.
  */
-const calmMs = 1_000;
+const faultFreeMs = 1_000;
 /**
  * One cohort may replace another between two observations, so a cohort counts as led for this long after it
  * was last seen with a leader.
@@ -75,7 +75,7 @@ export class CohortCreations {
         ([id, other]) =>
           id !== group && other.deployment === deployment && now - other.at <= observationGapMs,
       );
-      this.#knownAtCreation.set(group, now - this.#calmSince < calmMs ? [] : others.map(([id]) => id));
+      this.#knownAtCreation.set(group, now - this.#calmSince < faultFreeMs ? [] : others.map(([id]) => id));
     }
   }
 

@@ -31,7 +31,9 @@ export class QuietChecker {
   constructor(world: World) {
     this.#world = world;
     this.#from = world.clock.now();
-    this.#before = new Map(world.live.map((node) => [node, { ...node.traffic, due: postsDueOf(node) }]));
+    this.#before = new Map(
+      world.live.map((node) => [node, { ...node.traffic, due: expectedPostRateOf(node) }]),
+    );
   }
 
   /** Returns a violation for each rate limit that a node has exceeded since the start. */
@@ -41,7 +43,7 @@ export class QuietChecker {
     for (const [node, before] of this.#before) {
       const limits: Reading = {
         datagrams: datagramsPerSecondMax,
-        posts: Math.max(before.due, postsDueOf(node)) + otherPostsPerSecondMax,
+        posts: Math.max(before.due, expectedPostRateOf(node)) + otherPostsPerSecondMax,
         calls: callsPerSecondMax,
       };
       for (const kind of ["datagrams", "posts", "calls"] as const) {
@@ -61,7 +63,7 @@ export class QuietChecker {
  * In a deleted cohort every member is counted as a possible leader: members drop the cohort one by one, and
  * if the leader drops it first, another member takes over.
  */
-function postsDueOf(node: SimulatedNode): number {
+function expectedPostRateOf(node: SimulatedNode): number {
   let heartbeats = 0;
   const partners = new Set<string>();
   const peers = new Set<string>();

@@ -128,9 +128,11 @@ export class SafetyChecker {
     if (memoryBytes > summary.capacity.memoryBytes) this.#fail(`W4: ${node.name} over-committed its memory`);
     for (const { holder, place } of summary.lines) {
       const others = place?.on?.filter((one) => one.startsWith("runs!=")).map((one) => one.slice(6)) ?? [];
-      const beside = summary.lines.find((line) => line.holder !== holder && others.includes(line.holder));
-      if (beside !== undefined)
-        this.#fail(`W8: ${node.name} has both ${beside.holder} and ${holder}, despite anti-affinity`);
+      const conflicting = summary.lines.find(
+        (line) => line.holder !== holder && others.includes(line.holder),
+      );
+      if (conflicting !== undefined)
+        this.#fail(`W8: ${node.name} has both ${conflicting.holder} and ${holder}, despite anti-affinity`);
       const count = summary.lines.filter((line) => line.holder === holder).length;
       const most = others.includes(holder) || place?.everywhere === true ? 1 : (place?.perNode ?? Infinity);
       if (count > most) this.#fail(`W8: ${node.name} has ${count} replicas of ${holder}`);

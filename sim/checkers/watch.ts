@@ -112,7 +112,7 @@ export function leaderStates(world: World): ReadonlyMap<string, CohortState> {
   return new Map(living.map((state) => [deploymentName(state.spec), state]));
 }
 
-const rankOf = ({ relations, epoch }: CohortState): number => relations?.first?.epoch ?? epoch;
+const firstEpochOf = ({ relations, epoch }: CohortState): number => relations?.first?.epoch ?? epoch;
 
 export class WatchChecker {
   readonly violations: string[] = [];
@@ -126,7 +126,7 @@ export class WatchChecker {
   readonly #noted = new WeakSet<CohortState>();
   /**
    * For each deleted deployment name, the greatest epoch at which a deleted cohort of that name was first
-   * created (see `rankOf`).
+   * created (see `firstEpochOf`).
    */
   readonly #deleted = new Map<string, number>();
   readonly #lineages = new Map<string, Set<string>>();
@@ -215,22 +215,22 @@ export class WatchChecker {
 
   #check({ states }: WatchClient, line: WatchLine): void {
     this.#note();
-    const breach = (text: string): void =>
+    const addViolation = (text: string): void =>
       void this.violations.push(`watch ${text}: ${JSON.stringify(line).slice(0, 100)}`);
     if ("missed" in line && !this.#deleted.has(line.event) && this.#lineages.get(line.event)?.size === 1)
-      breach("W5: events of a short history are reported as missed");
+      addViolation("W5: events of a short history are reported as missed");
     if (!("deployment" in line)) return;
-    const had = parseVersion(states.get(line.deployment)?.version ?? "")?.position;
+    const previous = parseVersion(states.get(line.deployment)?.version ?? "")?.position;
     if ("gone" in line) {
-      if ((this.#deleted.get(line.deployment) ?? -1) < (had?.firstEpoch ?? 0))
-        breach("W3: an existing deployment is reported as gone");
+      if ((this.#deleted.get(line.deployment) ?? -1) < (previous?.firstEpoch ?? 0))
+        addViolation("W3: an existing deployment is reported as gone");
       return;
     }
     const next = defined(parseVersion(line.version), "a version").position;
-    if (had?.lineage === next.lineage && next.index < had.index)
-      breach(`W2: the index went back from ${had.index}`);
-    if (had !== undefined && had.lineage !== next.lineage && next.firstEpoch < had.firstEpoch)
-      this.#left.add(had.lineage);
+    if (previous?.lineage === next.lineage && next.index < previous.index)
+      addViolation(`W2: the index went back from ${previous.index}`);
+    if (previous !== undefined && previous.lineage !== next.lineage && next.firstEpoch < previous.firstEpoch)
+      this.#left.add(previous.lineage);
   }
 
   #note(): void {
@@ -241,7 +241,7 @@ export class WatchChecker {
         const name = deploymentName(state.spec);
         this.#lineages.set(name, (this.#lineages.get(name) ?? new Set<string>()).add(state.group));
         if (state.status !== "active")
-          this.#deleted.set(name, Math.max(this.#deleted.get(name) ?? 0, rankOf(state)));
+          this.#deleted.set(name, Math.max(this.#deleted.get(name) ?? 0, firstEpochOf(state)));
         for (const [label, { length }] of Map.groupBy(state.history, labelOf))
           this.#written.set(label, Math.max(length, this.#written.get(label) ?? 0));
       }

@@ -3,7 +3,7 @@ import { createRng } from "../../src/core/rng.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import { markOf } from "../../src/wire/membership/key-chain.ts";
+import { keyChainIdOf } from "../../src/wire/membership/key-chain.ts";
 import { rounds } from "../../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
@@ -30,7 +30,7 @@ const forget = async (by: SimulatedNode, name: string, force = false) =>
 
 /** Returns the distinct key generations of the live nodes. */
 const marksOf = ({ live }: World): readonly string[] => [
-  ...new Set(live.map(({ keys }) => markOf(keys) ?? "the first")),
+  ...new Set(live.map(({ keys }) => keyChainIdOf(keys) ?? "the first")),
 ];
 
 const namesKnownTo = (node: SimulatedNode): readonly string[] =>

@@ -53,8 +53,8 @@ export class Faults {
   async act(kind: Exclude<keyof Weights, "request">): Promise<void> {
     // After a disk rollback, inject no serious fault for a while. The node counts as lost until it has caught
     // up, so another fault could cause a quorum loss.
-    const isLearning = this.#world.clock.now() < this.#setBackAt + restoreMs;
-    if (isLearning && !harmless.has(kind) && !repairActions.has(kind)) return;
+    const isCatchingUp = this.#world.clock.now() < this.#setBackAt + restoreMs;
+    if (isCatchingUp && !harmless.has(kind) && !repairActions.has(kind)) return;
     if (!(await this.#carryOut(kind))) return;
     this.count += 1;
     if (!harmless.has(kind)) this.#ledger.canTie = true;
@@ -68,9 +68,11 @@ export class Faults {
     const world = this.#world;
     const { killOnAckRate } = this.#profile;
     if (this.#isOver || killOnAckRate === 0 || this.#rng.next() >= killOnAckRate) return;
-    const isOfAll = this.#rng.int(2) === 0;
+    const killsAllMembers = this.#rng.int(2) === 0;
     const members = world.live.filter(({ agent }) =>
-      agent?.cohorts().some(({ state, isSteward }) => state?.spec.name === name && (isOfAll || isSteward)),
+      agent
+        ?.cohorts()
+        .some(({ state, isSteward }) => state?.spec.name === name && (killsAllMembers || isSteward)),
     );
     if (members.length > 0) world.trace(`kill at acknowledgement of ${name}`);
     for (const node of members) world.killAgent(node);
@@ -193,8 +195,8 @@ export class Faults {
     else if (kind === 1) net.cut(one.id, other.id);
     else if (kind === 2) for (const node of nodes) if (node !== one) net.cut(one.id, node.id);
     if (kind !== 3) return true;
-    const isHere = new Set(nodes.filter(() => this.#rng.int(2) === 0));
-    for (const a of isHere) for (const b of nodes) if (!isHere.has(b)) net.cut(a.id, b.id);
+    const firstHalf = new Set(nodes.filter(() => this.#rng.int(2) === 0));
+    for (const a of firstHalf) for (const b of nodes) if (!firstHalf.has(b)) net.cut(a.id, b.id);
     return true;
   }
 

@@ -39,18 +39,18 @@ export async function storeStorm(seed: number, slowest = 0.9) {
     clockRates,
     recoverAfterMs: 5_000,
   });
-  const scene: Scenario = { world, rng, checker: new StoreChecker(), isOver: false };
-  const { checker } = scene;
+  const scenario: Scenario = { world, rng, checker: new StoreChecker(), isOver: false };
+  const { checker } = scenario;
   const busy = new Set<Agent>();
-  const employ = (): void => {
+  const startClients = (): void => {
     for (const node of world.nodes) {
       const { agent } = node;
       if (agent === undefined || busy.has(agent)) continue;
       busy.add(agent);
       for (const work of [hold, count])
         void (async () => {
-          while (!scene.isOver && node.agent === agent) {
-            await work(scene, node, agent).catch((error: unknown) => {
+          while (!scenario.isOver && node.agent === agent) {
+            await work(scenario, node, agent).catch((error: unknown) => {
               if (node.agent === agent && !(error instanceof ProblemError))
                 world.failures.push(String(error));
             });
@@ -62,23 +62,23 @@ export async function storeStorm(seed: number, slowest = 0.9) {
   try {
     await world.boot();
     for (let round = 0; round < 30; round++) {
-      employ();
+      startClients();
       await world.run(rng.int(4_000));
       await injectFault(world, rng);
       // Repair regularly, so that there is a quorum most of the time.
       if (round % 6 === 5) await repairAll(world);
     }
     await repairAll(world);
-    employ();
+    startClients();
     const before = checker.counts;
-    const goesOn = (): boolean =>
+    const makesProgress = (): boolean =>
       checker.counts.holdings > before.holdings && checker.counts.writes > before.writes;
-    const stuck = (await world.until(goesOn, 90_000, 200))
+    const stuck = (await world.until(makesProgress, 90_000, 200))
       ? []
       : ["the store makes no progress after the faults end"];
     return { problems: [...stuck, ...checker.violations, ...world.failures], ...checker.counts };
   } finally {
-    scene.isOver = true;
+    scenario.isOver = true;
     await world.close();
   }
 }
@@ -92,8 +92,8 @@ export async function repairAll(world: World): Promise<void> {
  * Acquires the lock and holds it for a while, as the client's `withLock` does. The client measures the lease
  * on its node's clock, starting before it sends the request, and keeps using the lease if its agent dies.
  */
-async function hold(scene: Scenario, node: SimulatedNode, agent: Agent): Promise<void> {
-  const { world, rng, checker } = scene;
+async function hold(scenario: Scenario, node: SimulatedNode, agent: Agent): Promise<void> {
+  const { world, rng, checker } = scenario;
   const reading = new AbortController();
   const rate = world.options.clockRates?.[node.index - 1] ?? 1;
   const openedAt = world.clock.now();

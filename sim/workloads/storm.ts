@@ -78,7 +78,7 @@ const repairsMax = 10;
 const balanceMs = 5 * defaultCohortOptions.balanceMs + 35_000;
 /** Time for one replica to move. */
 const moveMs = 5_000;
-const turnsMax = 6;
+const rebalanceRoundsMax = 6;
 const stepMs = 250;
 
 export async function storm(options: StormOptions): Promise<StormResult> {
@@ -94,7 +94,7 @@ export async function storm(options: StormOptions): Promise<StormResult> {
   // return with an old disk.
   const isExclusive = testsQuorumLoss && options.seed % 8 === 5;
   // Every eighth fleet has repeated partitions.
-  const isParted = [10, 15].includes(options.seed % 16) && options.profile === undefined;
+  const isPartitioned = [10, 15].includes(options.seed % 16) && options.profile === undefined;
   const stormy = {
     ...drawn,
     ...(testsQuorumLoss ? { recoverAfterMs } : {}),
@@ -102,7 +102,7 @@ export async function storm(options: StormOptions): Promise<StormResult> {
     ...(testsQuorumLoss || options.profile !== undefined ? {} : extraFaultsOf(options.seed, drawn)),
     weights: { ...drawn.weights, drain, majority },
   };
-  const profile = isParted ? { ...partitionedProfile(drawn), recoverAfterMs } : stormy;
+  const profile = isPartitioned ? { ...partitionedProfile(drawn), recoverAfterMs } : stormy;
   const world = new World({
     seed: options.seed,
     nodes: profile.nodes,
@@ -184,10 +184,10 @@ class Storm {
     await world.boot();
     world.sickness = this.#profile.runtimeFailures;
     for (const node of world.nodes) node.syncMs = this.#profile.syncMs;
-    const partings = this.#profile.isPartitioned === true ? await this.#preparePartitions(seed) : undefined;
+    const partitions = this.#profile.isPartitioned === true ? await this.#preparePartitions(seed) : undefined;
     const watch = isWatched ? new WatchChecker(world) : undefined;
     for (let at = 0; at < stormMs; at += stepMs) {
-      partings?.advance(at);
+      partitions?.advance(at);
       this.#tags.act();
       watch?.act();
       await this.#act();
@@ -201,7 +201,7 @@ class Storm {
     // Observe after every event. When three lineages merge, one can absorb another and yield to the third
     // within milliseconds.
     const { afterEvent } = world;
-    if (partings !== undefined) world.afterEvent = () => (afterEvent(), this.#ledger.observe());
+    if (partitions !== undefined) world.afterEvent = () => (afterEvent(), this.#ledger.observe());
     const hasConverged = await world.until(() => this.#hasConverged(), convergeMs, stepMs);
     world.afterEvent = afterEvent;
     const convergedMs = world.clock.now() - from;
@@ -289,7 +289,7 @@ class Storm {
     await world.run(settleMs);
     // Replicas may move one by one for as long as the load is uneven.
     let before = activity(world);
-    for (let turn = 0, last = ""; isUneven(world) && last !== before && turn < turnsMax; turn++) {
+    for (let turn = 0, last = ""; isUneven(world) && last !== before && turn < rebalanceRoundsMax; turn++) {
       last = before;
       await world.run(balanceMs);
       // The last replica may still be moving.
@@ -302,8 +302,8 @@ class Storm {
     const deployments = this.#deployments;
     const gone = difference(world, this.#ledger, deployments);
     if (gone !== undefined) problems.push(`diverged after convergence: ${gone}`);
-    const astray = networkDifference(world, this.#ledger, deployments);
-    if (gone === undefined && astray !== undefined) problems.push(`N2: ${astray}`);
+    const routeDifference = networkDifference(world, this.#ledger, deployments);
+    if (gone === undefined && routeDifference !== undefined) problems.push(`N2: ${routeDifference}`);
     const mixed = imageDifference(world, this.#ledger, deployments);
     if (mixed !== undefined) problems.push(mixed);
     const after = activity(world);

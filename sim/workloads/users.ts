@@ -14,8 +14,8 @@ const responseTimeoutMs = 20_000;
 const pollForMs = 1_500;
 const pollIntervalMs = 150;
 /** Every n-th request also opens or closes the namespace to traffic from other namespaces. */
-const turnsEach = 7;
-const taintsEach = 3;
+const requestsPerNamespaceToggle = 7;
+const requestsPerTaintChange = 3;
 
 export class Users {
   readonly #world: World;
@@ -78,9 +78,10 @@ export class Users {
     this.#ledger.sent(requestId, name, what);
     this.#world.trace(`request ${requestId} ${node.name} ${name} ${what}`);
     if (isBad && what.startsWith("declare")) this.#world.trace(`failing version in ${requestId}`);
-    if (this.#requests % turnsEach === 0)
-      this.#toggleNamespace(agent, this.#requests % (2 * turnsEach) === 0);
-    if (this.#profile.place !== undefined && this.#requests % taintsEach === 0) this.#changeLabels(agent);
+    if (this.#requests % requestsPerNamespaceToggle === 0)
+      this.#toggleNamespace(agent, this.#requests % (2 * requestsPerNamespaceToggle) === 0);
+    if (this.#profile.place !== undefined && this.#requests % requestsPerTaintChange === 0)
+      this.#changeLabels(agent);
     const response = this.#send(agent, {
       name,
       what,
@@ -112,7 +113,7 @@ export class Users {
     for (const [name, replicas] of this.failing) {
       const requestId = `r${++this.#requests}`;
       this.#ledger.sent(requestId, name, "declare");
-      const wish = {
+      const request = {
         name,
         what: "declare",
         replicas,
@@ -121,7 +122,7 @@ export class Users {
         createOnly: false,
         isBad: false,
       };
-      void this.#awaitResponse({ requestId, name }, node, this.#send(node.agent, wish));
+      void this.#awaitResponse({ requestId, name }, node, this.#send(node.agent, request));
     }
   }
 
@@ -139,8 +140,11 @@ export class Users {
   /** Sets or clears a node's `broken` taint and its `disk` label. */
   #changeLabels(agent: Agent): void {
     const name = `n${1 + (this.#requests % this.#world.nodes.length)}`;
-    const disk = this.#requests % (4 * taintsEach) === 0 ? "hdd" : null;
-    const change = { labels: { disk }, taints: { broken: this.#requests % (2 * taintsEach) === 0 } };
+    const disk = this.#requests % (4 * requestsPerTaintChange) === 0 ? "hdd" : null;
+    const change = {
+      labels: { disk },
+      taints: { broken: this.#requests % (2 * requestsPerTaintChange) === 0 },
+    };
     this.#world.trace(`labels and taints of ${name}: ${JSON.stringify(change)}`);
     agent.fleet.labelsAndTaints.change(name, change).catch((error: unknown) => {
       if (!(error instanceof ProblemError))
@@ -150,7 +154,7 @@ export class Users {
 
   async #send(
     agent: Agent,
-    wish: {
+    request: {
       readonly name: string;
       readonly what: string;
       readonly replicas: number;
@@ -160,7 +164,7 @@ export class Users {
       readonly isBad: boolean;
     },
   ): Promise<Outcome<WriteResponse, Problem>> {
-    const { name, what, replicas, version, requestId, createOnly, isBad } = wish;
+    const { name, what, replicas, version, requestId, createOnly, isBad } = request;
     const key = { namespace: "default", name };
     if (what === "delete") return agent.deployments.delete(key, { requestId });
     const pins = this.#tags?.pins();
@@ -192,9 +196,9 @@ export class Users {
     const { clock } = this.#world;
     this.pending += 1;
     let isWaiting = true;
-    let giveUp = (): void => undefined;
+    let cancelTimeout = (): void => undefined;
     const wait = (): void => {
-      giveUp = clock.at(clock.now() + responseTimeoutMs, () => {
+      cancelTimeout = clock.at(clock.now() + responseTimeoutMs, () => {
         // A paused agent cannot respond, so extend the timeout.
         if (life.isStopped && !life.isOver) return wait();
         isWaiting = false;
@@ -215,7 +219,7 @@ export class Users {
       else this.#world.failures.push(`request ${requestId} threw: ${String(error)}`);
     }
     if (!isWaiting) return;
-    giveUp();
+    cancelTimeout();
     this.pending -= 1;
   }
 

@@ -14,13 +14,13 @@ import { repairAll } from "./stores.ts";
 
 export const stormStore = { namespace: "default", name: "tally" };
 
-type Faults = (world: World, rng: Rng, employ: () => void) => Promise<void>;
+type Faults = (world: World, rng: Rng, startWriters: () => void) => Promise<void>;
 
-const fiveFaults: Faults = async (world, rng, employ) => {
+const fiveFaults: Faults = async (world, rng, startWriters) => {
   for (let round = 0; round < 5; round++) {
     await world.run(rng.int(1_200));
     await injectFault(world, rng);
-    employ();
+    startWriters();
   }
   // A fleet-wide power loss checks that recently acknowledged writes are on disk.
   if (rng.int(3) === 0) for (const node of world.nodes) world.powerOff(node);
@@ -36,7 +36,7 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
   const world = new World({ seed, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults });
   const checker = new ValueChecker();
   const busy = new Set<Agent>();
-  const over = new AbortController();
+  const stopWriters = new AbortController();
   let keys = 0;
   const write = async ({ stores }: Agent): Promise<void> => {
     const key = `k${++keys}`;
@@ -44,13 +44,13 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
     const written = await stores.put(stormStore, value, { ifAbsent: true }, { requestId: key });
     if (written.ok) checker.acknowledged(key, written.value.version);
   };
-  const employ = (): void => {
+  const startWriters = (): void => {
     for (const node of world.nodes) {
       const { agent } = node;
       if (agent === undefined || busy.has(agent)) continue;
       busy.add(agent);
       void (async () => {
-        while (!over.signal.aborted && node.agent === agent) {
+        while (!stopWriters.signal.aborted && node.agent === agent) {
           await write(agent).catch((error: unknown) => {
             if (node.agent === agent && !(error instanceof ProblemError)) world.failures.push(String(error));
           });
@@ -59,7 +59,7 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
       })();
     }
   };
-  const isRead = async (): Promise<boolean> => {
+  const readAndCheck = async (): Promise<boolean> => {
     const before = checker.keys;
     const pending = world.live[rng.int(nodes)]?.agent?.stores.values(stormStore, {});
     const read = pending && (await world.settle(pending, 5_000));
@@ -69,16 +69,16 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
   };
   try {
     await world.boot();
-    employ();
-    await faults(world, rng, employ);
-    over.abort();
+    startWriters();
+    await faults(world, rng, startWriters);
+    stopWriters.abort();
     await repairAll(world);
     const end = world.clock.now() + 90_000;
-    while (!(await isRead()) && world.clock.now() < end) await world.run(200);
+    while (!(await readAndCheck()) && world.clock.now() < end) await world.run(200);
     const stuck = world.clock.now() < end ? [] : ["the store cannot be read in the end"];
     return { problems: [...stuck, ...checker.violations, ...world.failures], writes: checker.keys.length };
   } finally {
-    over.abort();
+    stopWriters.abort();
     await world.close();
   }
 }

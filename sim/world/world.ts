@@ -318,8 +318,8 @@ export class World {
             const madeAtMs = clock.wallMs();
             this.#invitesMade += 1;
             const id = this.#invitesMade.toString(16).padStart(4, "0").padEnd(32, "0");
-            const made = { id, madeAtMs, expiresAtMs: madeAtMs + ttlMs, once: isSingle };
-            return invites.record({ token: "simulated", expiresAtMs: made.expiresAtMs, made });
+            const invite = { id, madeAtMs, expiresAtMs: madeAtMs + ttlMs, once: isSingle };
+            return invites.record({ token: "simulated", expiresAtMs: invite.expiresAtMs, made: invite });
           },
           inviteStore: invites,
         },

@@ -7,7 +7,7 @@ import { omitUndefined } from "../model/omit-undefined.ts";
 import { readAtMost } from "../client/bounded-input.ts";
 import { readCompose } from "../manifest/compose/compose.ts";
 import { isComposeText } from "../manifest/compose/files/detect.ts";
-import { isBelow, outsideMessage, surroundingsOf } from "../manifest/compose/files/disk.ts";
+import { isBelow, outsideMessage, diskHost } from "../manifest/compose/files/disk.ts";
 import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
 import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";
@@ -22,7 +22,7 @@ const filesMax = 1_000;
 const fileBytesMax = 8 * 1024 * 1024;
 const depthMax = 16;
 /** Maximum number of files suggested when a file is not found. */
-const besideMax = 5;
+const suggestedFilesMax = 5;
 
 const manifestEnding = /\.(ya?ml|json)$/i;
 
@@ -80,7 +80,7 @@ export function defaultComposeFiles(options: ReadOptions): readonly string[] {
  */
 export function observedSurroundings(options: ReadOptions, read: string[] = []): ComposeHost {
   const { env = {}, folder, within, onAccess } = options;
-  const disk = surroundingsOf(env, folder, within);
+  const disk = diskHost(env, folder, within);
   const accessed = (path: string): string => {
     onAccess?.(path);
     return path;
@@ -209,7 +209,7 @@ async function nearbyFilesHint(path: string, options: ReadOptions): Promise<stri
   const [first] = found;
   if (first === undefined) return `${resolve(onDisk(folder, options))} has no .yaml, .yml or .json file`;
   return `files in that directory: ${found
-    .slice(0, besideMax)
+    .slice(0, suggestedFilesMax)
     .map((name) => join(folder, name))
     .join(", ")}`;
 }

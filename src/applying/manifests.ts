@@ -65,7 +65,7 @@ export function parseManifests(
       const read = kind.read(document, namespace);
       if (read.ok) declarations.push(read.value);
       else faults.push(...read.error);
-      const name = read.ok ? deploymentName(read.value.spec) : nameOfFaulty(document.value, namespace);
+      const name = read.ok ? deploymentName(read.value.spec) : nameOfInvalid(document.value, namespace);
       if (name === undefined) continue;
       const id = idOf(kind.name, name);
       const place = document.place(["name"], "value");
@@ -92,7 +92,7 @@ function hasAll({ value }: SourceDocument, keys: readonly string[]): boolean {
 }
 
 /** Returns the full name of an invalid document, or undefined if its name or namespace is invalid. */
-function nameOfFaulty(value: unknown, namespace: string): string | undefined {
+function nameOfInvalid(value: unknown, namespace: string): string | undefined {
   if (typeof value !== "object" || value === null) return undefined;
   const own = { namespace, ...value };
   if (!("name" in own) || typeof own.name !== "string" || typeof own.namespace !== "string") return undefined;

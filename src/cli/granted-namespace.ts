@@ -2,11 +2,11 @@
 import { basename } from "node:path";
 import { socketName } from "../model/permissions/program.ts";
 import { commandScopeOf } from "../client/connection/command-scope.ts";
-import { callersSocket, connect, givenNamespace, type Program } from "./root.ts";
+import { callersSocket, connect, explicitNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 
 /** Commands that use no namespace or that work without an agent. */
-const unconcerned = ["access", "backup", "completion", "manifest", "nodes", "ui", "whoami"];
+const commandsWithoutNamespace = ["access", "backup", "completion", "manifest", "nodes", "ui", "whoami"];
 
 /**
  * Sets the default namespace before the command `args` runs. Does nothing if `-n` or the environment
@@ -18,8 +18,8 @@ export async function useGrantedNamespace(
   context: CliContext,
 ): Promise<void> {
   const flags = program.opts();
-  if (givenNamespace(program, flags, context) !== undefined) return;
-  if (commandScopeOf(args).reach !== "fleet" || unconcerned.includes(args[0] ?? "")) return;
+  if (explicitNamespace(program, flags, context) !== undefined) return;
+  if (commandScopeOf(args).reach !== "fleet" || commandsWithoutNamespace.includes(args[0] ?? "")) return;
   const isRemote = context.remote !== undefined;
   // Root has access to all namespaces, so the extra request is skipped on root's socket.
   if (!isRemote && basename(callersSocket(flags, context)) === socketName) return;

@@ -72,7 +72,7 @@ function namespaceOf(env: CliContext["env"]): string {
 }
 
 /** Returns the namespace of `-n`, the environment or the caller's grant; undefined when none of them names one. */
-export function givenNamespace(
+export function explicitNamespace(
   command: { getOptionValueSourceWithGlobals(option: "namespace"): string | undefined },
   { namespace }: { readonly namespace: string },
   { env }: CliContext,

@@ -17,11 +17,11 @@ import { withNamespaceHint } from "./usage/namespace-hint.ts";
 import { insertCommandSeparator } from "./usage/command-separator.ts";
 import { commands, createProgram } from "./program.ts";
 import { withVersionMismatchHint } from "./machine/version-mismatch.ts";
-import { prepareRemote, withAimedNotes } from "./remote/remote-hook.ts";
+import { prepareRemote, withHostFlagInHints } from "./remote/remote-hook.ts";
 import { callersSocket, connect, type Program } from "./root.ts";
 
-export async function runCli(argv: readonly string[], given: CliContext): Promise<number> {
-  const context = withAimedNotes(given);
+export async function runCli(argv: readonly string[], baseContext: CliContext): Promise<number> {
+  const context = withHostFlagInHints(baseContext);
   try {
     return await runCommand(argv, context);
   } catch (error) {
@@ -58,7 +58,7 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
     const end = argv.indexOf("--");
     const json = (end < 0 ? argv : argv.slice(0, end)).includes("--json");
     for (const { problem: found } of reports) {
-      const problem = aimedProblem(await withSpecificHint(found, program, context), context);
+      const problem = withHostFlagInHint(await withSpecificHint(found, program, context), context);
       await context.console.writeError(
         withoutTokens(json ? `${withEscapes(JSON.stringify({ problem }))}\n` : formatProblem(problem)),
       );
@@ -88,7 +88,7 @@ async function withSpecificHint(
   );
 }
 
-function aimedProblem(problem: ReportedProblem, { aim }: CliContext): ReportedProblem {
+function withHostFlagInHint(problem: ReportedProblem, { aim }: CliContext): ReportedProblem {
   return aim === undefined || problem.next === undefined
     ? problem
     : { ...problem, next: aim.advice(problem.next) };

@@ -5,7 +5,7 @@ import { showLines } from "../addons/ui/terminal/line-mode.ts";
 import { runTerminalDashboard } from "../addons/ui/terminal/run.ts";
 import type { WatchOptions } from "../addons/ui/terminal/fleet-watcher.ts";
 import { withOwnSocket } from "../client/connection/user-socket.ts";
-import { callersSocket, connect, givenNamespace, type Program } from "./root.ts";
+import { callersSocket, connect, explicitNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { usageFailure } from "./terminal/failure.ts";
 import { flag } from "./terminal/flags.ts";
@@ -33,7 +33,7 @@ export function registerUi(program: Program, context: CliContext): void {
       const socket = remote === undefined ? callersSocket(flags, context) : undefined;
       const dashboardOptions: DashboardOptions = {
         client: connect(flags, context),
-        namespace: givenNamespace(command, flags, context),
+        namespace: explicitNamespace(command, flags, context),
         aimed: context.aim?.advice ?? String,
         explained: (problem) =>
           socket === undefined ? problem : { ...withOwnSocket(problem, socket, env), code: problem.code },

@@ -20,7 +20,7 @@ import type { Intent, Quota } from "../model/quota/quota.ts";
 import type { DeploymentSpec, PullPolicy } from "../model/deployment/spec.ts";
 import type { WatchRequest } from "../model/watch/stream.ts";
 import type { ResponseOf, Item, RequestOf } from "./http/calls.ts";
-import { oneRoundOf, idempotencyOf, withFailover } from "./connection/failover.ts";
+import { tryEachAgentOnce, idempotencyOf, withFailover } from "./connection/failover.ts";
 import { Interrupted } from "./failures.ts";
 import { resumed } from "./streams/resumed.ts";
 import { ResumedLogs } from "./streams/resumed-logs.ts";
@@ -273,7 +273,11 @@ export class MusterClient {
     if (!query.follow) return yield* this.#logs(key, query);
     const position = new ResumedLogs(query);
     const open = (signal: AbortSignal) => this.#logs(key, { ...position.nextQuery(), signal });
-    const lines = resumed(this, { open }, { signal: query.signal, onBreak: oneRoundOf(this.#connector) });
+    const lines = resumed(
+      this,
+      { open },
+      { signal: query.signal, onBreak: tryEachAgentOnce(this.#connector) },
+    );
     for await (const line of lines) if (position.isNew(line)) yield line;
   }
 

@@ -58,10 +58,10 @@ export class ProblemReporter {
     clearTimeout(this.#timer);
     if (signal.aborted) return;
     this.#isSending = true;
-    const isTaken = await this.#deliver(problems);
+    const isDelivered = await this.#deliver(problems);
     this.#isSending = false;
     if (problems !== this.#problems) return this.#send();
-    if (signal.aborted || (isTaken && problems.length === 0)) return;
+    if (signal.aborted || (isDelivered && problems.length === 0)) return;
     this.#timer = setTimeout(() => void this.#send(), renewMs).unref();
   }
 
@@ -82,14 +82,14 @@ export class ProblemReporter {
 }
 
 function withinLimits(problems: readonly ProgramProblem[]): readonly ProgramProblem[] {
-  const all = [...new Map(problems.map(fitted).map((problem) => [problem.id, problem])).values()];
+  const all = [...new Map(problems.map(truncateProblem).map((problem) => [problem.id, problem])).values()];
   if (all.length <= problemLimits.count) return all;
   const rest = all.splice(problemLimits.count - 1);
   const message = `${rest.length} more problems: ${rest.map(({ id }) => id).join(", ")}`;
-  return [...all, fitted({ id: "more-problems", message })];
+  return [...all, truncateProblem({ id: "more-problems", message })];
 }
 
-function fitted(problem: ProgramProblem): ProgramProblem {
+function truncateProblem(problem: ProgramProblem): ProgramProblem {
   const next = cut(problem.next ?? "", problemLimits.next);
   const digest = createHash("sha256").update(problem.id).digest("hex").slice(0, 8);
   const isFit = problem.id !== "" && cut(problem.id, problemLimits.id) === problem.id;

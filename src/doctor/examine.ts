@@ -5,7 +5,7 @@
 import { formatBytes } from "../format/bytes.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
 import type { DiskFacts, MachineFacts } from "./machine-facts.ts";
-import { arrivals, moduleAdvice, neighbours, packetFilter, tunnel } from "./network-findings.ts";
+import { inboundFirewall, moduleAdvice, connectivity, packetFilter, tunnel } from "./network-findings.ts";
 import type { Need } from "./packages.ts";
 
 const kernelMin = [5, 10] as const;
@@ -39,9 +39,9 @@ export function examine(facts: MachineFacts): readonly Finding[] {
     ipv6(facts),
     forwarding(facts),
     firewall(facts),
-    arrivals(facts),
+    inboundFirewall(facts),
     port(facts),
-    neighbours(facts),
+    connectivity(facts),
     diskType(facts.disk),
     diskSpace(facts.disk),
     time(facts),

@@ -7,7 +7,7 @@ import { causeOf, failed, install, ok, warning, type Finding } from "./finding.t
 import type { MachineFacts } from "./machine-facts.ts";
 import { distributionIds, modulesAdvice } from "./packages.ts";
 
-const alone = "replicas can reach only other replicas on this machine";
+const localOnlyConsequence = "replicas can reach only other replicas on this machine";
 
 export function moduleAdvice({ osRelease, kernelRelease }: MachineFacts, modules: readonly string[]): string {
   return modulesAdvice(distributionIds(osRelease), kernelRelease, modules);
@@ -63,7 +63,7 @@ export function tunnel(facts: MachineFacts): Finding {
   if (vxlan.exitCode !== 0)
     return warning(
       "tunnel",
-      `the kernel has no VXLAN (${causeOf(vxlan)}): ${alone}`,
+      `the kernel has no VXLAN (${causeOf(vxlan)}): ${localOnlyConsequence}`,
       moduleAdvice(facts, ["vxlan"]),
     );
   const programs = uses.flatMap(({ holders }) => holders.map(({ name, pid }) => `${name} (pid ${pid})`));
@@ -71,14 +71,14 @@ export function tunnel(facts: MachineFacts): Finding {
   if (holders.length > 0)
     return warning(
       "tunnel",
-      `UDP port ${port} is taken by ${holders.join(", ")}: ${alone}`,
+      `UDP port ${port} is taken by ${holders.join(", ")}: ${localOnlyConsequence}`,
       "move that program or interface to another port, because all machines of a fleet must use this one. The agent binds it within seconds once it is free",
     );
   return ok("tunnel", `VXLAN, in the kernel, on UDP port ${port}`);
 }
 
 /** Checks whether a default-deny firewall blocks incoming packets from other machines. */
-export function arrivals({ closedPorts, hasUfw, userId }: MachineFacts): Finding {
+export function inboundFirewall({ closedPorts, hasUfw, userId }: MachineFacts): Finding {
   if (userId !== 0) return warning("arrivals", "not tested", "run doctor as root");
   if (closedPorts.length === 0) return ok("arrivals", "no firewall found that blocks other machines");
   const names = closedPorts.map(({ protocol, port, use }) => `${port}/${protocol} (${use})`);
@@ -103,7 +103,7 @@ function allowPortCommand(chain: string, protocol: string, port: number, hasUfw:
 }
 
 /** Reports the local agent's view of its connections to other machines. */
-export function neighbours({ network }: MachineFacts): Finding {
+export function connectivity({ network }: MachineFacts): Finding {
   if (network === undefined)
     return ok("machines", "not tested: no agent is running to report its connections");
   const found = [...formatConnectivityProblems([network]), ...network.problems];

@@ -35,14 +35,14 @@ export function formatRunResult(run: Pick<Run, "result" | "reason" | "completed"
 export function formatJobStatus(job: JobView, nowMs: number): readonly string[] {
   const { working, waiting, last, unmet, nextDueMs, isStopped } = job;
   const isProblem = last?.number === unmet?.number && isStopped !== true;
-  const crashOutput =
+  const lastResult =
     last === undefined ? [] : [`run ${last.number} ${last.result} ${formatAgo(last, nowMs)}`];
   return [
     ...(isStopped === true ? ["stopped"] : []),
     // Skip overdue and unsuccessful runs, because they are already reported as problems.
     ...(working === undefined || isOverdue(job) ? [] : [formatActiveRun(working, nowMs)]),
     ...(working === undefined && !isProblem && (last?.result === "ok" || last?.result === "ended")
-      ? crashOutput
+      ? lastResult
       : []),
     ...(waiting === undefined ? [] : [`run ${waiting.number} is waiting`]),
     ...(nextDueMs === undefined ? [] : [`next in ${formatAge(nextDueMs - nowMs)}`]),

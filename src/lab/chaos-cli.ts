@@ -9,7 +9,7 @@ import type { Program } from "../cli/root.ts";
 import { formatTable } from "../cli/terminal/table.ts";
 import { deploymentTarget } from "../cli/terminal/target.ts";
 import { chaosRound, singleVictims, victims, waitRestored, type ChaosRound, type Victim } from "./chaos.ts";
-import { parseLabName, placeOf } from "./cli.ts";
+import { parseLabName, labLocationOf } from "./cli.ts";
 import { reportLabErrors } from "./failure.ts";
 import { Lab } from "./lab.ts";
 import { DeploymentObserver } from "./deployment-observer.ts";
@@ -55,16 +55,18 @@ export function registerChaos(program: Program, context: CliContext): void {
     .option("--lab <name>", "lab name (default: $MUSTER_LAB, or lab)", flag(parseLabName))
     .option("--dir <dir>", "directory of the lab's disks")
     .action(async (name, options, self) => {
-      const given = self.optsWithGlobals();
+      const flags = self.optsWithGlobals();
       if (options.rounds < 1 || options.rounds > roundsMax)
         throw usageFailure(`--rounds must be between 1 and ${roundsMax}`);
-      const key = deploymentTarget(name, given.namespace);
+      const key = deploymentTarget(name, flags.namespace);
       // `leader` is another name for `steward`, which the JSON output keeps.
       const chosen: readonly Victim[] = options.kill.map((kind) => (kind === "leader" ? "steward" : kind));
       const kinds = victims.filter((kind) => chosen.includes(kind));
-      const { json } = given;
+      const { json } = flags;
       await reportLabErrors(async () => {
-        const lab = Lab.open(placeOf(omitUndefined({ name: options.lab, dir: options.dir }), context.env));
+        const lab = Lab.open(
+          labLocationOf(omitUndefined({ name: options.lab, dir: options.dir }), context.env),
+        );
         await new DeploymentObserver(lab, key).mustExist();
         const waiting = { key, timeoutMs: options.timeout, signal: context.console.interrupted };
         await waitRestored(lab, waiting);
@@ -73,13 +75,13 @@ export function registerChaos(program: Program, context: CliContext): void {
           if (context.console.interrupted.aborted)
             throw new CommandFailure({ code: "interrupted", message: `interrupted after ${round} rounds` });
           const victim = kinds[round % kinds.length] ?? "replica";
-          const made = await chaosRound(lab, {
+          const result = await chaosRound(lab, {
             ...waiting,
             victim,
             rng: () => Math.random(),
           });
-          rounds.push(made);
-          if (json !== true) await context.console.write(`${describe(made)}\n`);
+          rounds.push(result);
+          if (json !== true) await context.console.write(`${describe(result)}\n`);
         }
         if (json === true) {
           const report = { rounds: rounds.map(rounded), summary: summaries(rounds) };

@@ -63,32 +63,32 @@ export async function waitRestored(
   lab: Lab,
   { key, timeoutMs, signal }: Pick<ChaosOptions, "key" | "timeoutMs" | "signal">,
 ): Promise<void> {
-  const witness = new DeploymentObserver(lab, key);
+  const observer = new DeploymentObserver(lab, key);
   const what = `${key.namespace}/${key.name} and its cohort are healthy`;
   await until(what, { timeoutMs, signal }, async () => {
     for (const { name } of lab.machines) {
-      const nodes = await witness.nodesSeenBy(name);
+      const nodes = await observer.nodesSeenBy(name);
       if (nodes === undefined) return `${name} does not respond`;
       const missing = nodes.filter((node) => node.status !== "alive" && node.status !== "left");
       if (missing.length > 0 || nodes.length < lab.machines.length)
         return `${name} does not see all machines`;
     }
-    const view = await witness.deployment();
-    const cohort = await witness.cohort();
+    const view = await observer.deployment();
+    const cohort = await observer.cohort();
     if (view === undefined || cohort === undefined) return "no leader responds";
     const other = view.replicas.find((replica) => replica.phase !== "running");
     if (other !== undefined)
       return `replica ${other.replica} is ${other.phase}${other.message === undefined ? "" : `: ${other.message}`}`;
-    return witness.missing(view) ?? witness.surplus(view) ?? missingVoters(cohort, lab.machines.length);
+    return observer.missing(view) ?? observer.surplus(view) ?? missingVoters(cohort, lab.machines.length);
   });
 }
 
 /** Runs one round: kills a victim, waits for recovery, restores power, and waits for the original state. */
 export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<ChaosRound> {
   const { key, victim } = options;
-  const witness = new DeploymentObserver(lab, key);
-  const view = await witness.mustSee();
-  const cohort = await witness.cohort();
+  const observer = new DeploymentObserver(lab, key);
+  const view = await observer.mustSee();
+  const cohort = await observer.cohort();
   const steward = cohort?.members.find((member) => member.roles.includes("steward"))?.name;
   if (cohort === undefined || steward === undefined)
     throw new LabError(`${key.name} has no leader`, { code: "unsuitable", what: "steward" });
@@ -124,14 +124,14 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
       // Listing processes is cheaper than an API request, so query the nodes only once enough replicas are
       // running.
       if (!injection.hasHit()) return "the victim has not died yet";
-      if (witness.live().length < view.desired)
-        return `${witness.live().length} of ${view.desired} replicas are running`;
-      const now = await witness.deployment();
-      const missing = now === undefined ? "no node responds" : witness.missing(now);
+      if (observer.live().length < view.desired)
+        return `${observer.live().length} of ${view.desired} replicas are running`;
+      const now = await observer.deployment();
+      const missing = now === undefined ? "no node responds" : observer.missing(now);
       if (missing !== undefined) return missing;
       // A leader that has lost its quorum takes a moment to notice, and still reports the deployment as
       // healthy. So check that a majority of the voters has power.
-      const cohort = await witness.cohort();
+      const cohort = await observer.cohort();
       return cohort !== undefined && hasMajority(cohort, (name) => lab.isOn(name))
         ? undefined
         : "most of its voters are without power";
@@ -169,13 +169,13 @@ const agentDownMs = 3_000;
  * deployment stopped or a new one started.
  */
 async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Promise<ChaosRound> {
-  const witness = new DeploymentObserver(lab, options.key);
-  const before = witness.live();
+  const observer = new DeploymentObserver(lab, options.key);
+  const before = observer.live();
   const killedAt = performance.now();
   await lab.killAgent(machine);
   try {
-    const patience = { timeoutMs: Infinity, signal: options.signal };
-    await until(`the agent of ${machine} had been down for ${agentDownMs / 1000} s`, patience, async () =>
+    const waitOptions = { timeoutMs: Infinity, signal: options.signal };
+    await until(`the agent of ${machine} had been down for ${agentDownMs / 1000} s`, waitOptions, async () =>
       performance.now() - killedAt < agentDownMs ? "it is too early" : undefined,
     );
   } finally {
@@ -183,7 +183,7 @@ async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Pro
   }
   const backAt = performance.now();
   await waitRestored(lab, options);
-  const after = witness.live();
+  const after = observer.live();
   const changes = [
     ...without(before, after).map((one) => `replica ${one.replica} stopped on ${one.machine}`),
     ...without(after, before).map((one) => `replica ${one.replica} started on ${one.machine}`),

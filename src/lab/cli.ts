@@ -29,7 +29,7 @@ export interface LabFlags {
   readonly name?: string;
 }
 
-export function placeOf(flags: LabFlags, env: CliContext["env"]): LabLocation {
+export function labLocationOf(flags: LabFlags, env: CliContext["env"]): LabLocation {
   const named = env["MUSTER_LAB"];
   if (flags.name === undefined && named !== undefined && !parseLabName(named).ok)
     throw usageFailure("$MUSTER_LAB is not a name of 1 to 8 lower-case letters and digits");
@@ -100,10 +100,10 @@ export function registerLab(program: Program, context: CliContext): void {
         throw usageFailure(`a lab has 1 to ${machinesMax} machines`);
       if (process.getuid?.() !== 0)
         throw usageFailure("a lab needs root to create network namespaces and mounts");
-      const given = self.optsWithGlobals();
+      const globals = self.optsWithGlobals();
       await reportLabErrors(async () => {
         const signal = context.console.interrupted;
-        const made = Lab.up(placeOf(given, context.env), {
+        const starting = Lab.up(labLocationOf(globals, context.env), {
           machines,
           binary: selfCommand(),
           plainHttpRegistries: options.plainHttpRegistry,
@@ -113,31 +113,36 @@ export function registerLab(program: Program, context: CliContext): void {
           programs: new Map(options.program),
           signal,
         });
-        const up = await made.catch((error: unknown) => {
+        const up = await starting.catch((error: unknown) => {
           if (!signal.aborted) throw error;
           throw new CommandFailure({
             code: "interrupted",
             message: "interrupted; the lab was removed",
           });
         });
-        await show(context, given, await up.status(), formatStatus);
+        await show(context, globals, await up.status(), formatStatus);
       });
     });
 
   command("status", "show the machines of the lab").action(async (_options, self) => {
-    const given = self.optsWithGlobals();
+    const globals = self.optsWithGlobals();
     await reportLabErrors(async () => {
-      await show(context, given, await Lab.open(placeOf(given, context.env)).status(), formatStatus);
+      await show(
+        context,
+        globals,
+        await Lab.open(labLocationOf(globals, context.env)).status(),
+        formatStatus,
+      );
     });
   });
 
   command("down", "stop the lab and remove all its data").action(async (_options, self) => {
-    const given = self.optsWithGlobals();
+    const globals = self.optsWithGlobals();
     await reportLabErrors(async () => {
-      const place = placeOf(given, context.env);
+      const place = labLocationOf(globals, context.env);
       const isGone = await Lab.down(place);
       removeEmpty(labsDirectory);
-      await show(context, given, { name: place.name, removed: isGone }, ({ removed }) =>
+      await show(context, globals, { name: place.name, removed: isGone }, ({ removed }) =>
         removed ? "the lab was removed\n" : "there was no lab\n",
       );
     });
@@ -150,9 +155,9 @@ export function registerLab(program: Program, context: CliContext): void {
       'the command to run; put -- before it. The command "muster" runs the machine\'s own binary',
     )
     .action(async (machine, argv, _options, self) => {
-      const given = self.optsWithGlobals();
+      const globals = self.optsWithGlobals();
       await reportLabErrors(async () => {
-        const args = Lab.open(placeOf(given, context.env)).commandFor(machine, argv, process.cwd());
+        const args = Lab.open(labLocationOf(globals, context.env)).commandFor(machine, argv, process.cwd());
         const child = Bun.spawn([...args], { stdio: ["inherit", "inherit", "inherit"] });
         const code = await child.exited;
         context.exitCode = code;
@@ -174,13 +179,13 @@ function removeEmpty(directory: string): void {
 function registerChanges(command: ReturnType<typeof labCommands>, context: CliContext): void {
   /** Runs a change on the lab and prints `done`. */
   const change = async (
-    given: LabFlags & { readonly json?: true },
+    globals: LabFlags & { readonly json?: true },
     done: string,
     act: (lab: Lab) => Promise<void>,
   ) =>
     reportLabErrors(async () => {
-      await act(Lab.open(placeOf(given, context.env)));
-      await show(context, given, { done }, () => `${done}\n`);
+      await act(Lab.open(labLocationOf(globals, context.env)));
+      await show(context, globals, { done }, () => `${done}\n`);
     });
 
   command("kill", "cut a machine's power, killing its agent and containers immediately")

@@ -86,7 +86,7 @@ export function ignoreSignals(signals: readonly number[]): void {
 }
 
 /** Terminates this process with the signal's default action. */
-export function dieBy(signal: "SIGINT"): void {
+export function terminateWithSignal(signal: "SIGINT"): void {
   libc().signal(constants.signals[signal], defaultHandler);
   process.kill(process.pid, signal);
 }

@@ -314,14 +314,14 @@ function isChecksumValid(header: Buffer): boolean {
 function readRecords(bytes: Buffer, into: Records): void {
   let at = 0;
   while (at < bytes.length && bytes[at] !== 0) {
-    const blank = bytes.indexOf(0x20, at);
-    const digits = blank === -1 ? "" : bytes.toString("latin1", at, blank);
+    const spaceAt = bytes.indexOf(0x20, at);
+    const digits = spaceAt === -1 ? "" : bytes.toString("latin1", at, spaceAt);
     const length = /^[0-9]{1,7}$/.test(digits) ? Number(digits) : 0;
     const end = at + length;
-    const equals = bytes.indexOf(0x3d, blank);
+    const equals = bytes.indexOf(0x3d, spaceAt);
     if (length === 0 || end > bytes.length || bytes[end - 1] !== 0x0a || equals === -1 || equals >= end)
       throw new ArchiveError("", "invalid pax record");
-    const key = bytes.toString("latin1", blank + 1, equals);
+    const key = bytes.toString("latin1", spaceAt + 1, equals);
     const value = bytes.subarray(equals + 1, end - 1);
     if (value.length === 0 && !key.startsWith(attributePrefix)) into.delete(key);
     else into.set(key, value);

@@ -80,14 +80,14 @@ function unknownPath(
   const where = parent === undefined ? rootName : `${rootName}.${parent.path}`;
   const names = siblings.map(({ name }) => name);
   const here = parent === undefined ? [...names, ...shortFormNames] : names;
-  const beside = ourNameOf(key, here) ?? nearest(key, here);
+  const sibling = ourNameOf(key, here) ?? nearest(key, here);
   const alike = everyField(root).filter(({ name }) => name.toLowerCase() === key.toLowerCase());
   // If several fields have this name, prefer one outside `scale`: a user who types `cpu` usually means the
   // container's CPU limit.
   const elsewhere = alike.find(({ path }) => !path.startsWith("scale.")) ?? alike[0];
-  const meant = beside === undefined ? elsewhere?.path : pathIn(parent, beside);
+  const suggestion = sibling === undefined ? elsewhere?.path : pathIn(parent, sibling);
   return {
-    message: `${where} has no field ${JSON.stringify(key.slice(0, 64))}${meant === undefined ? "" : `; did you mean ${rootName}.${meant}?`}`,
+    message: `${where} has no field ${JSON.stringify(key.slice(0, 64))}${suggestion === undefined ? "" : `; did you mean ${rootName}.${suggestion}?`}`,
     next: `muster explain ${siblings.length === 0 ? rootName : where} lists the fields`,
   };
 }

@@ -268,9 +268,9 @@ export class Agent implements NodeApi {
     const { directory, following, groups, metaGossip, recovery, requests } = this.#modules;
     const snapshot = this.#modules.fleetSnapshot();
     requests.mail.fleetChanged();
-    const isOfWork = groups.news.isLoadOnly(snapshot);
-    this.watch.fleetChanged(isOfWork);
-    if (isOfWork) return groups.news.loadChanged(snapshot);
+    const isLoadOnly = groups.news.isLoadOnly(snapshot);
+    this.watch.fleetChanged(isLoadOnly);
+    if (isLoadOnly) return groups.news.loadChanged(snapshot);
     metaGossip.changed();
     following.fleetChanged(snapshot);
     directory.liveChanged([...snapshot.alive, ...snapshot.suspect].map(({ id }) => id));

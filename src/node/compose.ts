@@ -96,11 +96,11 @@ const architecture = process.arch === "x64" ? "amd64" : process.arch;
  * new fleet (`fleet`, if given). Rejects with ProblemError.
  */
 export async function startNode(options: NodeOptions, fleet?: PendingFleet): Promise<RunningNode> {
-  const fault = options.encryption === "on" ? wireguardProblem() : undefined;
-  if (fault !== undefined)
+  const wireguardError = options.encryption === "on" ? wireguardProblem() : undefined;
+  if (wireguardError !== undefined)
     throw new ProblemError({
       code: "unsupported",
-      message: `--encryption on: ${fault}`,
+      message: `--encryption on: ${wireguardError}`,
       ...advise`${{ kind: "run-doctor" }} shows what to install; or use --encryption auto to start without encryption`,
     });
   const clock = new SystemClock();
@@ -215,8 +215,8 @@ function compose(options: NodeOptions, parts: Parts): Agent {
   const { dataDirectory } = options;
   const entropy = new SystemEntropy();
   // The transport needs the agent to answer join requests, but is created before it. `agent` is set below.
-  const made: { agent?: Agent } = {};
-  const { transport, keyring, invites } = openTransport(options, parts, () => made.agent);
+  const lateBound: { agent?: Agent } = {};
+  const { transport, keyring, invites } = openTransport(options, parts, () => lateBound.agent);
   const names = new HostNameServer(
     { clock, log: logger },
     { ...hostNameServerDefaults, holderPath: join(dataDirectory, "network", "questions") },
@@ -298,7 +298,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       pid: process.pid,
     },
   );
-  made.agent = agent;
+  lateBound.agent = agent;
   return agent;
 }
 

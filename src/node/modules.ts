@@ -93,10 +93,10 @@ export class Modules {
   readonly #agent: ModuleEvents;
   readonly meters: Meters;
 
-  constructor(given: AgentPorts, options: AgentOptions, agent: ModuleEvents) {
+  constructor(dependencies: AgentPorts, options: AgentOptions, agent: ModuleEvents) {
     this.#agent = agent;
-    this.meters = new Meters(given);
-    const ports = (this.ports = { ...given, ...this.meters.ports });
+    this.meters = new Meters(dependencies);
+    const ports = (this.ports = { ...dependencies, ...this.meters.ports });
     this.#options = options;
     const { clock, logger, entropy } = ports;
     this.condition = new OwnCondition({ ...ports, changed: agent.conditionChanged }, options);
@@ -212,7 +212,7 @@ export class Modules {
   }
 
   #createTable(
-    given: Pick<PromiseTableDriverPorts, "volumes" | "volumeHomes" | "portsOfOthers" | "charterOf">,
+    dependencies: Pick<PromiseTableDriverPorts, "volumes" | "volumeHomes" | "portsOfOthers" | "charterOf">,
   ): PromiseTableDriver {
     const { availability, labelsAndTaints } = this.condition;
     const questions = {
@@ -223,7 +223,7 @@ export class Modules {
     return new PromiseTableDriver(
       {
         ...this.ports,
-        ...given,
+        ...dependencies,
         turn: this.turn,
         forwarded: (terms) => this.moving.fence.forwarded(terms),
         postponed: (terms) => this.moving.fence.postponed(terms),
@@ -248,11 +248,11 @@ export class Modules {
     return new Directory(ports, { self: this.#options.id, seed });
   }
 
-  #createGroups(given: Pick<GroupsPorts, "policy" | "fleet">): Groups {
+  #createGroups(dependencies: Pick<GroupsPorts, "policy" | "fleet">): Groups {
     const { logger } = this.ports;
     const peers = this.peers;
     const directory = this.directory;
-    const ports = { ...this.ports, ...given, turn: this.turn };
+    const ports = { ...this.ports, ...dependencies, turn: this.turn };
     const settled = async (group: Group, timeoutMs: number) => this.following.settled(group, timeoutMs);
     return new Groups(
       {

@@ -69,7 +69,7 @@ export interface ImageStore {
    * except for devices that any user may open. This keeps users without the operator role from reaching host
    * devices through an image.
    */
-  emptyDevicesWhile(isSo: () => boolean): void;
+  emptyDevicesWhile(isEnabled: () => boolean): void;
   /**
    * Removes a name, and the image along with its last name. Rejects with ImageError `not-here` or `in-use`.
    */

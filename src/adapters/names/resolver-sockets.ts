@@ -44,10 +44,10 @@ export class ResolverSockets {
       const cancel = this.#clock.at(this.#clock.now() + this.#options.responseTimeoutMs, () =>
         resolve(undefined),
       );
-      pooled.take = (given) => {
-        if (given !== undefined && !isResponseTo(given, id)) return;
+      pooled.take = (received) => {
+        if (received !== undefined && !isResponseTo(received, id)) return;
         cancel();
-        resolve(given);
+        resolve(received);
       };
       try {
         pooled.socket.send(withTransactionId(packet, id));
@@ -97,7 +97,7 @@ export class ResolverSockets {
 
   close(): void {
     this.#generation += 1;
-    for (const lines of this.#idle.values()) for (const { socket } of lines) socket.close();
+    for (const sockets of this.#idle.values()) for (const { socket } of sockets) socket.close();
     this.#idle.clear();
   }
 

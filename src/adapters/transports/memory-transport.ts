@@ -106,13 +106,17 @@ export class MemoryTransport implements Transport {
   ): Promise<Duplex> {
     const copy = header.slice();
     return this.#exchange<Duplex>(to, header, options.timeoutMs, (target, back, settle) => {
-      const forth = this.#linkTo(to.id);
-      const here: StreamEnd = this.#streamEnd(target, to.id, forth, (signal) => there.receive(signal));
-      const there: StreamEnd = target.#streamEnd(this, this.#id, back, (signal) => here.receive(signal));
+      const outbound = this.#linkTo(to.id);
+      const localEnd: StreamEnd = this.#streamEnd(target, to.id, outbound, (signal) =>
+        remoteEnd.receive(signal),
+      );
+      const remoteEnd: StreamEnd = target.#streamEnd(this, this.#id, back, (signal) =>
+        localEnd.receive(signal),
+      );
       back.inOrder(() => {
-        if (!back.isCut) settle.resolve(here);
+        if (!back.isCut) settle.resolve(localEnd);
       });
-      target.handlers?.open(this.#id, method, copy, there);
+      target.handlers?.open(this.#id, method, copy, remoteEnd);
     });
   }
 

@@ -153,9 +153,9 @@ class LocalCopier implements VolumeCopier {
           // removed.
           if ((await ifExists(lstat(tree))) === undefined) return rmdir(path);
           if (users.length > 0) await this.#volumes.expect(copy.owner, users);
-          const there = await ifExists(lstat(place));
-          if (there?.isSymbolicLink() === true) await rm(place);
-          else if (there !== undefined) await rename(place, this.#oldPathOf({ ...copy, atMs }));
+          const existing = await ifExists(lstat(place));
+          if (existing?.isSymbolicLink() === true) await rm(place);
+          else if (existing !== undefined) await rename(place, this.#oldPathOf({ ...copy, atMs }));
           await renameDurably(tree, place);
           await rmdir(path);
         });

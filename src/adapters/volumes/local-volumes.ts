@@ -93,10 +93,10 @@ export class LocalVolumes implements VolumeStore {
     await this.#ownerFileLock.run(parent, async () => {
       const before = await readOwnerRecord(parent);
       if (before === undefined) return;
-      const account: OwnerRecord = { ...before, released: { ...before.released, [volume]: atMs } };
+      const record: OwnerRecord = { ...before, released: { ...before.released, [volume]: atMs } };
       // Write durably, so that a power loss cannot truncate the file and lose the deployment's name. If the
       // write fails, as on a full disk, the previous release time stays.
-      await writeDurably(join(parent, ownerFile), JSON.stringify(account)).catch(() => {});
+      await writeDurably(join(parent, ownerFile), JSON.stringify(record)).catch(() => {});
     });
   }
 
@@ -127,11 +127,11 @@ export class LocalVolumes implements VolumeStore {
           atMs,
         }),
       );
-      const madeAtMs = Math.round((await lstat(parent)).mtimeMs);
+      const createdAtMs = Math.round((await lstat(parent)).mtimeMs);
       found.push({
         owner: await ownerOf(parent, deployment),
         volumes,
-        uses: uses.length === 0 ? [{ atMs: madeAtMs }] : uses,
+        uses: uses.length === 0 ? [{ atMs: createdAtMs }] : uses,
       });
     }
     return found;
@@ -255,9 +255,9 @@ export async function isAbandonedOwnerFile(parent: string, name: string): Promis
 }
 
 export async function ownerOf(parent: string, deployment: DeploymentId): Promise<VolumeOwner> {
-  const account = await readOwnerRecord(parent);
-  if (account === undefined) return { deployment, namespace: "", name: deployment };
-  const { namespace, name } = account;
+  const record = await readOwnerRecord(parent);
+  if (record === undefined) return { deployment, namespace: "", name: deployment };
+  const { namespace, name } = record;
   return { deployment, namespace, ...omitUndefined({ name }) };
 }
 
@@ -273,13 +273,13 @@ async function readOwnerRecord(parent: string): Promise<OwnerRecord | undefined>
   }
 }
 
-async function writeOwnerRecord(parent: string, account: OwnerRecord): Promise<void> {
-  const aside = join(parent, `${ownerFile}-${Bun.randomUUIDv7()}`);
+async function writeOwnerRecord(parent: string, record: OwnerRecord): Promise<void> {
+  const tempPath = join(parent, `${ownerFile}-${Bun.randomUUIDv7()}`);
   try {
-    await writeFile(aside, JSON.stringify(account));
-    await rename(aside, join(parent, ownerFile));
+    await writeFile(tempPath, JSON.stringify(record));
+    await rename(tempPath, join(parent, ownerFile));
   } catch (error) {
-    await rm(aside, { force: true });
+    await rm(tempPath, { force: true });
     throw error;
   }
 }

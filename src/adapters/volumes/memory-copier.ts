@@ -126,9 +126,9 @@ export class MemoryCopier implements VolumeCopier {
       const { owner, volume, files } = copy;
       await this.#step();
       if (!incoming.delete(keyOf(copy))) continue;
-      const there = this.#volumes.files(owner.deployment, volume);
-      if (there !== undefined)
-        this.#volumes.old.set(keyOf(copy), { move, owner, volume, atMs, files: there });
+      const existing = this.#volumes.files(owner.deployment, volume);
+      if (existing !== undefined)
+        this.#volumes.old.set(keyOf(copy), { move, owner, volume, atMs, files: existing });
       this.#volumes.put({ owner, volume }, files, users, atMs);
     }
   }

@@ -46,8 +46,8 @@ export function decide(
   const failed = all.flatMap(({ name, version, has, failure }) => {
     // If the deployment runs the failed version again, a user has retried it, so the remembered failure is
     // dropped.
-    const isAway = has === "other-version" || has === "nothing" || has === "unknown";
-    const before = remembered.find((one) => isAway && one.name === name && one.version === version);
+    const runsOtherVersion = has === "other-version" || has === "nothing" || has === "unknown";
+    const before = remembered.find((one) => runsOtherVersion && one.name === name && one.version === version);
     const cause = before?.cause ?? failure;
     return cause === undefined ? [] : [{ name, version, cause }];
   });

@@ -84,15 +84,19 @@ export function removedFrom(
   sourceBefore: string | undefined,
 ): readonly DeploymentView[] {
   if (values["prune"] === "false") return [];
-  const left = owned.filter(({ name }) => ![...specs, ...off].some((key) => key.name === name));
+  const undeclared = owned.filter(({ name }) => ![...specs, ...off].some((key) => key.name === name));
   const paths = pathsOf(values).map((path) => normalize(`${path}/`));
   const pathsBefore = sourceBefore?.split(" ").slice(2).join(" ").split(",") ?? [];
   const isPathDropped = pathsBefore.some((path) => !paths.includes(normalize(`${path || "."}/`)));
-  if (sourceBefore !== sourceOf(values) && left.length > 0 && (isPathDropped || left.length === owned.length))
+  if (
+    sourceBefore !== sourceOf(values) &&
+    undeclared.length > 0 &&
+    (isPathDropped || undeclared.length === owned.length)
+  )
     throw usageError(
-      `the configured repository, branch and path do not declare ${left.map(({ name }) => name).join(", ")}, which would be deleted`,
+      `the configured repository, branch and path do not declare ${undeclared.map(({ name }) => name).join(", ")}, which would be deleted`,
       "correct the parameters, or delete these deployments manually",
     );
-  refuseUnreadPrune(coverage, left);
-  return left;
+  refuseUnreadPrune(coverage, undeclared);
+  return undeclared;
 }

@@ -142,18 +142,22 @@ async function applyCommit(
       faults.push(...refusals.flatMap(linesOf));
       for (const { key, response, end } of writes) {
         const one = differing.find(({ name }) => name === key.name);
-        const wasDue = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
+        const wasPending = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
         if (end !== undefined) notYetPruned.delete(key.name);
         if (end !== undefined) log(`${key.name}: deleted`);
         else if (one === undefined || !response.changed) continue;
-        else if (isNew || wasDue) log(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
+        else if (isNew || wasPending) log(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
         else putBack = [...putBack, { atMs: Date.now(), what: formatDrift(one) }].slice(-putBackMax);
       }
     }
     const isOnlyWaiting = notYetPruned.size > 0 && faults.length + failed.length === 0;
-    const once = isOnlyWaiting ? `these are running: ${starting.join(", ")}` : "the rest is applied";
+    const pruneCondition = isOnlyWaiting
+      ? `these are running: ${starting.join(", ")}`
+      : "the rest is applied";
     faults.push(
-      ...[...notYetPruned].map((name) => `${name} will be deleted once ${once}`.slice(0, lineLengthMax)),
+      ...[...notYetPruned].map((name) =>
+        `${name} will be deleted once ${pruneCondition}`.slice(0, lineLengthMax),
+      ),
     );
     const outcome = faults.length + failed.length === 0 ? "applied" : "partly";
     await save({

@@ -16,19 +16,21 @@ export function sparseCheckOut(
   running: Pick<RunContext, "self" | "values" | "signal">,
   exchange: string,
 ): (signal: AbortSignal) => Promise<Checkout> {
-  const given = outermost(pathsOf(running.values).map((path) => normalize(`${path}/`).slice(0, -1)));
-  let wanted = given;
+  const configuredPaths = outermost(
+    pathsOf(running.values).map((path) => normalize(`${path}/`).slice(0, -1)),
+  );
+  let wanted = configuredPaths;
   let completeCommit: string | undefined;
   return async (signal) => {
     for (let fetches = 1; ; fetches++) {
       const checkout = await checkOut(exchange, signal, wanted).catch((error: unknown) => {
         // Reset to the configured paths. The fetch may have failed because an added path was too large, and
         // the next commit may not need that path.
-        [wanted, completeCommit] = [given, undefined];
+        [wanted, completeCommit] = [configuredPaths, undefined];
         throw error;
       });
-      if (checkout.commit === completeCommit || given.includes(".")) return checkout;
-      const accessed = given.map((path) => join(checkout.folder, path));
+      if (checkout.commit === completeCommit || configuredPaths.includes(".")) return checkout;
+      const accessed = configuredPaths.map((path) => join(checkout.folder, path));
       // Errors are ignored here. The reconcile round parses the commit again and reports them.
       await readCommit(running, checkout.folder, (path) => accessed.push(path)).catch(() => {});
       const [needed, fetched] = [neededPaths(checkout.folder, accessed), new Set(wanted)];

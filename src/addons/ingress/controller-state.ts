@@ -111,9 +111,15 @@ export class ControllerState {
    */
   settle(stored: Owners | undefined, nowMs: number): Owners {
     const base = stored ?? this.owners;
-    const doubtful = this.#unsure ?? [...base.values()].flatMap(({ places }) => Object.values(places));
-    const unheard = new Set(doubtful.filter((name) => !this.#routes.has(name)));
-    this.owners = settle({ stored: base, before: this.owners, claims: this.claims, unheard, nowMs });
+    const possiblyStale = this.#unsure ?? [...base.values()].flatMap(({ places }) => Object.values(places));
+    const missingRoutes = new Set(possiblyStale.filter((name) => !this.#routes.has(name)));
+    this.owners = settle({
+      stored: base,
+      before: this.owners,
+      claims: this.claims,
+      unheard: missingRoutes,
+      nowMs,
+    });
     return this.owners;
   }
 

@@ -212,8 +212,9 @@ export function accessRestrictionsOf(site: Site): readonly unknown[] {
  */
 function ownWildcard(host: string, owners: Owners): string | undefined {
   const wildcard = wildcardOver(host);
-  const [own, wide] = [owners.get(host), owners.get(wildcard)];
-  const isShared = wide?.namespace === own?.namespace && (wide?.priority ?? 0) >= (own?.priority ?? 0);
+  const [own, wildcardOwner] = [owners.get(host), owners.get(wildcard)];
+  const isShared =
+    wildcardOwner?.namespace === own?.namespace && (wildcardOwner?.priority ?? 0) >= (own?.priority ?? 0);
   return wildcard !== host && isShared ? wildcard : undefined;
 }
 
@@ -233,8 +234,11 @@ function pathEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Ba
   const own = pathsOf(host);
   // Nothing is inherited if the host or its wildcard uses TLS passthrough, because the web sites of such a
   // name serve only plain HTTP.
-  const over = isPassed ? undefined : ownWildcard(host, owners);
-  const wildcard = over !== undefined && placesOf(over).includes(`:${httpsPort}`) ? undefined : over;
+  const coveringWildcard = isPassed ? undefined : ownWildcard(host, owners);
+  const wildcard =
+    coveringWildcard !== undefined && placesOf(coveringWildcard).includes(`:${httpsPort}`)
+      ? undefined
+      : coveringWildcard;
   const inherited = (wildcard === undefined ? [] : pathsOf(wildcard)).filter(
     ([prefix]) => !own.some(([wider]) => prefix.startsWith(wider)),
   );

@@ -64,9 +64,9 @@ export const nats: Addon = {
   fault({ values, secrets }) {
     if ((values["user"] !== undefined) !== secrets.includes("password"))
       return "user and password must be set together";
-    const given = secrets.filter((name) => name !== "ca");
-    return given.length > 1
-      ? `${given.join(" and ")} are different authentication methods: set only one`
+    const credentials = secrets.filter((name) => name !== "ca");
+    return credentials.length > 1
+      ? `${credentials.join(" and ")} are different authentication methods: set only one`
       : undefined;
   },
   // Updates are stop-first, because two running replicas would both publish node events.

@@ -109,15 +109,15 @@ async function watchMachines(
   position: StreamPosition,
   queue: Message[],
 ): Promise<void> {
-  const news = new NodeEventTracker();
+  const tracker = new NodeEventTracker();
   const unseen = new Set<string>();
   for (const { is, atMs } of position.machines.values()) {
-    news.observe({ node: is.name, version: "", is }, { nowMs: atMs, isFirst: true });
+    tracker.observe({ node: is.name, version: "", is }, { nowMs: atMs, isFirst: true });
     unseen.add(is.name);
   }
   const handleLine = (line: NodeLine): void => {
     unseen.delete(line.node);
-    for (const event of news.observe(line, { nowMs: Date.now(), isFirst: false }))
+    for (const event of tracker.observe(line, { nowMs: Date.now(), isFirst: false }))
       if (
         queue.push(nodeMessage(values["prefix"] ?? "", event, "is" in line ? line.is : undefined)) >
         queueLengthMax

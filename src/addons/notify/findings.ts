@@ -140,9 +140,9 @@ export function replicaOutcomesOf(
     );
     return incident === undefined ? [] : { deployment, fate: incident.headline.replace(/^.*? died: /, "") };
   });
-  return [...Map.groupBy(outcomes, ({ fate }) => fate)].map(([fate, alike]) => {
-    const named = alike.slice(0, 8).map(({ deployment }) => deployment);
-    const more = alike.length > named.length ? ` and ${counted(alike.length - named.length, "other")}` : "";
-    return `${named.join(", ")}${more}${alike.length > 1 ? " (each)" : ""}: ${fate}`;
+  return [...Map.groupBy(outcomes, ({ fate }) => fate)].map(([fate, group]) => {
+    const named = group.slice(0, 8).map(({ deployment }) => deployment);
+    const more = group.length > named.length ? ` and ${counted(group.length - named.length, "other")}` : "";
+    return `${named.join(", ")}${more}${group.length > 1 ? " (each)" : ""}: ${fate}`;
   });
 }

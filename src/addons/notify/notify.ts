@@ -67,8 +67,11 @@ export const notify: Addon = {
     durationParameter("patience", "how long a problem or a recovery must last before it is reported", "30s"),
   ],
   fault({ secrets }) {
-    const lone = services.find((one) => secrets.includes(`${one}-token`) && !secrets.includes(one));
-    if (lone !== undefined) return `${lone}-token is set without a URL: also set ${lone}=URL`;
+    const serviceWithoutUrl = services.find(
+      (one) => secrets.includes(`${one}-token`) && !secrets.includes(one),
+    );
+    if (serviceWithoutUrl !== undefined)
+      return `${serviceWithoutUrl}-token is set without a URL: also set ${serviceWithoutUrl}=URL`;
     return secrets.length > 0
       ? undefined
       : `no receiver is configured: set a URL in one of ${services.join(", ")}`;

@@ -34,11 +34,15 @@ function formatOf(service: Service, path: string): Service {
   return service === "slack" && mattermostPath.test(path) ? "mattermost" : service;
 }
 
-export function postOf({ service, url: given, token }: Receiver, message: Message, dropped: number): Post {
+export function postOf(
+  { service, url: receiverUrl, token }: Receiver,
+  message: Message,
+  dropped: number,
+): Post {
   const { title, items, more, atMs } = message;
   const text = textOf(message, dropped);
   const isBad = items.some(({ state }) => state === "unwell");
-  const url = new URL(given);
+  const url = new URL(receiverUrl);
   const headers: Record<string, string> = { "content-type": "application/json" };
   if (url.username !== "" || url.password !== "") {
     const pair = [url.username, url.password].map(decodeURIComponent).join(":");

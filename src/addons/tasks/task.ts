@@ -2,14 +2,14 @@
  * Converts between a task in Orion's JSON format (github.com/bit2swaz/orion, `internal/task`) and a
  * deployment.
  */
-import { ofRegistry } from "../../model/images/own-image.ts";
+import { asRegistryImage } from "../../model/images/own-image.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import type { ManifestFields } from "../addon.ts";
 
 const states = { pending: 0, scheduled: 1, running: 2, completed: 3, failed: 4 } as const;
 /** Go's zero time. */
-const never = "0001-01-01T00:00:00Z";
+const zeroTime = "0001-01-01T00:00:00Z";
 /**
  * The label that stores the task's fields. The command is omitted, because users with the viewer role can
  * read labels but must not see commands.
@@ -57,11 +57,11 @@ const isMapOf =
  */
 export function readTask(json: unknown, id: string, now: string): Task {
   if (!isObject(json)) throw invalid("expected a JSON object");
-  const given = new Map<string, unknown>(
+  const fields = new Map<string, unknown>(
     Object.entries(json).map(([name, value]) => [name.toLowerCase(), value]),
   );
   const field = <T>(name: keyof Task, is: (value: unknown) => value is T, what: string): T | null => {
-    const value = given.get(name.toLowerCase()) ?? null;
+    const value = fields.get(name.toLowerCase()) ?? null;
     if (value === null || is(value)) return value;
     throw invalid(`${name}: expected ${what}`);
   };
@@ -84,7 +84,7 @@ export function readTask(json: unknown, id: string, now: string): Task {
     PortBindings: field("PortBindings", isMapOf(isName), texts),
     RestartPolicy: text("RestartPolicy"),
     StartTime: now,
-    FinishTime: never,
+    FinishTime: zeroTime,
   };
 }
 
@@ -117,7 +117,7 @@ export function manifestOf({ Command, ...task }: Task): ManifestFields {
   return {
     name: deploymentOf(task.ID),
     labels: { [taskLabel]: JSON.stringify(task) },
-    image: ofRegistry(task.Image),
+    image: asRegistryImage(task.Image),
     ...(Command === null || Command.length === 0 ? {} : { command: Command }),
     restart,
     resources: { memory: task.Memory, cpu: `${Math.ceil(Math.round(task.Cpu * 1e6) / 1e3)}m` },
@@ -151,10 +151,10 @@ function isLost({ phase, exitCode }: ReplicaView): boolean {
 export function taskIn({ name, status, spec: { template }, replicas }: DeploymentView): Task | undefined {
   if (status !== "active") return undefined;
   try {
-    const noted: Task = JSON.parse(template.labels[taskLabel] ?? "");
-    if (deploymentOf(noted.ID) !== name) return undefined;
+    const stored: Task = JSON.parse(template.labels[taskLabel] ?? "");
+    if (deploymentOf(stored.ID) !== name) return undefined;
     const task = {
-      ...readTask(noted, noted.ID, noted.StartTime),
+      ...readTask(stored, stored.ID, stored.StartTime),
       Command: template.containers[0]?.command ?? null,
     };
     const replica = replicas.find((one) => !isLost(one) && one.phase !== "releasing");

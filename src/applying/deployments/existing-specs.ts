@@ -34,9 +34,12 @@ export async function readExistingSpecs(
  * Moves existing deployments that have shared volumes to the front. Their volumes must become shared before a
  * new deployment mounts them, or the new deployment would create empty ones.
  */
-export function dataFirst(specs: readonly DeploymentSpec[], there: ExistingSpecs): readonly DeploymentSpec[] {
+export function dataFirst(
+  specs: readonly DeploymentSpec[],
+  existing: ExistingSpecs,
+): readonly DeploymentSpec[] {
   const isFirst = (spec: DeploymentSpec): boolean =>
-    sharedVolumesOf(spec).length > 0 && there.has(deploymentName(spec));
+    sharedVolumesOf(spec).length > 0 && existing.has(deploymentName(spec));
   return [...specs.filter(isFirst), ...specs.filter((spec) => !isFirst(spec))];
 }
 
@@ -48,9 +51,9 @@ export function dataFirst(specs: readonly DeploymentSpec[], there: ExistingSpecs
 export function pathsToCreate(
   missing: readonly MissingPath[],
   spec: DeploymentSpec,
-  there: ExistingSpecs,
+  existing: ExistingSpecs,
 ): readonly MissingPath[] {
-  const before = there.get(deploymentName(spec));
+  const before = existing.get(deploymentName(spec));
   const known = before === undefined ? [] : boundPathsOf(before.template);
   return missing.filter(({ path }) => !known.includes(path));
 }

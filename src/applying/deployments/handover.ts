@@ -53,7 +53,7 @@ export async function handoverOf(
         conflictingPorts(spec, before, [holder]).length > 0 ||
         (isPruning &&
           before === undefined &&
-          writtenBy(spec).some((volume) => writtenBy(holder.spec).includes(volume))),
+          writableVolumesOf(spec).some((volume) => writableVolumesOf(holder.spec).includes(volume))),
     );
   const candidates = specs.filter((spec) => spec.replicas > 0 && blockersOf(spec).length > 0);
   const names = new Set(candidates.map(deploymentName));
@@ -83,7 +83,7 @@ export async function handoverOf(
  * Returns the shared volumes that a service mounts read-write. An old and a new deployment, such as two
  * database servers, must not write to the same volume at once.
  */
-function writtenBy({ namespace, template, job }: DeploymentSpec): readonly string[] {
+function writableVolumesOf({ namespace, template, job }: DeploymentSpec): readonly string[] {
   const mounts = job === undefined ? allVolumeMountsOf(template) : [];
   return mounts.flatMap(({ shared, readOnly, volume }) =>
     shared === true && !readOnly ? `${namespace}/${volume}` : [],
@@ -173,8 +173,10 @@ export async function handOver(
   const fresh = [...successors, ...(await newAmong(client, last))];
   const waiting = await writeEach(fresh, (spec) => declare({ ...spec, replicas: 0 }));
   if (waiting.refusals.length > 0) {
-    const made = waiting.writes.map(({ key }) => key);
-    const undone = waiting.isCutOff ? nothingWritten : await writeEach(made, (key) => deletion(client, key));
+    const created = waiting.writes.map(({ key }) => key);
+    const undone = waiting.isCutOff
+      ? nothingWritten
+      : await writeEach(created, (key) => deletion(client, key));
     return { ...waiting, writes: [], refusals: [...waiting.refusals, ...undone.refusals] };
   }
   const deleted = await writeEach(blockers, (view) => deletion(client, view));

@@ -6,7 +6,7 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MissingPath } from "../../manifest/compose/volumes/inline-files.ts";
 
 /** Error codes after which the write may still have taken effect. */
-const unsureCodes: ReadonlySet<ProblemCode> = new Set([
+const indeterminateCodes: ReadonlySet<ProblemCode> = new Set([
   "no-quorum",
   "no-steward",
   "unreachable",
@@ -32,7 +32,7 @@ export async function withMountSources<T>(
       undo.push(...(await createPath(one)));
     return await declare();
   } catch (error) {
-    if (error instanceof ProblemError && !unsureCodes.has(error.problem.code))
+    if (error instanceof ProblemError && !indeterminateCodes.has(error.problem.code))
       for (const step of undo.toReversed()) await step();
     throw error;
   }
@@ -50,7 +50,7 @@ async function createPath({ path, file }: MissingPath): Promise<readonly Undo[]>
     const folder = file === undefined ? path : dirname(path);
     const first = await mkdir(folder, { recursive: true });
     const undo = first === undefined ? [] : [() => removeUpTo(folder, first)];
-    if (file === undefined || !(await isWritten(path, file.content))) return undo;
+    if (file === undefined || !(await createFile(path, file.content))) return undo;
     // The umask clears bits of the mode given at creation.
     await chmod(path, file.mode);
     return [...undo, () => unlink(path)];
@@ -67,7 +67,7 @@ async function createPath({ path, file }: MissingPath): Promise<readonly Undo[]>
 }
 
 /** Creates the file. Returns false if it exists, because another service may have written to it already. */
-async function isWritten(path: string, content: string): Promise<boolean> {
+async function createFile(path: string, content: string): Promise<boolean> {
   try {
     await writeFile(path, content, { flag: "wx" });
     return true;

@@ -34,27 +34,27 @@ export async function tagsOfSpecs(
   options: PullOptions,
 ): Promise<(spec: DeploymentSpec) => MovedTags> {
   const tagged = specs.filter(({ template }) => tagsToResolve(template, false).length > 0);
-  const views = await Promise.all(tagged.map((spec) => client.inspect(spec).catch(unlessRefused)));
+  const views = await Promise.all(tagged.map((spec) => client.inspect(spec).catch(undefinedIfRefused)));
   const held = new Map(
     views.flatMap((view) =>
       view?.status === "active" ? [[deploymentName(view), view.pins ?? []] as const] : [],
     ),
   );
-  const heldBy = (spec: DeploymentSpec): readonly Pin[] => held.get(deploymentName(spec)) ?? [];
+  const currentPinsOf = (spec: DeploymentSpec): readonly Pin[] => held.get(deploymentName(spec)) ?? [];
   // Returns the tags that the deployment has pinned from a registry. Excludes images that were loaded from an
   // archive, which are never looked up.
   const running = (spec: DeploymentSpec): readonly string[] =>
     tagsToResolve(spec.template, false).filter(
-      (tag) => (pinFor(heldBy(spec), tag)?.origin ?? "node") !== "node",
+      (tag) => (pinFor(currentPinsOf(spec), tag)?.origin ?? "node") !== "node",
     );
   const imagesOf = (spec: DeploymentSpec): readonly string[] => [
-    ...wantedOf(spec, options),
+    ...tagsToPull(spec, options),
     ...running(spec),
   ];
   const responses = await resolveTags(client, tagged.flatMap(imagesOf), options);
   return (spec) => {
     const own = responses.filter(({ image }) => imagesOf(spec).includes(image));
-    return compareDigests(own, wantedOf(spec, options), heldBy(spec));
+    return compareDigests(own, tagsToPull(spec, options), currentPinsOf(spec));
   };
 }
 
@@ -66,11 +66,11 @@ export async function tagsOfRestarts(
 ): Promise<(view: DeploymentView) => MovedTags> {
   const responses = await resolveTags(
     client,
-    views.flatMap(({ spec }) => wantedOf(spec, options)),
+    views.flatMap(({ spec }) => tagsToPull(spec, options)),
     options,
   );
   return ({ spec, pins: held = [] }) => {
-    const wanted = wantedOf(spec, options);
+    const wanted = tagsToPull(spec, options);
     const own = responses.filter(({ image }) => wanted.includes(image));
     const tags = compareDigests(own, wanted, held);
     const kept = own.flatMap(({ image, digest }) =>
@@ -90,7 +90,7 @@ export async function tagsOfRestart(
   options: PullOptions,
 ): Promise<MovedTags> {
   const reading = client.inspect(key);
-  const view = await (options.pull === undefined ? reading.catch(unlessRefused) : reading);
+  const view = await (options.pull === undefined ? reading.catch(undefinedIfRefused) : reading);
   return view === undefined
     ? compareDigests([], [], [])
     : (await tagsOfRestarts(client, [view], options))(view);
@@ -101,7 +101,7 @@ export function tagNotes({ moved, notes }: MovedTags): readonly Note[] {
   return [...moved.map((tag): Note => ({ kind: "image-brought", ...tag })), ...notes];
 }
 
-function wantedOf({ template }: DeploymentSpec, { pull }: PullOptions): readonly string[] {
+function tagsToPull({ template }: DeploymentSpec, { pull }: PullOptions): readonly string[] {
   return tagsToResolve(template, pull === undefined);
 }
 
@@ -119,7 +119,7 @@ async function resolveTags(
   // Batches are sent sequentially, because the node resolves all tags of a batch concurrently.
   for (let from = 0; from < distinct.length; from += tagsPerRequestMax) {
     const pending = client.tags(distinct.slice(from, from + tagsPerRequestMax));
-    responses.push(...((await (pull === undefined ? pending.catch(unlessRefused) : pending)) ?? []));
+    responses.push(...((await (pull === undefined ? pending.catch(undefinedIfRefused) : pending)) ?? []));
   }
   return responses;
 }
@@ -147,7 +147,7 @@ function compareDigests(
   return { pins, moved, notes };
 }
 
-function unlessRefused(error: unknown): undefined {
+function undefinedIfRefused(error: unknown): undefined {
   if (error instanceof ProblemError) return undefined;
   throw error;
 }

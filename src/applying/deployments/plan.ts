@@ -2,10 +2,10 @@
 import type { JobSpec } from "../../model/jobs/job.ts";
 import { configNamesOf } from "../../model/storage/config.ts";
 import { haveSameDigests } from "../../model/images/pin.ts";
-import { hashAlone } from "../../model/deployment/spec-version.ts";
+import { baseHash } from "../../model/deployment/spec-version.ts";
 import { updateStopsFirst } from "../../model/deployment/stop-first.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import { changesBeside } from "../../model/deployment/spec-changes.ts";
+import { otherFieldChanges } from "../../model/deployment/spec-changes.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { formatImages, versionContents } from "../../model/deployment/template.ts";
@@ -20,7 +20,7 @@ import type { MovedTags } from "./moved-tags.ts";
 import { survey } from "./survey.ts";
 import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./port-conflicts.ts";
 import type { Prerequisites } from "../../model/deployment/start-order.ts";
-import { keepingNumber } from "../../model/deployment/autoscaling.ts";
+import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
@@ -52,9 +52,9 @@ export async function planDeployments(
   options: ApplyOptions,
 ): Promise<Plan> {
   const { specs, left, quota, sequence, tagsOf, notesOf } = await survey(client, declared, options);
-  const going = options.prune === true ? left : [];
-  const gone = new Set(going.map(deploymentName));
-  const sharers = (await sharersOf(client, specs))
+  const toPrune = options.prune === true ? left : [];
+  const gone = new Set(toPrune.map(deploymentName));
+  const sharers = (await portHoldersOf(client, specs))
     .filter((view) => !gone.has(deploymentName(view)))
     .map((view) => ({
       ...view,
@@ -103,7 +103,7 @@ export async function planDeployments(
         specs.flatMap((spec) => changes.get(spec) ?? []),
         steps,
       ),
-      ...going.map(deletionOf),
+      ...toPrune.map(deletionOf),
     ],
     left: options.prune === true ? [] : left,
     refusals,
@@ -139,7 +139,7 @@ export function isOtherVersion(spec: DeploymentSpec, view: DeploymentView, { mov
  * the running template again clears that failure.
  */
 export function isReverted({ rollout }: DeploymentView, version: string): boolean {
-  return rollout?.failure !== undefined && hashAlone(rollout.failure.templateHash) !== version;
+  return rollout?.failure !== undefined && baseHash(rollout.failure.templateHash) !== version;
 }
 
 /**
@@ -153,7 +153,7 @@ function replacedBy(spec: DeploymentSpec, view: DeploymentView, tags: MovedTags)
   const contents = versionContents({ ...spec.template, configs });
   const isKept = ({ templateHash }: ReplicaView): boolean => {
     const former = view.rollout?.former.find((one) => one.templateHash === templateHash);
-    if (former === undefined || hashAlone(templateHash) !== hash || tags.moved.length > 0) return false;
+    if (former === undefined || baseHash(templateHash) !== hash || tags.moved.length > 0) return false;
     return haveSameDigests(tags.pins, former.pins) && (former.contents ?? contents) === contents;
   };
   return view.replicas.filter((replica) => !isKept(replica));
@@ -166,7 +166,8 @@ function outageNotes(
 ): readonly Note[] {
   if (view?.running !== 1 || !isOtherVersion(spec, view, tags)) return [];
   const isReplaced = replacedBy(spec, view, tags).some(({ ready }) => ready);
-  const isInterrupted = isReplaced && updateStopsFirst(view.spec.template, keepingNumber(view.spec, spec));
+  const isInterrupted =
+    isReplaced && updateStopsFirst(view.spec.template, withCurrentReplicaCount(view.spec, spec));
   return isInterrupted ? [{ kind: "stops-first" }] : [];
 }
 
@@ -174,7 +175,7 @@ function outageNotes(
  * Returns the deployments whose published ports could conflict with `specs`. Returns none if the node has no
  * overlay network, because ports are then published only on each replica's node.
  */
-async function sharersOf(
+async function portHoldersOf(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
 ): Promise<readonly DeploymentView[]> {
@@ -205,7 +206,7 @@ export function changeOf(
   view: DeploymentView | undefined,
   tags: MovedTags,
 ): Omit<DeploymentChange, "notes"> {
-  const spec = keepingNumber(view?.spec, declared);
+  const spec = withCurrentReplicaCount(view?.spec, declared);
   const about = {
     kind: "deployment",
     namespace: spec.namespace,
@@ -217,10 +218,10 @@ export function changeOf(
   if (view === undefined) return { ...about, action: "create", replaced: 0, fields: [] };
   const isOther = isOtherVersion(spec, view, tags);
   const isRun = !isOther && spec.replicas === view.spec.replicas;
-  const isSameBeside = changesBeside(view.spec, spec).length === 0;
+  const areOtherFieldsSame = otherFieldChanges(view.spec, spec).length === 0;
   return {
     ...about,
-    action: isRun && isSameBeside && view.heldUpdate === undefined ? "none" : "change",
+    action: isRun && areOtherFieldsSame && view.heldUpdate === undefined ? "none" : "change",
     replaced:
       isOther && spec.job === undefined ? Math.min(spec.replicas, replacedBy(spec, view, tags).length) : 0,
     fields: [

@@ -19,13 +19,13 @@ export interface WithinQuota {
 export async function withinQuota(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
-  going: readonly Key[],
+  toPrune: readonly Key[],
 ): Promise<WithinQuota> {
   const first: DeploymentSpec[] = [];
   const afterDeletions: DeploymentSpec[] = [];
   const refusals: ProblemError[] = [];
   for (const [namespace, own] of Map.groupBy(specs, (spec) => spec.namespace)) {
-    const deleted = going.filter((key) => key.namespace === namespace).map(({ name }) => name);
+    const deleted = toPrune.filter((key) => key.namespace === namespace).map(({ name }) => name);
     const order = await client
       .planQuota(namespace, { declared: own.map(demandOf), deleted })
       .catch(refusalOf);

@@ -88,9 +88,11 @@ export class Sequence {
 
 /** Builds the sequence. Queries the fleet only if there are dependencies or jobs. */
 export async function sequenceOf(client: MusterClient, specs: readonly DeploymentSpec[]): Promise<Sequence> {
-  const blind = new Sequence(specs, []);
-  const concerned = blind.hasOrder ? specs : specs.filter((spec) => blind.runsWhenDeclared(spec));
-  if (concerned.length === 0) return blind;
+  const withoutViews = new Sequence(specs, []);
+  const concerned = withoutViews.hasOrder
+    ? specs
+    : specs.filter((spec) => withoutViews.runsWhenDeclared(spec));
+  if (concerned.length === 0) return withoutViews;
   const namespaces = [...new Set(concerned.map(({ namespace }) => namespace))];
   const views = await Promise.all(
     namespaces.map((namespace) => client.deployments(namespace).catch(noneWhenRefused)),

@@ -38,9 +38,9 @@ export async function survey(
   options: ApplyOptions,
 ): Promise<Survey> {
   const routed = declared.routed ?? declared.composed?.routed ?? [];
-  const given = await specsForFleet(client, declared);
+  const declaredSpecs = await specsForFleet(client, declared);
   const withPorts = await Promise.all(
-    given.map((spec) =>
+    declaredSpecs.map((spec) =>
       withImagePort(client, spec, { isFromTraefik: routed.includes(deploymentName(spec)) }),
     ),
   );
@@ -51,16 +51,16 @@ export async function survey(
   const there = await readExistingSpecs(client, specs);
   const sequence = await sequenceOf(client, specs);
   const tagsOf = await tagsOfSpecs(client, specs, options);
-  const going = options.prune === true ? left : [];
-  const quota = await withinQuota(client, await portsFreedFirst(client, dataFirst(specs, there)), going);
-  const gathered = colocationNotes(specs, there, going);
-  const hosts = await surveyHosts(client, specs, going);
+  const toPrune = options.prune === true ? left : [];
+  const quota = await withinQuota(client, await portsFreedFirst(client, dataFirst(specs, there)), toPrune);
+  const colocation = colocationNotes(specs, there, toPrune);
+  const hosts = await surveyHosts(client, specs, toPrune);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...portNotes(spec, network),
     ...scrapeNotes(spec),
     ...(withPorts.find((one) => deploymentName(one.spec) === deploymentName(spec))?.notes ?? []),
     ...hosts.notesOf(spec),
-    ...(gathered.get(deploymentName(spec)) ?? []),
+    ...(colocation.get(deploymentName(spec)) ?? []),
   ];
   return { specs, left, there, quota, sequence, hosts, tagsOf, notesOf };
 }

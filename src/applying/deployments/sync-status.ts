@@ -2,7 +2,7 @@
  * Sync status of deployments against their declarations, for callers that poll. Unlike a plan, it queries no
  * registry, and it distinguishes a failed version from one that was never tried.
  */
-import { hashAlone } from "../../model/deployment/spec-version.ts";
+import { baseHash } from "../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -68,7 +68,7 @@ export async function syncStatusOf(
     listed?.status === "active" ? { view: listed, doubts: undefined } : await existing(client, spec);
   if (view === undefined) return { version, has: doubts === undefined ? "nothing" : "unknown", fields: [] };
   if (view.freshness.source !== "steward") return { version, has: "unknown", fields: [] };
-  if (hashAlone(view.heldUpdate?.templateHash ?? "") === version) return { version, has: "held", fields: [] };
+  if (baseHash(view.heldUpdate?.templateHash ?? "") === version) return { version, has: "held", fields: [] };
   const { action, fields } = changeOf(spec, view, noTags);
   const isOther = isOtherVersion(spec, view, noTags);
   const failure = failureOf(view, version, isOther);
@@ -89,7 +89,7 @@ function failureOf(view: DeploymentView, version: string, isOther: boolean): str
   // Two recorded failures do not count against the declared version: a held update that was cancelled before
   // it started, and a restart that was rolled back to the same template.
   const isOwn =
-    failure !== undefined && failure.wasHeld !== true && hashAlone(failure.templateHash) === version;
+    failure !== undefined && failure.wasHeld !== true && baseHash(failure.templateHash) === version;
   if (isOwn && (isOther || status === "paused")) return formatReason(failure.cause);
   // A scheduled job is retried at its next scheduled time.
   if (isOther || view.spec.job?.schedule !== undefined || !hasFailed(view)) return undefined;

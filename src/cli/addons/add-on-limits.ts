@@ -9,13 +9,13 @@ const mib = 1024 * 1024;
 
 type Limits = Readonly<Record<LimitedResource, number>>;
 
-const usualLimits: Limits = { cpuMillis: 250, memoryBytes: 256 * mib };
+const defaultLimits: Limits = { cpuMillis: 250, memoryBytes: 256 * mib };
 
 /**
  * Overrides, keyed by `ADD-ON/CONTAINER`. Files in a tmpfs or in /dev/shm count toward the memory of the
  * container that writes them.
  */
-const otherLimits: Readonly<Record<string, Limits>> = {
+const limitOverrides: Readonly<Record<string, Limits>> = {
   "entrance/proxy": { cpuMillis: 1_000, memoryBytes: 512 * mib },
   "gitops/git": { cpuMillis: 250, memoryBytes: 640 * mib },
 };
@@ -41,7 +41,7 @@ export function withLimits(
     before === undefined || before.replicas === 0 ? [] : (limitsOf(before.template).unlimited ?? []);
   const bounded = limitedResources.filter((one) => quota[one] !== undefined && !unlimited.includes(one));
   const limited = (container: ContainerTemplate): ContainerTemplate => {
-    const { cpuMillis, memoryBytes } = otherLimits[`${addOn}/${container.name}`] ?? usualLimits;
+    const { cpuMillis, memoryBytes } = limitOverrides[`${addOn}/${container.name}`] ?? defaultLimits;
     const resources = {
       ...container.resources,
       ...(bounded.includes("cpuMillis") ? { cpuMillis, reservedCpuMillis: reserved.cpuMillis } : {}),

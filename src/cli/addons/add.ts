@@ -11,7 +11,7 @@ import { parseName } from "../../manifest/values/fields.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import { writeManifests } from "../deployments/apply/manifest.ts";
 import { showWrites, waitTimeoutMsDefault } from "../deployments/writes.ts";
-import { connect, givenNamespace, show, type Program } from "../root.ts";
+import { connect, explicitNamespace, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
@@ -49,7 +49,7 @@ export function registerAdd(program: Program, context: CliContext): void {
     })
     .action(async (name, args, options, command) => {
       const { wait, ...flags } = command.optsWithGlobals();
-      const namespace = givenNamespace(command, flags, context);
+      const namespace = explicitNamespace(command, flags, context);
       const client = connect(flags, context);
       if (name === undefined) return show(context, flags, await listAddons(client, namespace), formatList);
       const addon = requireAddon(name);

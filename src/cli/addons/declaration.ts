@@ -35,8 +35,8 @@ export function addonNameOf({ template }: DeploymentSpec): string | undefined {
 export function requireAddon(name: string): Addon {
   const found = findAddOn(name);
   if (found !== undefined) return found;
-  const near = nearest(name, addOnNames);
-  const hint = near === undefined ? "" : `; did you mean ${near}?`;
+  const suggestion = nearest(name, addOnNames);
+  const hint = suggestion === undefined ? "" : `; did you mean ${suggestion}?`;
   throw usageFailure(`unknown add-on ${JSON.stringify(name)}${hint}`, "muster add lists the add-ons");
 }
 
@@ -91,8 +91,8 @@ export function buildAddonDeclaration(
       helpHintOf(program),
     );
   const declaring = { self, values: { ...defaultsOf(program), ...given }, secrets: Object.keys(secrets) };
-  const fault = program.fault?.(declaring);
-  if (fault !== undefined) throw usageFailure(fault, helpHintOf(program));
+  const validationError = program.fault?.(declaring);
+  if (validationError !== undefined) throw usageFailure(validationError, helpHintOf(program));
   const container = {
     image: "muster",
     command: launchCommand({ program: program.name, self, given }),

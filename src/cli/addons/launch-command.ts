@@ -24,14 +24,14 @@ export function launchCommand({ program, self, given }: Launch): readonly string
 
 /** Parses the container command of an add-on. Returns undefined for any other command. */
 export function parseLaunchCommand(command: readonly string[]): Launch | undefined {
-  const [word, program, deployment = "", ...pairs] = command;
+  const [argument, program, deployment = "", ...pairs] = command;
   const [namespace, name] = deployment.split("/");
-  if (word !== launchSubcommand || program === undefined || !namespace || !name) return undefined;
+  if (argument !== launchSubcommand || program === undefined || !namespace || !name) return undefined;
   const given = Object.fromEntries(pairs.map((pair) => parseKeyValue(pair) ?? [pair, ""]));
   return { program, self: { namespace, name }, given };
 }
 
-export function parseKeyValue(word: string): readonly [name: string, value: string] | undefined {
-  const at = word.indexOf("=");
-  return at < 1 ? undefined : [word.slice(0, at), word.slice(at + 1)];
+export function parseKeyValue(argument: string): readonly [name: string, value: string] | undefined {
+  const at = argument.indexOf("=");
+  return at < 1 ? undefined : [argument.slice(0, at), argument.slice(at + 1)];
 }

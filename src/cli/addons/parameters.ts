@@ -33,15 +33,19 @@ export async function readParameters(
       );
     return { parameter: parameterOf(program, name), text };
   });
-  const twice = pairs.find((one, at) => pairs.findIndex((other) => other.parameter === one.parameter) < at);
-  if (twice !== undefined) throw usageFailure(`${twice.parameter.name} is given twice`, "give it once");
+  const duplicate = pairs.find(
+    (one, at) => pairs.findIndex((other) => other.parameter === one.parameter) < at,
+  );
+  if (duplicate !== undefined)
+    throw usageFailure(`${duplicate.parameter.name} is given twice`, "give it once");
   if (pairs.filter(({ text }) => text === "-").length > 1)
     throw usageFailure("standard input can be read only once", "give the other values as KEY=@FILE");
   const values: Record<string, string> = {};
   for (const { parameter, text } of pairs) {
     const value = await valueOf(parameter, text, console);
-    const fault = value === "" ? undefined : validationErrorOf(parameter, value);
-    if (fault !== undefined) throw usageFailure(`${parameter.name}: ${fault}`, helpHintOf(program));
+    const validationError = value === "" ? undefined : validationErrorOf(parameter, value);
+    if (validationError !== undefined)
+      throw usageFailure(`${parameter.name}: ${validationError}`, helpHintOf(program));
     values[parameter.name] = value;
   }
   return values;
@@ -50,17 +54,17 @@ export async function readParameters(
 function parameterOf(program: Addon, name: string): Parameter {
   const found = program.parameters.find((one) => one.name === name);
   if (found !== undefined) return found;
-  const near = nearest(
+  const suggestion = nearest(
     name,
     program.parameters.map((one) => one.name),
   );
-  const hint = near === undefined ? "" : `; did you mean ${near}?`;
+  const hint = suggestion === undefined ? "" : `; did you mean ${suggestion}?`;
   throw usageFailure(`${displayName(program.name)} has no parameter ${name}${hint}`, helpHintOf(program));
 }
 
-function validationErrorOf({ fault }: Parameter, value: string): string | undefined {
+function validationErrorOf({ fault: validationError }: Parameter, value: string): string | undefined {
   if (Buffer.byteLength(value) > valueBytesMax) return "the value is longer than 64 KiB";
-  return value.includes("\0") ? "expected text, but the value contains a NUL byte" : fault?.(value);
+  return value.includes("\0") ? "expected text, but the value contains a NUL byte" : validationError?.(value);
 }
 
 async function valueOf({ name }: Parameter, text: string, console: Console): Promise<string> {

@@ -9,7 +9,7 @@ import { waitUntilGone } from "../../client/waiting/wait.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import { waitWithProgress } from "../deployments/wait-with-progress.ts";
 import { deletionLine, waitTimeoutMsDefault } from "../deployments/writes.ts";
-import { connect, givenNamespace, show, type Program } from "../root.ts";
+import { connect, explicitNamespace, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
@@ -33,7 +33,7 @@ export function registerRemove(program: Program, context: CliContext): void {
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
       const target = deploymentTarget(given, flags.namespace);
-      const namespace = given.includes("/") ? target.namespace : givenNamespace(command, flags, context);
+      const namespace = given.includes("/") ? target.namespace : explicitNamespace(command, flags, context);
       const client = connect(flags, context);
       const defaultName = findAddOn(target.name)?.name;
       const named = async () =>

@@ -128,14 +128,14 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
       for (const name of await interruptedDeployments(client, key, response))
         await context.console.writeError(`note: ${name}: ${stopsFirstWarning}\n`);
     if (flags.wait !== true) return;
-    const ends = await waitWithProgress(context, flags.timeout, (wait) =>
+    const results = await waitWithProgress(context, flags.timeout, (wait) =>
       Promise.allSettled(
         response.users.map((user) => waitForConsumer(client, { key, user, version: response.version }, wait)),
       ),
     );
-    const lines = ends.flatMap((end) => (end.status === "fulfilled" ? end.value : []));
+    const lines = results.flatMap((end) => (end.status === "fulfilled" ? end.value : []));
     if (flags.json !== true) await context.console.write(lines.join(""));
-    const failures = ends.flatMap((end): unknown[] => (end.status === "rejected" ? [end.reason] : []));
+    const failures = results.flatMap((end): unknown[] => (end.status === "rejected" ? [end.reason] : []));
     if (failures.length > 0) throw failures.length === 1 ? failures[0] : new SeveralFailures(failures);
   };
   group
@@ -226,19 +226,19 @@ async function waitForConsumer(
 ): Promise<readonly string[]> {
   const own = { namespace: key.namespace, name: user.name };
   const name = `${own.namespace}/${own.name}`;
-  const aim = {
+  const waitSubject = {
     name,
     lacks: `has not received version ${version} yet`,
     next: "the deployment gets the version when its leader responds again",
   };
-  const view = await poll(aim, options, async () => {
+  const view = await poll(waitSubject, options, async () => {
     const seen = await client.inspect(own);
     const copy = copyOf(seen.spec.template.configs, key.name);
     const hasVersion =
       copy === undefined ||
       seen.spec.template.oneOff !== undefined ||
       (copy.declined ?? copy).version >= version;
-    return { done: hasVersion ? seen : undefined, state: `${name} ${aim.lacks}` };
+    return { done: hasVersion ? seen : undefined, state: `${name} ${waitSubject.lacks}` };
   });
   const copy = copyOf(view.spec.template.configs, key.name);
   if (copy === undefined || view.spec.template.oneOff !== undefined) return [];

@@ -21,9 +21,9 @@ export function registerDelete(program: Program, context: CliContext): void {
     .option("--yes", "confirm --all; without this flag, --all only lists what it would delete")
     .option("--wait", "wait until the deployment is completely removed")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
-    .action(async (given, options, command) => {
+    .action(async (nameArgument, options, command) => {
       const flags = command.optsWithGlobals();
-      const name = nameUnlessAll(given, flags);
+      const name = nameUnlessAll(nameArgument, flags);
       const client = connect(flags, context);
       if (name === undefined) {
         const all = await allOf(client, flags.namespace);

@@ -48,9 +48,9 @@ export function registerRestart(program: Program, context: CliContext): void {
     .option(...discardOption)
     .option("--wait", "wait until the restarted replicas are running and ready")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
-    .action(async (given, _options, command) => {
+    .action(async (nameArgument, _options, command) => {
       const flags = command.optsWithGlobals();
-      const name = nameUnlessAll(given, flags);
+      const name = nameUnlessAll(nameArgument, flags);
       if (name === undefined) {
         if (flags.container !== undefined) throw containerWithoutReplicaError();
         await restartNamespace(context, flags);
@@ -104,14 +104,14 @@ async function unresponsiveHosts(
   keys: readonly Target["key"][],
   unreachable: readonly string[],
 ): Promise<readonly string[]> {
-  const silent = await unresponsiveNodes(client, unreachable);
-  if (silent.length === 0) return [];
+  const unresponsive = await unresponsiveNodes(client, unreachable);
+  if (unresponsive.length === 0) return [];
   const names = new Set(keys.map(deploymentName));
   const views = (await client.deployments(undefined)).filter(isKnown);
   const replicas = views.flatMap((view) =>
     names.has(deploymentName(view)) && view.spec.job === undefined ? view.replicas : [],
   );
-  return silent.filter(({ id }) => replicas.some(({ node }) => node === id)).map(({ name }) => name);
+  return unresponsive.filter(({ id }) => replicas.some(({ node }) => node === id)).map(({ name }) => name);
 }
 
 function containerWithoutReplicaError(): Error {

@@ -4,7 +4,7 @@ import type { WriteResponse } from "../../api/writes.ts";
 import { formatCopy, kindOf } from "../../model/storage/config.ts";
 import { pinFor, pinsField, shortDigest, type Pin } from "../../model/images/pin.ts";
 import { isReadyOrDone } from "../../model/cohort/promise.ts";
-import { hashAlone } from "../../model/deployment/spec-version.ts";
+import { baseHash } from "../../model/deployment/spec-version.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { versionContents } from "../../model/deployment/template.ts";
 import { problemsOf } from "../../model/problems/diagnosis.ts";
@@ -139,7 +139,7 @@ function hasNewerValues(
   undone: WriteResponse,
 ): boolean {
   const restored = rollout?.former.find((one) => one.templateHash === undone.templateHash);
-  const isSameTemplate = status === "active" && hashAlone(templateHash) === hashAlone(undone.templateHash);
+  const isSameTemplate = status === "active" && baseHash(templateHash) === baseHash(undone.templateHash);
   return (
     isSameTemplate && restored?.contents !== undefined && restored.contents !== versionContents(spec.template)
   );
@@ -157,9 +157,9 @@ const statusLabels: Readonly<Record<string, string>> = { "under-way": "in progre
 
 function formatStatus(view: DeploymentView, { version, status, declaredMs }: RolloutView): string {
   const nowMs = Date.now();
-  const fresh = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
-  const run = fresh.filter(isReadyOrDone).length;
-  // Omit problems that concern a single replica, because `watched` prints a line for each new replica
+  const upToDate = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
+  const run = upToDate.filter(isReadyOrDone).length;
+  // Omit problems that concern a single replica, because `monitoringLines` prints a line for each new replica
   // that is not ready.
   const problems = problemsOf(view, { nowMs }).filter(
     (one) => (one.needs !== "time" || one.kind === "held") && !("replica" in one),
@@ -174,7 +174,9 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
       "status",
       `${statusLabels[status] ?? status}, ${run} of ${view.desired} ${view.desired === 1 ? "replica" : "replicas"} up to date and ready`,
     ],
-    ...(status === "done" ? [] : watched(view, fresh, nowMs)).map((text) => ["monitoring", text] as const),
+    ...(status === "done" ? [] : monitoringLines(view, upToDate, nowMs)).map(
+      (text) => ["monitoring", text] as const,
+    ),
     ...problemFacts(view, problems),
   ]);
 }
@@ -187,16 +189,21 @@ const namedMax = 10;
  * Returns a line for each new replica that is not ready, and a line that counts the ready replicas that have
  * not yet run for the `update.watch` duration.
  */
-function watched(view: DeploymentView, fresh: readonly ReplicaView[], nowMs: number): readonly string[] {
-  const waiting = fresh.filter(({ ready, phase }) => !ready && phase !== "completed");
+function monitoringLines(
+  view: DeploymentView,
+  upToDate: readonly ReplicaView[],
+  nowMs: number,
+): readonly string[] {
+  const waiting = upToDate.filter(({ ready, phase }) => !ready && phase !== "completed");
   const watchMs = view.spec.update?.watchMs ?? watchMsDefault;
-  const young = fresh.filter(({ ready, sinceMs }) => ready && nowMs - sinceMs < watchMs);
+  const stillMonitored = upToDate.filter(({ ready, sinceMs }) => ready && nowMs - sinceMs < watchMs);
   const more = waiting.length - namedMax;
-  const replicas = young.length === 1 ? "1 replica has run" : `${young.length} replicas have run`;
+  const replicas =
+    stillMonitored.length === 1 ? "1 replica has run" : `${stillMonitored.length} replicas have run`;
   return [
     ...waiting.slice(0, namedMax).map((replica) => formatWaitingReplica(view, replica)),
     ...(more > 0 ? [`${more} more that are not ready`] : []),
-    ...(young.length > 0 ? [`${replicas} for less than ${formatAge(watchMs)}`] : []),
+    ...(stillMonitored.length > 0 ? [`${replicas} for less than ${formatAge(watchMs)}`] : []),
   ];
 }
 

@@ -19,9 +19,9 @@ export function registerStop(program: Program, context: CliContext): void {
     .option(...allOption)
     .option("--wait", "wait until all replicas have stopped")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
-    .action(async (given, options, command) => {
+    .action(async (nameArgument, options, command) => {
       const flags = command.optsWithGlobals();
-      const name = nameUnlessAll(given, flags);
+      const name = nameUnlessAll(nameArgument, flags);
       const client = connect(flags, context);
       if (name === undefined) {
         const all = await allOf(client, flags.namespace);

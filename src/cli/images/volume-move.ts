@@ -159,7 +159,7 @@ export class Mover {
    * failed move does not block the others: the command fails at the end and lists all data that remains.
    */
   async moveAllOf({ node, name: nodeName }: { readonly node: string; readonly name: string }): Promise<void> {
-    const stayed: { readonly message: string }[] = [];
+    const remainingData: { readonly message: string }[] = [];
     const tried = new Set<string>();
     const attempt = (work: Promise<void>): Promise<void> =>
       work.catch((error: unknown) => {
@@ -167,7 +167,7 @@ export class Mover {
           error instanceof MoveAborted ||
           (error instanceof ProblemError && affectsOnlyOneMove(error.problem))
         )
-          stayed.push(error.problem);
+          remainingData.push(error.problem);
         // Ignore not-found: the deployment was deleted in the meantime, or its data on this machine was
         // abandoned with `muster volume forget`.
         else if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
@@ -182,20 +182,21 @@ export class Mover {
     }
     const { nodes, unreachable } = await this.#client.allVolumes();
     const { volumes = [] } = nodes.find((one) => one.node === node) ?? {};
-    if (unreachable.includes(nodeName)) stayed.push({ message: `${nodeName} did not list its volumes` });
+    if (unreachable.includes(nodeName))
+      remainingData.push({ message: `${nodeName} did not list its volumes` });
     for (const one of listed)
       if (
         !isKnown(one) &&
         volumes.some(({ namespace, name }) => namespace === one.namespace && name === one.name)
       )
-        stayed.push(unknownProblem(one, "its data cannot move"));
+        remainingData.push(unknownProblem(one, "its data cannot move"));
     for (const { namespace, name, volume } of volumes)
       if (name === undefined && !tried.has(`${namespace}/${volume}`))
         await attempt(this.move({ namespace, volume, from: node }));
-    if (stayed.length === 0) return;
+    if (remainingData.length === 0) return;
     throw new CommandFailure({
       code: "failed",
-      message: `${nodeName} is drained, but still has data: ${[...new Set(stayed.map(({ message }) => message))].join("; ")}`,
+      message: `${nodeName} is drained, but still has data: ${[...new Set(remainingData.map(({ message }) => message))].join("; ")}`,
       next: "fix the cause and run the command again",
     });
   }
@@ -219,12 +220,12 @@ export class Mover {
     from?: string,
   ): Promise<void> {
     for (const { replica } of homes) {
-      const isTakenAlong = this.moved.some(
+      const isAlreadyMoved = this.moved.some(
         (move) =>
           move.namespace === namespace &&
           move.deployments.some((one) => one.name === name && one.replicas.some((each) => each === replica)),
       );
-      if (!isTakenAlong)
+      if (!isAlreadyMoved)
         await this.move({
           namespace,
           name,
@@ -239,8 +240,8 @@ export class Mover {
     const line = new ProgressLine(this.#context);
     const printed = new Set<string>();
     const onView = async (view: MoveView): Promise<void> => {
-      const news = [...(printed.size === 0 ? [formatMoveStart(view)] : []), ...statusMessagesOf(view)];
-      for (const text of news.filter((one) => !printed.has(one))) {
+      const messages = [...(printed.size === 0 ? [formatMoveStart(view)] : []), ...statusMessagesOf(view)];
+      for (const text of messages.filter((one) => !printed.has(one))) {
         printed.add(text);
         await line.clear();
         await console.writeError(`${text}\n`);
@@ -287,13 +288,14 @@ function formatMoveStart(view: MoveView): string {
 function statusMessagesOf(view: MoveView): readonly string[] {
   const { deployments, stage, passMs, reason } = view;
   const who = joined(deployments.map(({ name }) => name));
-  const news: string[] = [];
-  if (stage === "waiting" || (stage === "deciding" && reason !== undefined)) news.push(`waiting: ${reason}`);
+  const messages: string[] = [];
+  if (stage === "waiting" || (stage === "deciding" && reason !== undefined))
+    messages.push(`waiting: ${reason}`);
   if (passMs !== undefined && who !== "")
-    news.push(
+    messages.push(
       `pass ${view.passes} took ${formatPassTime(passMs)}: expect ${who} to be down for a stop, one more such pass and a start`,
     );
-  return news;
+  return messages;
 }
 
 function formatMoveProgress({ stage, passes, sentBytes, toName }: MoveView): string {

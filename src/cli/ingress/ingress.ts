@@ -9,7 +9,7 @@ import { declarerOf, nameRows, notesOf, type NameRow } from "../../client/ingres
 import { readIngress } from "../../client/ingress/reading.ts";
 import { ingressProblems } from "../../client/ingress/problems.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { connect, givenNamespace, show, type Program } from "../root.ts";
+import { connect, explicitNamespace, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { groups } from "../usage/groups.ts";
@@ -34,7 +34,7 @@ function registerIngress(program: Program, context: CliContext): void {
     .argument("[host]", "show details of this host name for each machine", flag(parseHost))
     .action(async (host, _options, command) => {
       const flags = command.optsWithGlobals();
-      const namespace = givenNamespace(command, flags, context);
+      const namespace = explicitNamespace(command, flags, context);
       const shown = await readStatus(connect(flags, context), namespace, host);
       await show(context, flags, shown, () =>
         host === undefined ? formatNames(shown, namespace, Date.now()) : formatHost(shown, Date.now()),

@@ -13,7 +13,7 @@ import {
 } from "../../client/ingress/cells.ts";
 import { formatAge } from "../../format/duration.ts";
 import type { IngressReading, NameRow } from "../../client/ingress/overview.ts";
-import { addingHelp, type IngressProblem } from "../../client/ingress/problems.ts";
+import { addIngressHint, type IngressProblem } from "../../client/ingress/problems.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 
 /** The output of `--json`. */
@@ -38,7 +38,7 @@ export function formatNames(shown: IngressReport, namespace: string | undefined,
   if (shown.names.length === 0) {
     const none = `no deployment${namespace === undefined ? "" : ` in the namespace ${namespace}`} has a host name`;
     const how = "next: add a host name to a manifest, such as hosts: [shop.example.org]\n";
-    const absent = `note: the ingress is not installed\nnext: ${addingHelp.next}\n`;
+    const absent = `note: the ingress is not installed\nnext: ${addIngressHint.next}\n`;
     const hidden = shown.entrance === "read" ? { ...shown, notes: [] } : shown;
     return `${none}\n${how}${shown.entrance === "absent" ? absent : ""}${formatFooter(hidden)}`;
   }

@@ -5,7 +5,7 @@
  */
 import { constants } from "node:os";
 import { Descendants, isInForeground } from "../../linux/descendants.ts";
-import { dieBy } from "../../linux/inheritance.ts";
+import { terminateWithSignal } from "../../linux/inheritance.ts";
 import type { HeldLock } from "../../client/locks/with-lock.ts";
 import { childCommand } from "../machine/self-command.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -69,7 +69,7 @@ export class GuardedCommand {
    * child died from SIGINT, not if it exited with code 130.
    */
   exitIfInterrupted(code: number): void {
-    if (this.#sawControlC && code === 128 + constants.signals.SIGINT) dieBy("SIGINT");
+    if (this.#sawControlC && code === 128 + constants.signals.SIGINT) terminateWithSignal("SIGINT");
   }
 
   #send(message: GuardMessage): void {

@@ -32,7 +32,7 @@ export interface Destination {
  * because a wrong guess could delete something.
  */
 export function destinationOf(flags: AgentFlags, env: CliContext["env"]): Destination {
-  const typed = destinationFromRank(env, {
+  const typed = destinationAtLevel(env, {
     near: [
       ["--socket", flags.socket],
       ["--data-dir", flags.dataDir],
@@ -47,7 +47,7 @@ export function destinationOf(flags: AgentFlags, env: CliContext["env"]): Destin
       ? typed
       : { ...typed, typed: `${typed.source} ${value.includes("[") ? `'${value}'` : value}` };
   const variable = (name: string): Setting => [`$${name}`, env[name] || undefined];
-  const inherited = destinationFromRank(env, {
+  const inherited = destinationAtLevel(env, {
     near: [variable("MUSTER_SOCKET"), variable("MUSTER_DATA_DIR")],
     host: variable("MUSTER_HOST"),
     context: variable("MUSTER_CONTEXT"),
@@ -60,13 +60,13 @@ export function destinationOf(flags: AgentFlags, env: CliContext["env"]): Destin
 
 type Setting = readonly [name: string, value: string | undefined];
 
-interface Rank {
+interface PrecedenceLevel {
   readonly near: readonly Setting[];
   readonly host: Setting;
   readonly context: Setting;
 }
 
-function destinationFromRank(env: CliContext["env"], rank: Rank): Destination | undefined {
+function destinationAtLevel(env: CliContext["env"], rank: PrecedenceLevel): Destination | undefined {
   const [near] = rank.near.find(([, value]) => value !== undefined) ?? [];
   const [hostSource, url] = rank.host;
   const [contextSource, name] = rank.context;

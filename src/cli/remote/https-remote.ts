@@ -29,33 +29,33 @@ export function httpsRemote(
   const note = (line: string): void => {
     if (mayPrint) pendingNotes = pendingNotes.then(() => console.writeError(`${line}\n`)).catch(() => {});
   };
-  let made: HttpsConnector | undefined;
+  let httpsConnector: HttpsConnector | undefined;
   const connector: Connector = {
     get count() {
-      return made?.count ?? 1;
+      return httpsConnector?.count ?? 1;
     },
     async open() {
       // Imported lazily, because other commands start faster without the TLS code.
       const loaded = await import("../../client/https/https-connector.ts");
-      if (made === undefined && isNodeSpecific)
+      if (httpsConnector === undefined && isNodeSpecific)
         note(
           `note: this applies to whichever machine ${host.url} reaches; select one with --host ssh://MACHINE`,
         );
-      made ??= new loaded.HttpsConnector(host, { env, signal, note });
-      return made.open();
+      httpsConnector ??= new loaded.HttpsConnector(host, { env, signal, note });
+      return httpsConnector.open();
     },
-    markFailed: (connection) => made?.markFailed(connection),
+    markFailed: (connection) => httpsConnector?.markFailed(connection),
     unreachable: (connection, cause) =>
-      defined(made, "the connection pool of an open connection").unreachable(connection, cause),
+      defined(httpsConnector, "the connection pool of an open connection").unreachable(connection, cause),
   };
   return {
     client: new MusterClient(connector, console.interrupted),
     run: ({ words }) => Promise.reject(needsSshError(words[0] ?? "this", host)),
-    isOpen: () => made?.isOpen === true,
+    isOpen: () => httpsConnector?.isOpen === true,
     keepOffTerminal: () => void (mayPrint = false),
     async close() {
       ended.abort();
-      await Promise.all([made?.close(), pendingNotes]);
+      await Promise.all([httpsConnector?.close(), pendingNotes]);
     },
   };
 }

@@ -12,7 +12,7 @@ import { remoteFor } from "./remote.ts";
  * These commands also print user-written text, such as a container's command, so only their hint lines are
  * rewritten.
  */
-const quoting: ReadonlySet<string> = new Set(["inspect", "plan", "manifest", "--manifest"]);
+const commandsThatPrintUserText: ReadonlySet<string> = new Set(["inspect", "plan", "manifest", "--manifest"]);
 
 export function prepareRemote(program: Program, context: CliContext): void {
   program.hook("preAction", (_program, command) => {
@@ -23,7 +23,7 @@ export function prepareRemote(program: Program, context: CliContext): void {
     const commands = new Set(program.commands.map((one) => one.name()));
     const aim = { typed, reach: commandScopeOf(commandPath).reach, commands };
     const advice = (text: string): string => withHostFlag(text, aim);
-    const isQuoting = commandPath.some((word) => quoting.has(word));
+    const isQuoting = commandPath.some((word) => commandsThatPrintUserText.has(word));
     context.aim = { advice, output: isQuoting ? (text) => mapHintLines(text, advice) : advice };
   });
   program.hook("preAction", (_program, command) =>
@@ -46,7 +46,7 @@ function commandPathOf(command: CommandUnknownOpts): readonly string[] {
  * Returns a copy of the CLI context that rewrites hints on standard error: the user's `--host` or `--context`
  * flag is added to each suggested command.
  */
-export function withAimedNotes(given: CliContext): CliContext {
+export function withHostFlagInHints(given: CliContext): CliContext {
   const { console } = given;
   const context: CliContext = {
     ...given,

@@ -18,9 +18,9 @@ export function registerAttach(program: Program, context: CliContext): void {
     .option("-c, --container <name>", "container of the replica (default: the first)", flag(parseName))
     .option("--no-stdin", "show output only; do not attach standard input")
     .action(async (name, options, command) => {
-      const given = command.optsWithGlobals();
-      const { key, replica } = replicaTarget(name, given.namespace);
-      const client = connect(given, context);
+      const flags = command.optsWithGlobals();
+      const { key, replica } = replicaTarget(name, flags.namespace);
+      const client = connect(flags, context);
       const { template } = (await client.inspect(key)).spec;
       const container =
         options.container === undefined

@@ -22,10 +22,10 @@ export function registerCp(program: Program, context: CliContext): void {
     .argument("<target>", "NAME[/REPLICA]:PATH, a local path, or - to write an archive to standard output")
     .option("-c, --container <name>", "container of the replica (default: the first)", flag(parseName))
     .action(async (source, target, options, command) => {
-      const given = command.optsWithGlobals();
-      const from = parseCopyEndpoint(source, given.namespace);
-      const to = parseCopyEndpoint(target, given.namespace);
-      const client = connect(given, context);
+      const flags = command.optsWithGlobals();
+      const from = parseCopyEndpoint(source, flags.namespace);
+      const to = parseCopyEndpoint(target, flags.namespace);
+      const client = connect(flags, context);
       const choiceOf = ({ target: { replica } }: InContainer): ContainerChoice =>
         omitUndefined({ replica, container: options.container });
       let bytes: number;
@@ -41,7 +41,7 @@ export function registerCp(program: Program, context: CliContext): void {
           "one must be NAME/REPLICA:PATH, and the other a local path",
         );
       if (to.kind === "archive") return;
-      await show(context, given, { from: source, to: target, archiveBytes: bytes }, () => "");
+      await show(context, flags, { from: source, to: target, archiveBytes: bytes }, () => "");
     });
 }
 

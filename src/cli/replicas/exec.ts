@@ -24,13 +24,13 @@ export function registerExec(program: Program, context: CliContext): void {
     .option("-u, --user <user>", "user to run as: uid[:gid] or a name")
     .option("-w, --workdir <dir>", "working directory of the command")
     .action(async (name, args, options, command) => {
-      const given = command.optsWithGlobals();
-      const { key, replica } = replicaTarget(name, given.namespace);
+      const globalFlags = command.optsWithGlobals();
+      const { key, replica } = replicaTarget(name, globalFlags.namespace);
       const choice = omitUndefined({ replica, container: options.container });
       const terminal = options.tty === true ? context.console.terminal : undefined;
       if (options.tty === true && terminal === undefined)
         throw usageFailure("-t needs a terminal for input and output", "omit -t in scripts");
-      const session = await connect(given, context).exec(key, choice, {
+      const session = await connect(globalFlags, context).exec(key, choice, {
         args,
         env: options.env.flat().map(([variable, value]) => `${variable}=${value}`),
         ...(terminal === undefined ? {} : { terminal: terminal.size() }),

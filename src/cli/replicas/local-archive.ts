@@ -84,7 +84,7 @@ export async function unpackLocal(
         if (others.length > 0) throw failure("the archive has more than one top-level entry");
         if (name === undefined && report.skipped.length === 0) throw failure("the archive is empty");
         if (name === undefined) return;
-        const from = below(staging, name);
+        const from = childPath(staging, name);
         if (isDirectory && isContents) await merge(from, directory, path);
         else await moveIntoPlace(from, directory, isDirectory ? name : Buffer.from(basename(place)));
       } finally {
@@ -125,10 +125,11 @@ async function unpackInto(archive: AsyncIterable<Uint8Array>, directory: string)
  * be UTF-8.
  */
 async function moveIntoPlace(from: Buffer, directory: string, name: Buffer): Promise<void> {
-  const to = below(directory, name);
-  const there = lstatSync(to, { throwIfNoEntry: false });
-  if (there?.isDirectory() === true) return inDirectory(to, (inner) => merge(from, inner, name.toString()));
-  if (there !== undefined && lstatSync(from).isDirectory()) unlinkSync(to);
+  const to = childPath(directory, name);
+  const existing = lstatSync(to, { throwIfNoEntry: false });
+  if (existing?.isDirectory() === true)
+    return inDirectory(to, (inner) => merge(from, inner, name.toString()));
+  if (existing !== undefined && lstatSync(from).isDirectory()) unlinkSync(to);
   try {
     renameSync(from, to);
   } catch (error) {
@@ -143,7 +144,7 @@ async function moveIntoPlace(from: Buffer, directory: string, name: Buffer): Pro
 async function merge(from: Buffer, directory: string, shown: string): Promise<void> {
   if (!lstatSync(from).isDirectory()) throw failure(`${shown} is a directory, but the source is not`);
   for (const name of readdirSync(from, { encoding: "buffer" }))
-    await moveIntoPlace(below(from, name), directory, name);
+    await moveIntoPlace(childPath(from, name), directory, name);
 }
 
 async function copyRecursively(from: string, to: string): Promise<void> {
@@ -151,7 +152,7 @@ async function copyRecursively(from: string, to: string): Promise<void> {
   if (exitCode !== 0) throw failure(stderr.trim());
 }
 
-function below(directory: Buffer | string, name: Buffer): Buffer {
+function childPath(directory: Buffer | string, name: Buffer): Buffer {
   return Buffer.concat([Buffer.from(directory), Buffer.from("/"), name]);
 }
 

@@ -50,9 +50,9 @@ export function registerLogs(program: Program, context: CliContext): void {
     )
     .option("--tail <lines>", "show only this many of the most recent lines", flag(parseCount))
     .option("-t, --timestamps", "prefix each line with its timestamp")
-    .action(async (given, options, command) => {
+    .action(async (nameArgument, options, command) => {
       const flags = command.optsWithGlobals();
-      const name = nameUnlessAll(given, flags);
+      const name = nameUnlessAll(nameArgument, flags);
       if (options.ofVersion !== undefined && options.previous !== true)
         throw usageFailure("--of-version requires --previous", "add --previous");
       if (options.previous === true && (options.follow === true || name === undefined))

@@ -17,12 +17,12 @@ export function resolveParentLinks(typed: string): string {
   const parts = typed.split("/").filter((part) => part !== "" && part !== ".");
   const last = parts.at(-1) === ".." ? undefined : parts.pop();
   let here = typed.startsWith("/") ? "/" : realpathSync(".");
-  for (const part of parts) here = part === ".." ? dirname(here) : followed(typed, here, part);
+  for (const part of parts) here = part === ".." ? dirname(here) : followSafeLink(typed, here, part);
   if (last === undefined) return here;
   return join(here, last, typed.endsWith("/") ? "/" : "");
 }
 
-function followed(typed: string, directory: string, name: string): string {
+function followSafeLink(typed: string, directory: string, name: string): string {
   const path = join(directory, name);
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return path;
   const end = linkTarget(path);

@@ -19,13 +19,13 @@ export function registerStats(program: Program, context: CliContext): void {
     .option("-f, --follow", "keep refreshing until interrupted")
     .option("--interval <duration>", "refresh interval", flag(parseDuration), intervalMsDefault)
     .action(async (name, options, command) => {
-      const given = command.optsWithGlobals();
-      const target = name === undefined ? undefined : replicaTarget(name, given.namespace);
+      const flags = command.optsWithGlobals();
+      const target = name === undefined ? undefined : replicaTarget(name, flags.namespace);
       const isWanted = (one: ContainerRate): boolean =>
         target === undefined
-          ? options.allNamespaces === true || one.namespace === given.namespace
+          ? options.allNamespaces === true || one.namespace === flags.namespace
           : isOf(one, target);
-      const client = connect(given, context);
+      const client = connect(flags, context);
       // Fail on an unknown name instead of printing an empty table.
       if (target !== undefined) await client.inspect(target.key);
       const follow = options.follow === true;
@@ -35,12 +35,12 @@ export function registerStats(program: Program, context: CliContext): void {
         intervalMs: options.interval,
       });
       const { terminal } = context.console;
-      const isLive = follow && terminal !== undefined && given.json !== true;
+      const isLive = follow && terminal !== undefined && flags.json !== true;
       for await (const reading of rates) {
         const wanted = { ...reading, containers: reading.containers.filter(isWanted) };
-        const text = given.json === true ? `${JSON.stringify(wanted.containers)}\n` : formatStats(wanted);
+        const text = flags.json === true ? `${JSON.stringify(wanted.containers)}\n` : formatStats(wanted);
         await context.console.write(isLive ? redraw(text, terminal.size()) : text);
-        if (!follow && given.json !== true && wanted.containers.length + wanted.unreachable.length === 0)
+        if (!follow && flags.json !== true && wanted.containers.length + wanted.unreachable.length === 0)
           await context.console.writeError("note: no matching container is running\n");
       }
     });

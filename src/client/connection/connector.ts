@@ -57,7 +57,7 @@ export function oneSocket(socketPath: string, headers: AgentConnection["headers"
  * Returns a connector whose requests have the permissions of the token's owner. For use by programs with
  * `api: fleet`. If the token is malformed, throws the error that the agent would return.
  */
-export function forHolderOf(socketPath: string, token: string): Connector {
+export function tokenConnector(socketPath: string, token: string): Connector {
   // Validate first, because the error from `fetch` for an invalid header would quote the token.
   if (!tokenPattern.test(token)) throw new ProblemError(unknownTokenProblem);
   return oneSocket(socketPath, { [tokenHeader]: token });

@@ -33,36 +33,37 @@ export function idempotencyOf(route: Route, headers: Readonly<Record<string, str
  */
 export async function withFailover<T>(
   connector: Connector,
-  repetition: Idempotency,
+  idempotency: Idempotency,
   request: (connection: AgentConnection) => Promise<T>,
 ): Promise<T> {
   /**
    * The first connection that failed after the write was sent. The write may have been applied there.
    * Idempotency keys are per user, so a retry is safe only as the same user.
    */
-  let unsure: AgentConnection | undefined;
+  let maybeAppliedOn: AgentConnection | undefined;
   try {
     for (let tries = 1; ; tries++) {
       const connection = await connector.open();
-      if (unsure !== undefined && connection.caller !== unsure.caller) throw otherCaller(connection, unsure);
+      if (maybeAppliedOn !== undefined && connection.caller !== maybeAppliedOn.caller)
+        throw otherCaller(connection, maybeAppliedOn);
       try {
         return await request(connection);
       } catch (error) {
         // Over HTTPS, `unreachable` can mean that only the API proxy replica that got this request has lost
         // its agent. Other replicas may still work, so retry.
         const isLost =
-          connection.refusalOf !== undefined && repetition !== "once" && hasCode(error, "unreachable");
+          connection.refusalOf !== undefined && idempotency !== "once" && hasCode(error, "unreachable");
         if (connection.host === undefined || !(isGone(error) || isLost)) throw error;
-        if (repetition === "once") throw isRefusal(error) ? error : notSentAgain(connection, error);
+        if (idempotency === "once") throw isRefusal(error) ? error : notSentAgain(connection, error);
         connector.markFailed(connection);
         if (tries > connector.count) throw error;
-        if (repetition === "keyed") unsure ??= connection;
+        if (idempotency === "keyed") maybeAppliedOn ??= connection;
       }
     }
   } catch (error) {
     // Mention the first attempt in the error, because it may be the cause: for example, a repeated deletion
     // fails with `not-found`.
-    throw unsure?.host === undefined ? error : afterAttemptAt(unsure.host, error);
+    throw maybeAppliedOn?.host === undefined ? error : afterAttemptAt(maybeAppliedOn.host, error);
   }
 }
 
@@ -73,7 +74,7 @@ const steadyMs = 6_000;
  * Returns an `onBreak` handler for a resumable stream. The handler allows one attempt per agent and then
  * throws, instead of waiting for an agent to come back.
  */
-export function oneRoundOf(connector: Connector): NonNullable<Resuming["onBreak"]> {
+export function tryEachAgentOnce(connector: Connector): NonNullable<Resuming["onBreak"]> {
   let breaks = 0;
   let lastMs = performance.now();
   return (failure, connection) => {
@@ -114,11 +115,11 @@ function otherCaller(next: AgentConnection, first: AgentConnection): ProblemErro
 }
 
 function notSentAgain({ host, refusalOf }: AgentConnection, cause: unknown): ProblemError {
-  const isOfProxy = refusalOf !== undefined && cause instanceof AgentUnreachable;
+  const isProxyError = refusalOf !== undefined && cause instanceof AgentUnreachable;
   return new ProblemError(
     {
       code: "unreachable",
-      message: isOfProxy
+      message: isProxyError
         ? cause.message
         : `the connection to the agent on ${host} was lost before it responded`,
       next: "the request may have been applied, so it was not sent to another machine: check before you retry",

@@ -16,18 +16,18 @@ const probeAfterMsDefault = 5_000;
 export async function unlessHung<T>(
   connection: AgentConnection,
   response: Promise<T>,
-  patienceMs = probeAfterMsDefault,
+  probeAfterMs = probeAfterMsDefault,
 ): Promise<T> {
   for (;;) {
-    const { promise: patience, resolve } = Promise.withResolvers<undefined>();
-    const timer = setTimeout(() => resolve(undefined), patienceMs);
+    const { promise: probeDue, resolve } = Promise.withResolvers<undefined>();
+    const timer = setTimeout(() => resolve(undefined), probeAfterMs);
     try {
-      const first = await Promise.race([response.then((value) => ({ value })), patience]);
+      const first = await Promise.race([response.then((value) => ({ value })), probeDue]);
       if (first !== undefined) return first.value;
     } finally {
       clearTimeout(timer);
     }
-    if (!(await isResponsive(connection, patienceMs)))
+    if (!(await isResponsive(connection, probeAfterMs)))
       throw new AgentUnresponsive({
         code: "unreachable",
         message: `the agent on ${connection.host ?? connection.socketPath} accepts connections but does not respond`,
@@ -40,12 +40,12 @@ export async function unlessHung<T>(
 export function whileResponsive(
   connection: AgentConnection,
   body: ReadableStream<Uint8Array>,
-  patienceMs = probeAfterMsDefault,
+  probeAfterMs = probeAfterMsDefault,
 ): ReadableStream<Uint8Array> {
   const reader = body.getReader();
   return new ReadableStream({
     async pull(controller) {
-      const piece = await unlessHung(connection, reader.read(), patienceMs).catch((error: unknown) => {
+      const piece = await unlessHung(connection, reader.read(), probeAfterMs).catch((error: unknown) => {
         reader.cancel().catch(() => {});
         throw error;
       });
@@ -62,21 +62,21 @@ export function whileResponsive(
  */
 const probes = new Map<string, Promise<boolean>>();
 
-function isResponsive(connection: AgentConnection, patienceMs: number): Promise<boolean> {
+function isResponsive(connection: AgentConnection, probeAfterMs: number): Promise<boolean> {
   const { socketPath } = connection;
   const known = probes.get(socketPath);
   if (known !== undefined) return known;
-  const probe = respondsToProbe(connection, patienceMs);
+  const probe = respondsToProbe(connection, probeAfterMs);
   probes.set(socketPath, probe);
-  void probe.then(() => setTimeout(() => probes.delete(socketPath), patienceMs / 5).unref());
+  void probe.then(() => setTimeout(() => probes.delete(socketPath), probeAfterMs / 5).unref());
   return probe;
 }
 
 async function respondsToProbe(
   { socketPath, headers = {} }: AgentConnection,
-  patienceMs: number,
+  probeAfterMs: number,
 ): Promise<boolean> {
-  const signal = AbortSignal.timeout(patienceMs);
+  const signal = AbortSignal.timeout(probeAfterMs);
   try {
     // Bypass Bun's fetch queue. If the probe waited behind hundreds of slow requests, it would time out and
     // report a busy agent as hung.

@@ -12,9 +12,10 @@ type Environment = Readonly<Record<string, string | undefined>>;
  * Returns the default socket for root and for any user who can open it. Other users get their own socket, if
  * the agent serves per-user sockets.
  */
-export function socketForUser(usual: string, env: Environment): string {
+export function socketForUser(defaultSocket: string, env: Environment): string {
   const directory = directoryOf(env);
-  if (process.geteuid?.() === 0 || canOpen(usual) || !found(join(directory, privateName))) return usual;
+  if (process.geteuid?.() === 0 || canOpen(defaultSocket) || !lstatIfExists(join(directory, privateName)))
+    return defaultSocket;
   return ownSocket(env) ?? userSocket(directory, accountName());
 }
 
@@ -33,7 +34,7 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
   const root = rootSocketIn(dirname(path));
   if (root === undefined) return problem;
   const name = basename(path, socketEnding);
-  const socket = found(path);
+  const socket = lstatIfExists(path);
   const help =
     accountNameError(name) === undefined
       ? `an operator can run: muster access add ${name} --role viewer`
@@ -66,16 +67,16 @@ function ownSocket(env: Environment): string | undefined {
   const own = readdirSync(directory)
     .filter((file) => file.endsWith(socketEnding))
     .map((file) => join(directory, file))
-    .filter((path) => found(path)?.uid === process.geteuid?.());
+    .filter((path) => lstatIfExists(path)?.uid === process.geteuid?.());
   return own.find((path) => basename(path, socketEnding) === env["USER"]) ?? own[0];
 }
 
 /** Root's socket exists whenever the agent serves per-user sockets. */
 function rootSocketIn(directory: string): Stats | undefined {
-  return found(userSocket(directory, rootCaller.name));
+  return lstatIfExists(userSocket(directory, rootCaller.name));
 }
 
-function found(path: string): Stats | undefined {
+function lstatIfExists(path: string): Stats | undefined {
   try {
     return lstatSync(path);
   } catch {

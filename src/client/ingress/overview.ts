@@ -121,7 +121,7 @@ export function nameRows(
     certificates: new Map(status.certificates.map((one) => [one.host, one])),
   }));
   // Prefer the controller that requests the certificates, because it has the most recent errors.
-  const byNews = ingressControllers.toSorted(
+  const requesterFirst = ingressControllers.toSorted(
     (a, b) => Number(b.status.isOrdering) - Number(a.status.isOrdering),
   );
   const rowOf = ({ deployment, running, desired }: Declarer, site: Site): NameRow => {
@@ -132,7 +132,7 @@ export function nameRows(
       if (reported === undefined) return [];
       const { ready, down, counters, isExclusive } = reported;
       const [takenBy, reserved] = [reported.takenBy, reported.reserved].map((text) => text && sanitize(text));
-      const backends = reported.backends?.map(harmlessBackend);
+      const backends = reported.backends?.map(sanitizeBackend);
       const one = hasCertificate ? certificates.get(host) : undefined;
       const certificate = one && certificateOf([{ node, one }]);
       return [
@@ -151,13 +151,13 @@ export function nameRows(
       ];
     });
     const { takenBy, reserved, isExclusive } = machines.find((one) => one.takenBy !== undefined) ?? {};
-    const known = byNews.flatMap(({ node, certificates }) => {
+    const known = requesterFirst.flatMap(({ node, certificates }) => {
       const one = certificates.get(host);
       return one === undefined ? [] : [{ node, one }];
     });
     const name =
       kind === "tls" ? `${host}:${site.listen}` : `${host}${pathOf(site) === "/" ? "" : pathOf(site)}`;
-    const leads = kind === "web" || kind === "tls";
+    const routesToReplicas = kind === "web" || kind === "tls";
     return present({
       name: sanitize(name),
       host,
@@ -165,9 +165,9 @@ export function nameRows(
       url:
         kind === "tls" || host.startsWith("*") ? undefined : sanitize(`https://${name.replace(/\*$/, "")}`),
       deployment: sanitize(deployment),
-      port: leads ? site.port : undefined,
+      port: routesToReplicas ? site.port : undefined,
       redirectTo: kind === "redirect" ? sanitize(site.to) : undefined,
-      replicas: leads ? { ready: running, desired } : undefined,
+      replicas: routesToReplicas ? { ready: running, desired } : undefined,
       takenBy,
       reserved,
       isExclusive,
@@ -188,7 +188,7 @@ export function nameRows(
     );
 }
 
-function harmlessBackend({ node, address, reason, ...rest }: BackendStatus): BackendStatus {
+function sanitizeBackend({ node, address, reason, ...rest }: BackendStatus): BackendStatus {
   return present({
     ...rest,
     node: sanitize(node),

@@ -41,9 +41,9 @@ function hint(command: string, text: string): Hint {
   return { command, next: text.replace("%", () => command) };
 }
 
-export const addingHelp = hint("muster add ingress mail=YOU@EXAMPLE.ORG", "an operator can add one: %");
-const inspectingHelp = hint(`muster inspect ${ingressName}`, "% shows its replicas");
-const loggedHelp = (what: string): Hint => hint(`muster logs ${ingressName}`, `% shows ${what}`);
+export const addIngressHint = hint("muster add ingress mail=YOU@EXAMPLE.ORG", "an operator can add one: %");
+const inspectHint = hint(`muster inspect ${ingressName}`, "% shows its replicas");
+const logsHint = (what: string): Hint => hint(`muster logs ${ingressName}`, `% shows ${what}`);
 
 /**
  * A certificate is reported as expiring when this fraction of its lifetime remains. Renewal starts at a
@@ -60,10 +60,14 @@ export function ingressProblems(
 ): readonly IngressProblem[] {
   const all = [
     ...(reading?.kind === "absent" ? declarers.map(unserved) : []),
-    ...ofMachines(reading),
-    ...ofStore(reading),
+    ...nodeProblems(reading),
+    ...storeProblems(reading),
     ...invalidItems(declarers, reading),
-    ...names.flatMap((row) => [...ofTarget(row), ...ofBackends(row), ...ofCertificate(row, nowMs)]),
+    ...names.flatMap((row) => [
+      ...targetProblems(row),
+      ...backendProblems(row),
+      ...certificateProblems(row, nowMs),
+    ]),
   ].map((one) => ({ ...one, what: sanitize(one.what), next: sanitize(one.next) }));
   // Remove duplicates, which arise because all paths of a host share one certificate.
   return [...new Map(all.map((one) => [`${one.deployment} ${one.what}`, one])).values()];
@@ -71,14 +75,14 @@ export function ingressProblems(
 
 function unserved({ deployment }: Declarer): IngressProblem {
   const what = `the fleet has no ingress, so the hosts of ${deployment} are not served`;
-  return { kind: "no-entrance", deployment, what, ...addingHelp };
+  return { kind: "no-entrance", deployment, what, ...addIngressHint };
 }
 
-function ofMachines(reading: IngressReading | undefined): readonly IngressProblem[] {
+function nodeProblems(reading: IngressReading | undefined): readonly IngressProblem[] {
   if (reading?.kind !== "read") return [];
   const deployment = ingressName;
   if (reading.ingressControllers.every((one) => "silence" in one && one.isExpected))
-    return [{ kind: "no-feeder", deployment, what: "no ingress replica is running", ...inspectingHelp }];
+    return [{ kind: "no-feeder", deployment, what: "no ingress replica is running", ...inspectHint }];
   const faults = reading.ingressControllers.flatMap((one) => {
     const { node } = one;
     if ("silence" in one) return one.isExpected ? [] : [{ node, kind: "feeder", message: one.silence }];
@@ -89,14 +93,14 @@ function ofMachines(reading: IngressReading | undefined): readonly IngressProble
     const message = alike[0]?.message;
     if (kind === "reload") {
       const what = `${on} the proxy rejected the latest configuration and still uses the previous one: ${message}`;
-      return { kind, deployment, what, ...loggedHelp("the proxy's error") };
+      return { kind, deployment, what, ...logsHint("the proxy's error") };
     }
     const what = `${on} the ${kind === "feeder" ? "ingress controller reports no status" : "proxy does not respond"}: ${message}`;
-    return { kind: "silent", deployment, what, ...inspectingHelp };
+    return { kind: "silent", deployment, what, ...inspectHint };
   });
 }
 
-function ofStore(reading: IngressReading | undefined): readonly IngressProblem[] {
+function storeProblems(reading: IngressReading | undefined): readonly IngressProblem[] {
   const statuses = responsesOf(reading).map(({ status }) => status);
   const isOrdered = statuses.some(({ isOrdering, storeFault }) => isOrdering && storeFault === undefined);
   const own = reading !== undefined && "storeFault" in reading ? reading.storeFault : undefined;
@@ -109,7 +113,7 @@ function ofStore(reading: IngressReading | undefined): readonly IngressProblem[]
           command,
           "restart a lost voter; or make sure that the lost voters are powered off, and recover without the writes that only they have: %",
         )
-      : loggedHelp("each attempt");
+      : logsHint("each attempt");
   const given = fault.next && { next: fault.next, ...(fault.next.includes(command) ? { command } : {}) };
   const what = `${fault.message}; existing certificates are still served`;
   return [{ kind: "store", deployment: ingressName, what, ...(given || usual) }];
@@ -141,7 +145,7 @@ function invalidItems(
   });
 }
 
-function ofTarget(row: NameRow): readonly IngressProblem[] {
+function targetProblems(row: NameRow): readonly IngressProblem[] {
   const { name, host, deployment, takenBy, replicas } = row;
   if (takenBy !== undefined) {
     const { cause, ...help } = formatBlock(host, { ...row, takenBy });
@@ -157,7 +161,7 @@ function ofTarget(row: NameRow): readonly IngressProblem[] {
   return [{ kind: "no-replica", deployment, host, what, ...help }];
 }
 
-function ofBackends({ name, host, deployment, port, machines }: NameRow): readonly IngressProblem[] {
+function backendProblems({ name, host, deployment, port, machines }: NameRow): readonly IngressProblem[] {
   const failing = machines.filter(({ ready, down }) => ready > 0 && down === ready);
   if (failing.length === 0) return [];
   const reason = failing[0]?.backends?.[0]?.reason ?? "check failed";
@@ -170,16 +174,19 @@ function ofBackends({ name, host, deployment, port, machines }: NameRow): readon
   return [{ kind: "backends-down", deployment, host, what, ...help }];
 }
 
-function ofCertificate({ host, deployment, certificate }: NameRow, nowMs: number): readonly IngressProblem[] {
+function certificateProblems(
+  { host, deployment, certificate }: NameRow,
+  nowMs: number,
+): readonly IngressProblem[] {
   if (certificate === undefined) return [];
   const { served, obstacle } = certificate;
   const about = { deployment, host };
-  const bringing = `muster ingress certificate ${quoted(host)} < FILE`;
+  const uploadCommand = `muster ingress certificate ${quoted(host)} < FILE`;
   const retryMs = (obstacle?.retryAtMs ?? 0) - nowMs;
   const why = `${obstacle?.message}${retryMs > 0 ? ` (next attempt in ${formatAge(retryMs)})` : ""}`;
   const help =
     obstacle?.next === undefined
-      ? hint(bringing, "fix that, or upload your own certificate: %")
+      ? hint(uploadCommand, "fix that, or upload your own certificate: %")
       : { next: obstacle.next };
   if (served === undefined)
     return obstacle === undefined
@@ -202,6 +209,6 @@ function ofCertificate({ host, deployment, certificate }: NameRow, nowMs: number
   if (obstacle !== undefined)
     return [{ kind: "not-renewed", ...about, what: `${ends}, and is not renewed: ${why}`, ...help }];
   if (leftMs > Math.min(endingMsMax, (notAfterMs - notBeforeMs) * endingShare)) return [];
-  const renewing = isOwn ? hint(bringing, "upload a new one: %") : loggedHelp("each attempt");
+  const renewing = isOwn ? hint(uploadCommand, "upload a new one: %") : logsHint("each attempt");
   return [{ kind: "certificate-ends", ...about, what: unrenewed, ...renewing }];
 }

@@ -99,24 +99,24 @@ export class NodeEventTracker {
 function knownOf(view: NodeView, before: Known | undefined, nowMs: number): Known {
   const { name, status, condition, life, returnedMs = 0 } = view;
   // The self-reported state of an unresponsive node may be stale, or loaded from an agent's disk.
-  const speaks = status === "alive" || condition !== undefined;
+  const isSelfReportCurrent = status === "alive" || condition !== undefined;
   const silent = status === "dead" || status === "left" ? status : (before?.standing ?? "up");
   return {
     name,
-    standing: speaks ? "up" : silent,
-    condition: speaks ? condition : before?.condition,
-    life: speaks || before === undefined ? life : before.life,
+    standing: isSelfReportCurrent ? "up" : silent,
+    condition: isSelfReportCurrent ? condition : before?.condition,
+    life: isSelfReportCurrent || before === undefined ? life : before.life,
     upSinceMs: Math.max(returnedMs, before?.upSinceMs ?? nowMs - sameReturnMs),
   };
 }
 
 function arrival(view: NodeView, nowMs: number): readonly News[] {
   const joined = { kind: "joined", cause: "joined" } as const;
-  if (view.status === "left") return [joined, farewell];
+  if (view.status === "left") return [joined, leftEvent];
   return view.status === "dead" && view.condition === undefined ? [joined, death(view, nowMs)] : [joined];
 }
 
-const farewell: News = { kind: "left", cause: "has left the fleet" };
+const leftEvent: News = { kind: "left", cause: "has left the fleet" };
 
 function changes(
   view: NodeView,
@@ -124,7 +124,7 @@ function changes(
 ): readonly News[] {
   if (after.standing !== "up") {
     if (after.standing === before.standing) return [];
-    return [after.standing === "dead" ? death(view, nowMs) : farewell];
+    return [after.standing === "dead" ? death(view, nowMs) : leftEvent];
   }
   const hasRestarted = before.life !== undefined && after.life !== undefined && before.life !== after.life;
   const agent = hasRestarted ? ", after an agent restart" : "";

@@ -1,6 +1,6 @@
 /** Decides from successive polls of a deployment whether a write has taken effect. */
 import type { WriteResponse } from "../../api/writes.ts";
-import { hasOwnNumber } from "../../model/deployment/spec-version.ts";
+import { hasDynamicReplicaCount } from "../../model/deployment/spec-version.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatImages } from "../../model/deployment/template.ts";
 import { problemsOf, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
@@ -154,7 +154,7 @@ function refuseOthers(view: DeploymentView, write: WriteResponse): void {
   const isSameTemplate = view.templateHash === write.templateHash;
   // The replica count of jobs, per-node deployments and autoscaled deployments changes by itself, so a
   // different count is no conflict.
-  const isSpread = spec.job !== undefined || (hasOwnNumber(spec) && desired * write.desired > 0);
+  const isSpread = spec.job !== undefined || (hasDynamicReplicaCount(spec) && desired * write.desired > 0);
   if (status === "active" && isSameTemplate && (isSpread || desired === write.desired)) return;
   const replicas = desired === 1 ? "1 replica" : `${desired} replicas`;
   const change = isSameTemplate

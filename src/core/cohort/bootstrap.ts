@@ -14,7 +14,7 @@ import { settleJob } from "./jobs/apply-job.ts";
 import { jobRestored } from "./jobs/recovery.ts";
 import { termsOf } from "./leader/pending-calls.ts";
 import type { Homes } from "./scheduling/data-nodes.ts";
-import { versionsAmong, waitingFor } from "./dependencies.ts";
+import { versionsOfDependencies, waitingFor } from "./dependencies.ts";
 import type { CohortState } from "./state.ts";
 import { formatImages } from "../../model/deployment/template.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
@@ -139,7 +139,7 @@ function declaredState(params: BootstrapParams): CohortState {
     ]),
     unplaced: waitingFor(awaits),
     awaits,
-    awaitedVersions: versionsAmong(params.afterVersions, awaits),
+    awaitedVersions: versionsOfDependencies(params.afterVersions, awaits),
     heldUpdate: undefined,
     homes: params.homes ?? new Map(),
     closed: new Set(),

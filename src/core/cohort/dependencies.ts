@@ -70,7 +70,10 @@ export function applyDependencies(draft: Draft, { after = {} }: DeploymentSpec):
 }
 
 /** Returns the versions of the dependencies that `after` names. */
-export function versionsAmong(versions: AwaitedVersions = {}, after: Prerequisites = {}): AwaitedVersions {
+export function versionsOfDependencies(
+  versions: AwaitedVersions = {},
+  after: Prerequisites = {},
+): AwaitedVersions {
   return Object.fromEntries(Object.entries(versions).filter(([name]) => Object.hasOwn(after, name)));
 }
 
@@ -78,7 +81,7 @@ export function versionsAmong(versions: AwaitedVersions = {}, after: Prerequisit
  * Makes a deployment that has not started wait for these versions, even if earlier versions met the
  * conditions.
  */
-export function beginAfter(draft: Draft, versions: AwaitedVersions): void {
+export function waitForVersions(draft: Draft, versions: AwaitedVersions): void {
   if (Object.keys({ ...versions, ...draft.awaitedVersions }).length === 0) return;
   const after = Object.entries(draft.spec.after ?? {});
   draft.awaitedVersions = versions;
@@ -102,7 +105,7 @@ export function applyReached(draft: Draft, seen: Prerequisites, versions: Awaite
 
 function waitFor(draft: Draft, awaits: Prerequisites): void {
   draft.awaits = awaits;
-  draft.awaitedVersions = versionsAmong(draft.awaitedVersions, awaits);
+  draft.awaitedVersions = versionsOfDependencies(draft.awaitedVersions, awaits);
   draft.unplaced = waitingFor(awaits);
 }
 

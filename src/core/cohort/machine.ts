@@ -245,7 +245,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     if (behind.length > 0) return this.#reply(requestId, refused(behindProblem(behind)));
     if (this.#waiting.size >= waitingRequestsMax)
       return this.#refuse(requestId, "too-many-requests", {
-        message: `${waitingRequestsMax} requests are already pending for this deployment`,
+        message: `the deployment already has ${waitingRequestsMax} pending requests, which is the limit`,
         next: "try again in a moment",
       });
     this.#waiting.add(requestId);

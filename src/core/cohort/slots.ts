@@ -55,16 +55,16 @@ export function closedFor(
     replicas < slots.length
       ? slots.toSorted((a, b) => rankOf(a) - rankOf(b) || a - b).slice(0, replicas)
       : [...slots, ...closed.slice(0, replicas - slots.length)];
-  return closedBeside(kept);
+  return closedExcept(kept);
 }
 
 /** Returns the closed slots after `successor` has replaced `slot`. */
 export function closedAfter(before: Slots, slot: number, successor: number): ReadonlySet<number> {
-  return closedBeside([...ownSlots(before).filter((other) => other !== slot), successor]);
+  return closedExcept([...ownSlots(before).filter((other) => other !== slot), successor]);
 }
 
 /** Returns the closed slots if exactly the `kept` slots are desired. */
-export function closedBeside(kept: readonly number[]): ReadonlySet<number> {
+export function closedExcept(kept: readonly number[]): ReadonlySet<number> {
   const highest = Math.max(-1, ...kept);
   const wanted = new Set(kept);
   return new Set(Array.from({ length: highest + 1 }, (_, slot) => slot).filter((slot) => !wanted.has(slot)));

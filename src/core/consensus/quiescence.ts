@@ -59,13 +59,13 @@ export function watch(raft: RaftState, members: ReadonlySet<MemberId>): void {
  * response (invariant Q4).
  */
 export function wakeOnMessage(raft: RaftState, message: Message): void {
-  const isOfRest = message.kind === "heartbeat" || message.kind === "heartbeat-response";
+  const isHeartbeatOrResponse = message.kind === "heartbeat" || message.kind === "heartbeat-response";
   if (!raft.isQuiesced || !raft.tracker.progress.has(message.from)) return;
-  if (isOfRest && message.rests === true && message.term === raft.term) return;
-  const isLeaders = message.from === raft.leader;
-  wake(raft, isLeaders);
+  if (isHeartbeatOrResponse && message.rests === true && message.term === raft.term) return;
+  const isFromLeader = message.from === raft.leader;
+  wake(raft, isFromLeader);
   // A leader that requests votes has restarted and no longer leads, so expire the leader lease immediately.
-  if (isLeaders && (message.kind === "vote" || message.kind === "pre-vote"))
+  if (isFromLeader && (message.kind === "vote" || message.kind === "pre-vote"))
     raft.electionElapsed = raft.options.electionTicks;
 }
 

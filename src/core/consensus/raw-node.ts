@@ -251,12 +251,12 @@ export class RawNode {
   ready(): Ready {
     const raft = this.#raft;
     const { softState, hardState } = raft;
-    const isVital =
+    const mustSync =
       hardState.term !== this.#lastHardState.term || hardState.vote !== this.#lastHardState.vote;
     const ready: Ready = {
       softState: isSameSoftState(softState, this.#lastSoftState) ? undefined : softState,
       hardState: isSameHardState(hardState, this.#lastHardState) ? undefined : hardState,
-      mustSync: isVital,
+      mustSync,
       snapshot: raft.log.takeReceivedSnapshot(),
       entries: raft.log.takeUnpersisted(),
       committed: raft.log.unapplied(),

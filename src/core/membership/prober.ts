@@ -40,11 +40,11 @@ const STREAM_WAITS_MAX = 30;
  * An incoming ping starts the next probe early if that probe is due within this fraction of a period (see
  * `alignNextProbe`).
  */
-const STEP_SHARE = 0.1;
+const SMALL_ADVANCE_SHARE = 0.1;
 /** After a probe that started early, the next period is longer by this fraction. */
-const FOLLOW_SHARE = 0.02;
+const EXTRA_PERIOD_SHARE = 0.02;
 /** A probe may start up to half a period early, but at most once in this many periods. */
-const LEAP_PERIODS = 10;
+const LARGE_ADVANCE_PERIODS = 10;
 
 interface Probe {
   readonly id: NodeId;
@@ -156,10 +156,10 @@ export class Prober {
     const { probeIntervalMs } = this.#options;
     const earlyMs = this.#nextAt - now;
     if (this.#probe !== undefined || earlyMs <= 0) return;
-    const isStep = earlyMs <= probeIntervalMs * STEP_SHARE;
-    const isLeap = earlyMs <= probeIntervalMs / 2 && now >= this.#leapAt;
-    if (!isStep && !isLeap) return;
-    if (!isStep) this.#leapAt = now + probeIntervalMs * LEAP_PERIODS;
+    const isSmallAdvance = earlyMs <= probeIntervalMs * SMALL_ADVANCE_SHARE;
+    const isLargeAdvance = earlyMs <= probeIntervalMs / 2 && now >= this.#leapAt;
+    if (!isSmallAdvance && !isLargeAdvance) return;
+    if (!isSmallAdvance) this.#leapAt = now + probeIntervalMs * LARGE_ADVANCE_PERIODS;
     this.#nextAt = now;
     this.#wokenBy = wokenBy;
   }
@@ -224,7 +224,7 @@ export class Prober {
     // After a probe that started early, wait slightly longer, so that the same member's ping arrives first in
     // the next period too.
     this.#nextAt =
-      now + periodMs + (this.#wokenBy === undefined ? 0 : this.#options.probeIntervalMs * FOLLOW_SHARE);
+      now + periodMs + (this.#wokenBy === undefined ? 0 : this.#options.probeIntervalMs * EXTRA_PERIOD_SHARE);
     const member = view.nextProbed(this.#wokenBy);
     this.#wokenBy = undefined;
     if (member === undefined) return;
@@ -295,12 +295,8 @@ export class Prober {
     // Missing nacks suggest a local problem. Without relays, every failed probe counts against local health
     // (Lifeguard 4.1).
     awareness.adjust(probe.relays === 0 ? 1 : Math.max(0, probe.nacksDue - probe.nacks));
-    const hasAnsweringMachine = probe.stream === "refused" || probe.stream === "accepted";
-    roster.accuse(
-      { id: probe.id, incarnation: probe.incarnation },
-      hasAnsweringMachine ? "refused" : "timeout",
-      now,
-    );
+    const isMachineUp = probe.stream === "refused" || probe.stream === "accepted";
+    roster.accuse({ id: probe.id, incarnation: probe.incarnation }, isMachineUp ? "refused" : "timeout", now);
   }
 
   #succeed(probe: Probe, from: NodeId): void {

@@ -76,9 +76,9 @@ export class Roster {
 
   /** Returns whether any member joined, returned, refuted, died or left since the last call. */
   takeChurnFlag(): boolean {
-    const had = this.#hasTurnover;
+    const hadChurn = this.#hasTurnover;
     this.#hasTurnover = false;
-    return had;
+    return hadChurn;
   }
 
   announceMeta(meta: MemberMeta): void {
@@ -235,9 +235,9 @@ export class Roster {
 
   /** Registers a node that is not in the member list for periodic pings, in case it is still alive. */
   markLost(id: NodeId, address: string, now: Instant): void {
-    const givenUp =
+    const evicted =
       id === this.#self.id || this.#banned.has(id) ? undefined : this.#parts.lost.add({ id, address }, now);
-    if (givenUp !== undefined) this.#parts.outbox.event({ kind: "member-given-up", id: givenUp.id });
+    if (evicted !== undefined) this.#parts.outbox.event({ kind: "member-given-up", id: evicted.id });
   }
 
   deadline(): Instant | undefined {
@@ -309,8 +309,8 @@ export class Roster {
     }
     // Unlike in SWIM, a few of the nodes that receive a suspicion probe the suspect immediately. The
     // suspicion is then confirmed or refuted within a period or two, at any fleet size.
-    const lookers = 2 * this.#options.suspicionConfirmations;
-    if (this.#parts.rng.next() * (this.#parts.view.presentCount + 1) < lookers) {
+    const probersWanted = 2 * this.#options.suspicionConfirmations;
+    if (this.#parts.rng.next() * (this.#parts.view.presentCount + 1) < probersWanted) {
       this.#parts.view.probeSoon(update.id);
     }
   }
@@ -343,9 +343,9 @@ export class Roster {
    * the member gets time to refute.
    */
   #handleReportedDeath(member: Member, update: DeadUpdate, now: Instant): void {
-    const isShared =
+    const isSuspectedLocally =
       update.incarnation === member.record.incarnation && member.suspicion?.isYoung(now) === false;
-    if (isShared) return this.#applyDead(member, update, now);
+    if (isSuspectedLocally) return this.#applyDead(member, update, now);
     this.#applySuspect(member, { ...update, kind: "suspect" }, now);
     this.#parts.view.probeSoon(update.id);
   }

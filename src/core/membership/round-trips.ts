@@ -10,7 +10,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import { isPresent, type Member, type View } from "./view.ts";
 
-const ROUND_TRIPS_A_PING = 2.5;
+const ROUND_TRIPS_PER_TIMEOUT = 2.5;
 /** Longer samples are discarded, because they indicate a paused member or a lost datagram. */
 const ROUND_TRIP_MAX_MS = 1_000;
 /** The assumed RTT until any member has responded. */
@@ -44,11 +44,11 @@ export class RoundTrips {
     delete member.timed;
     if (lastMs > ROUND_TRIP_MAX_MS) return;
     const before = member.roundTrip;
-    const keptMs = (before?.provenMs ?? 0) * DECAY_FACTOR;
+    const decayedMs = (before?.provenMs ?? 0) * DECAY_FACTOR;
     member.roundTrip =
       before === undefined
         ? { lastMs }
-        : { lastMs, provenMs: Math.max(Math.min(lastMs, before.lastMs), keptMs) };
+        : { lastMs, provenMs: Math.max(Math.min(lastMs, before.lastMs), decayedMs) };
   }
 
   /** Discards the running measurements after a local pause, because acks may have been waiting unread. */
@@ -58,22 +58,22 @@ export class RoundTrips {
 
   /** Returns a member's estimated RTT. A member without a sample is assumed to be as far as the farthest. */
   roundTripMs(id: NodeId): number {
-    return measureOf(this.#view.get(id)) ?? this.#farthestMs();
+    return estimateOf(this.#view.get(id)) ?? this.#farthestMs();
   }
 
   /** Returns a member's leeway. Without `id`, returns the greatest leeway of all present members. */
   leewayMs(id?: NodeId): number {
     const roundTripMs = id === undefined ? this.#farthestMs() : this.roundTripMs(id);
-    return Math.max(0, Math.ceil(ROUND_TRIPS_A_PING * roundTripMs - this.#pingTimeoutMs));
+    return Math.max(0, Math.ceil(ROUND_TRIPS_PER_TIMEOUT * roundTripMs - this.#pingTimeoutMs));
   }
 
   #farthestMs(): number {
     if (this.#view.presentCount === 0) return 0;
-    const measures = [...this.#view.all()].filter(isPresent).flatMap((member) => measureOf(member) ?? []);
+    const measures = [...this.#view.all()].filter(isPresent).flatMap((member) => estimateOf(member) ?? []);
     return measures.length === 0 ? FIRST_GUESS_MS : Math.max(...measures);
   }
 }
 
-function measureOf(member: Member | undefined): number | undefined {
+function estimateOf(member: Member | undefined): number | undefined {
   return member?.roundTrip?.provenMs ?? member?.roundTrip?.lastMs;
 }

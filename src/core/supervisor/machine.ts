@@ -136,8 +136,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
    * Returns true once the selected replicas, halted by a `hold` input for a volume move, can no longer write
    * to their volumes.
    */
-  isQuiesced(isMeant: (terms: PromiseTerms) => boolean): boolean {
-    return this.#table.instances.values().every((one) => !isMeant(one.entry.terms) || isQuiesced(one));
+  isQuiesced(isSelected: (terms: PromiseTerms) => boolean): boolean {
+    return this.#table.instances.values().every((one) => !isSelected(one.entry.terms) || isQuiesced(one));
   }
 
   /**
@@ -310,8 +310,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     for (const part of instance.parts) {
       const { isDone, retries } = entryOf(instance, part);
       // Restarting one container also restarts the sidecars that were stopped when it finished.
-      const isMeant = container === undefined || part.name === container || (isDone && isSidecar(part));
-      if (part.isInit || !isMeant) continue;
+      const isSelected = container === undefined || part.name === container || (isDone && isSidecar(part));
+      if (part.isInit || !isSelected) continue;
       if (isDone) updateContainerEntry(instance, part, { isDone: false });
       if (retries !== undefined) updateContainerEntry(instance, part, { retries: 0 });
       restartRun(part, cause, now);

@@ -16,10 +16,10 @@ export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames):
   const lost = new Set(history.filter(isDeath).flatMap(({ promise }) => promise ?? []));
   const incidents: Incident[] = [];
   const keys = new Set<string>();
-  for (const scene of groupEvents(history)) {
-    const { atMs, first, moments } = scene;
+  for (const group of groupEvents(history)) {
+    const { atMs, first, moments } = group;
     const lanes = lanesOf(moments, names);
-    const { kind, isBad, words, times = 1 } = headlineOf(scene, { lanes, names, lost });
+    const { kind, isBad, words, times = 1 } = headlineOf(group, { lanes, names, lost });
     const headline = sanitize(words);
     const repeated = incidents.at(-1)?.headline === headline ? incidents.pop() : undefined;
     // The key uses the time instead of the log index, because all events from before a recovery have the same

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { durationMsOf, writtenSize } from "./amounts.ts";
+import { durationMsOf, toManifestSize } from "./amounts.ts";
 
 test("all size units are powers of 1024", () => {
   const sizes = {
@@ -13,8 +13,8 @@ test("all size units are powers of 1024", () => {
     "64MiB": "64Mi",
   };
   for (const [written, meant] of Object.entries(sizes))
-    expect(writtenSize(written)).toEqual({ ok: true, value: meant });
-  for (const wrong of ["", "m", "64x", "-1", "1,5g", "64mm"]) expect(writtenSize(wrong).ok).toBe(false);
+    expect(toManifestSize(written)).toEqual({ ok: true, value: meant });
+  for (const wrong of ["", "m", "64x", "-1", "1,5g", "64mm"]) expect(toManifestSize(wrong).ok).toBe(false);
 });
 
 test("durations require units, which can be combined", () => {

@@ -6,7 +6,7 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 const units = ["", "k", "m", "g", "t", "p"];
 
 /** Converts a size. All units are powers of 1024, so `64m` is 64 MiB. */
-export function writtenSize(text: string): Outcome<string, string> {
+export function toManifestSize(text: string): Outcome<string, string> {
   const [, count, unit = ""] = /^(\d{1,15}(?:\.\d{1,9})?) ?([kmgtp]?)i?b?$/i.exec(text.trim()) ?? [];
   if (count === undefined) return refused("is not a size such as 64m, 1.5gb or 1024");
   const bytes = Math.round(Number(count) * 1024 ** units.indexOf(unit.toLowerCase()));
@@ -29,7 +29,7 @@ export function durationMsOf(text: string): Outcome<number, string> {
   return ok(Math.round(durationMs));
 }
 
-export function writtenDuration(text: string): Outcome<string, string> {
+export function toManifestDuration(text: string): Outcome<string, string> {
   const duration = durationMsOf(text);
   return duration.ok ? ok(formatDuration(duration.value)) : duration;
 }

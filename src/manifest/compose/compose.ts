@@ -12,7 +12,7 @@ import { specOf } from "../manifest.ts";
 import { orderFaults } from "../schemas/after-schema.ts";
 import type { Fault } from "../yaml/source.ts";
 import type { MissingPath } from "./volumes/inline-files.ts";
-import { needsOf, type Need } from "./services/dependencies.ts";
+import { dependenciesOf, type Dependency } from "./services/dependencies.ts";
 import { labelOf } from "../../model/deployment/dns-label.ts";
 import { checkNetworks } from "./networks/network-rules.ts";
 import { aliasesOf } from "./networks/aliases.ts";
@@ -59,14 +59,14 @@ export interface Composed {
 export function readCompose(
   files: readonly ComposeFile[],
   options: ComposeOptions,
-  surroundings: ComposeHost,
+  host: ComposeHost,
 ): Outcome<Composed, readonly Fault[]> {
   const report = new Report(options);
-  const project = readProject(files, options, surroundings, report);
+  const project = readProject(files, options, host, report);
   const missing = new Map<string, MissingPath>();
   const namespace = options.namespace ?? labelOf(project?.name ?? "");
   const specs =
-    project === undefined ? [] : deploymentsOf({ project, surroundings, report, missing }, namespace);
+    project === undefined ? [] : deploymentsOf({ project, surroundings: host, report, missing }, namespace);
   const off = [...(project?.known ?? [])]
     .filter((service) => project?.services.has(service) === false)
     .map((service) => ({ namespace, name: labelOf(service) }));
@@ -95,7 +95,7 @@ function deploymentsOf(context: ServiceContext, namespace: string): readonly Dep
   const reach = reachOfServices(project, { names, namespace }, report);
   const hosts = hostsOfServices(project, report);
   const specs = new Map<string, DeploymentSpec>();
-  const needs = new Map<string, readonly Need[]>();
+  const needs = new Map<string, readonly Dependency[]>();
   for (const [service, { key, value }] of project.services) {
     const name = names.get(service) ?? service;
     if (value.kind !== "map") {
@@ -104,7 +104,7 @@ function deploymentsOf(context: ServiceContext, namespace: string): readonly Dep
       continue;
     }
     const draft = draftOf(name, value, context);
-    const before = needsOf(service, value, project, report);
+    const before = dependenciesOf(service, value, project, report);
     needs.set(service, before);
     draft.setMap(
       "after",
@@ -139,7 +139,7 @@ function deploymentsOf(context: ServiceContext, namespace: string): readonly Dep
 /** Reports errors in `depends_on`, such as cycles. A cycle is reported at its first service. */
 function checkOrder(
   specs: ReadonlyMap<string, DeploymentSpec>,
-  needs: ReadonlyMap<string, readonly Need[]>,
+  needs: ReadonlyMap<string, readonly Dependency[]>,
   report: Report,
 ): void {
   const services = new Map([...specs].map(([service, spec]) => [deploymentName(spec), service]));
@@ -175,12 +175,12 @@ function checkContainerName(service: MapTree, report: Report): void {
 }
 
 /** Sorts services with their dependencies first. Services in a cycle keep their file order. */
-function inOrder(needs: ReadonlyMap<string, readonly Need[]>): readonly string[] {
+function inOrder(needs: ReadonlyMap<string, readonly Dependency[]>): readonly string[] {
   const ordered = new Set<string>();
-  const met = new Set<string>();
+  const visited = new Set<string>();
   const visit = (service: string): void => {
-    if (met.has(service)) return;
-    met.add(service);
+    if (visited.has(service)) return;
+    visited.add(service);
     for (const need of needs.get(service) ?? []) visit(need.service);
     ordered.add(service);
   };

@@ -102,7 +102,7 @@ export function orderFaults(
   const known = new Map(specs.map((spec) => [deploymentName(spec), spec]));
   const awaitedBy = (name: DeploymentName): readonly DeploymentName[] =>
     Object.keys(known.get(name)?.after ?? {});
-  const begun = acyclicNames([...known.keys()], awaitedBy);
+  const acyclic = acyclicNames([...known.keys()], awaitedBy);
   const faults: Fault[] = [];
   const reported = new Set<DeploymentName>();
   for (const [name, { after = {} }] of known) {
@@ -112,12 +112,12 @@ export function orderFaults(
           ...placeOf(name, other),
           message: `${other} never ends, because it has restart: always; set its restart to on-failure or never`,
         });
-    const circle = reported.has(name) || begun.has(name) ? undefined : cycleThrough(name, awaitedBy);
-    if (circle === undefined) continue;
-    for (const member of circle) reported.add(member);
+    const cycle = reported.has(name) || acyclic.has(name) ? undefined : cycleThrough(name, awaitedBy);
+    if (cycle === undefined) continue;
+    for (const member of cycle) reported.add(member);
     faults.push({
-      ...placeOf(name, circle[1] ?? name),
-      message: `dependency cycle: ${formatCycle(circle)}`,
+      ...placeOf(name, cycle[1] ?? name),
+      message: `dependency cycle: ${formatCycle(cycle)}`,
     });
   }
   return faults;
@@ -143,12 +143,12 @@ function acyclicNames(
       else others.push(name);
     }
   }
-  const begun = new Set(names.filter((name) => open.get(name) === 0));
-  for (const name of begun)
+  const acyclic = new Set(names.filter((name) => open.get(name) === 0));
+  for (const name of acyclic)
     for (const waiting of waitingFor.get(name) ?? []) {
       const left = (open.get(waiting) ?? 0) - 1;
       open.set(waiting, left);
-      if (left === 0) begun.add(waiting);
+      if (left === 0) acyclic.add(waiting);
     }
-  return begun;
+  return acyclic;
 }

@@ -42,9 +42,9 @@ export function parseTimeZone(text: string): Outcome<string, string> {
   const zones = Intl.supportedValuesOf("timeZone");
   const cityOf = (zone: string): string => zone.split("/").at(-1) ?? "";
   const city = nearest(cityOf(text), zones.map(cityOf));
-  const meant = text.length < 5 ? undefined : zones.find((zone) => cityOf(zone) === city);
+  const suggestion = text.length < 5 ? undefined : zones.find((zone) => cityOf(zone) === city);
   return refused(
-    `is not a time zone${meant === undefined ? " such as Europe/Berlin" : `; did you mean ${meant}?`}`,
+    `is not a time zone${suggestion === undefined ? " such as Europe/Berlin" : `; did you mean ${suggestion}?`}`,
   );
 }
 

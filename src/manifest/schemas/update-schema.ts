@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { formatDuration } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { replicasMax, type DeploymentSpec, type ReplicaTemplate } from "../../model/deployment/spec.ts";
-import { canUpdateBeside } from "../../model/deployment/template.ts";
+import { canStartFirst } from "../../model/deployment/template.ts";
 import {
   failureActions,
   readyWithinMsDefault,
@@ -120,7 +120,7 @@ export function orderConflict(
 ): string | undefined {
   if (update?.order === "start-first" && guarantee === "exclusive")
     return "cannot be start-first: with guarantee: exclusive, the old replica must stop before the new one starts";
-  return update?.order === "start-first" && !canUpdateBeside(template, update.order)
+  return update?.order === "start-first" && !canStartFirst(template, update.order)
     ? "cannot be start-first: the old and new replica cannot overlap if they have their own volume, write to a host directory, need exclusive use of a device or host port, or run only once"
     : undefined;
 }

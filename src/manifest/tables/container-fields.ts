@@ -4,7 +4,7 @@
  */
 import type { ContainerTemplate } from "../../model/deployment/spec.ts";
 import { attachmentFields } from "./container/attachment-fields.ts";
-import { confinementFields } from "./container/security-and-limit-fields.ts";
+import { securityAndLimitFields } from "./container/security-and-limit-fields.ts";
 import { lifecycleFields } from "./container/lifecycle-fields.ts";
 import { programFields } from "./container/program-fields.ts";
 import type { Table } from "./field.ts";
@@ -15,7 +15,7 @@ import type { Table } from "./field.ts";
  */
 export const containerFields: Table<Omit<ContainerTemplate, "name">> = {
   ...programFields,
-  ...confinementFields,
+  ...securityAndLimitFields,
   ...attachmentFields,
   ...lifecycleFields,
 };

@@ -7,7 +7,7 @@ import { containerFields } from "./container-fields.ts";
 import { deploymentFields, type DeploymentFields } from "./deployment-fields.ts";
 import { canonicalFields, inOrder, rowsOf, writtenFields, type Row, type WrittenFields } from "./field.ts";
 import { replicaFields } from "./replica-fields.ts";
-import { isAutoscaled, keepingNumber } from "../../model/deployment/autoscaling.ts";
+import { isAutoscaled, withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 
 export const deploymentRows = rowsOf(deploymentFields);
 export const replicaRows = rowsOf(replicaFields);
@@ -32,7 +32,7 @@ export function canonicalSpec(
 ): DeploymentSpec {
   const { after = {}, place = {}, ...spec } = canonicalFields(deploymentFields, hostsInPrograms(given));
   return {
-    ...keepingNumber(undefined, spec),
+    ...withCurrentReplicaCount(undefined, spec),
     template: canonicalTemplate(spec.template),
     ...prerequisitesOf(after, spec.namespace),
     ...canonicalPlace(place, spec.namespace),

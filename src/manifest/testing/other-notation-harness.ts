@@ -16,9 +16,9 @@ import { writtenSpec } from "../tables/spec-fields.ts";
 import type { Written } from "../schemas/text-schemas.ts";
 import { variablesForm } from "../schemas/variable-schema.ts";
 
-function choicesOf(coins: () => boolean) {
+function choicesOf(randomBoolean: () => boolean) {
   const lines = (map: Readonly<Record<string, string>>): Written =>
-    coins()
+    randomBoolean()
       ? Object.entries(map)
           .map(([key, value]) => `${key}=${value}`)
           .toReversed()
@@ -32,11 +32,11 @@ function choicesOf(coins: () => boolean) {
       ? lines(Object.fromEntries(texts))
       : (variablesForm.write(env) ?? {});
   };
-  const mixed = <T>(list: readonly T[]): readonly T[] => (coins() ? list.toReversed() : list);
-  const duration = (ms: number): string => (coins() ? `${ms}ms` : formatDuration(ms));
-  const amount = (count: number): string => (coins() ? `${count}` : exactBytes(count));
+  const mixed = <T>(list: readonly T[]): readonly T[] => (randomBoolean() ? list.toReversed() : list);
+  const duration = (ms: number): string => (randomBoolean() ? `${ms}ms` : formatDuration(ms));
+  const amount = (count: number): string => (randomBoolean() ? `${count}` : exactBytes(count));
   const unless = <T>(isDefault: boolean, value: T): T | undefined =>
-    isDefault && coins() ? undefined : value;
+    isDefault && randomBoolean() ? undefined : value;
   const mounted = (what: Mount): Written => {
     const { target } = what;
     if (
@@ -44,79 +44,85 @@ function choicesOf(coins: () => boolean) {
       (what.cache ?? what.perReplica ?? what.shared ?? what.subpath) !== undefined
     )
       return writtenMount(what);
-    if (target.includes(":") || (what.kind === "bind" && what.source.includes(":")) || coins())
+    if (target.includes(":") || (what.kind === "bind" && what.source.includes(":")) || randomBoolean())
       return writtenMount(what);
     if (what.kind === "tmpfs") return `tmpfs:${target}/${what.sizeBytes === 0 ? "" : `:${what.sizeBytes}`}`;
     const access = what.readOnly ? "ro" : "rw";
     if (what.kind === "volume") return `${what.volume}:/.${target}:${access}`;
     return `${what.source}:/.${target}:${access},r${what.propagation ?? "private"}`;
   };
-  const capability = (known: string): string => (coins() ? `cap_${known.toLowerCase()}` : known);
+  const capability = (known: string): string => (randomBoolean() ? `cap_${known.toLowerCase()}` : known);
   return { lines, variables, mixed, duration, amount, unless, mounted, capability };
 }
 
 function otherContainer(
-  given: ContainerTemplate,
+  container: ContainerTemplate,
   written: { readonly [key: string]: Written | undefined },
-  coins: () => boolean,
+  randomBoolean: () => boolean,
 ) {
-  const { lines, variables, mixed, amount, unless, mounted, capability } = choicesOf(coins);
+  const { lines, variables, mixed, amount, unless, mounted, capability } = choicesOf(randomBoolean);
   return {
     ...written,
-    pull: unless(given.pull === "missing", given.pull),
-    env: variables(given.env),
+    pull: unless(container.pull === "missing", container.pull),
+    env: variables(container.env),
     resources: {
       cpu: unless(
-        given.resources.cpuMillis === 0,
-        coins() ? `${given.resources.cpuMillis / 1000}` : formatCpu(given.resources.cpuMillis),
+        container.resources.cpuMillis === 0,
+        randomBoolean()
+          ? `${container.resources.cpuMillis / 1000}`
+          : formatCpu(container.resources.cpuMillis),
       ),
-      memory: amount(given.resources.memoryBytes),
+      memory: amount(container.resources.memoryBytes),
       cpuReservation: unless(
-        given.resources.reservedCpuMillis === undefined,
-        formatCpu(reservationOf(given.resources).cpuMillis),
+        container.resources.reservedCpuMillis === undefined,
+        formatCpu(reservationOf(container.resources).cpuMillis),
       ),
       memoryReservation: unless(
-        given.resources.reservedMemoryBytes === undefined,
-        amount(reservationOf(given.resources).memoryBytes),
+        container.resources.reservedMemoryBytes === undefined,
+        amount(reservationOf(container.resources).memoryBytes),
       ),
-      pids: unless(given.resources.pids === 4096, `${given.resources.pids}`),
-      disk: amount(given.resources.ephemeralBytes),
+      pids: unless(container.resources.pids === 4096, `${container.resources.pids}`),
+      disk: amount(container.resources.ephemeralBytes),
     },
-    devices: given.devices === undefined ? undefined : mixed(given.devices),
+    devices: container.devices === undefined ? undefined : mixed(container.devices),
     ulimits:
-      given.ulimits === undefined
+      container.ulimits === undefined
         ? undefined
         : lines(
             Object.fromEntries(
-              Object.entries(given.ulimits).map(([key, value]) => [
+              Object.entries(container.ulimits).map(([key, value]) => [
                 key,
-                value.replace(/^(.+):\1$/, "$1").replaceAll("unlimited", coins() ? "-1" : "unlimited"),
+                value
+                  .replace(/^(.+):\1$/, "$1")
+                  .replaceAll("unlimited", randomBoolean() ? "-1" : "unlimited"),
               ]),
             ),
           ),
-    stopSignal: given.stopSignal?.replace(/^SIG/, "").toLowerCase(),
+    stopSignal: container.stopSignal?.replace(/^SIG/, "").toLowerCase(),
     capabilities: {
-      add: mixed([...given.capabilities.add, ...given.capabilities.add]).map(capability),
-      drop: mixed(given.capabilities.drop).map(capability),
+      add: mixed([...container.capabilities.add, ...container.capabilities.add]).map(capability),
+      drop: mixed(container.capabilities.drop).map(capability),
     },
-    readOnlyRoot: unless(!given.readOnlyRoot, `${given.readOnlyRoot}`),
-    mounts: mixed(given.mounts).map(mounted),
-    files: mixed(given.files).map(({ path: where, content, binary, mode, owner, secret, from, reload }) => ({
-      path: where,
-      content,
-      binary: unless(binary === undefined, `${binary === true}`),
-      from,
-      reload: reload?.replace(/^SIG/, "").toLowerCase(),
-      mode: unless(mode === 0o644, `0o${mode.toString(8).padStart(3, "0")}`),
-      owner,
-      secret: unless(secret === undefined, `${secret === true}`),
-    })),
-    logs: { size: amount(given.logs.fileBytes), files: `${given.logs.files}` },
-    ...(given.ports.length === 0
+    readOnlyRoot: unless(!container.readOnlyRoot, `${container.readOnlyRoot}`),
+    mounts: mixed(container.mounts).map(mounted),
+    files: mixed(container.files).map(
+      ({ path: where, content, binary, mode, owner, secret, from, reload }) => ({
+        path: where,
+        content,
+        binary: unless(binary === undefined, `${binary === true}`),
+        from,
+        reload: reload?.replace(/^SIG/, "").toLowerCase(),
+        mode: unless(mode === 0o644, `0o${mode.toString(8).padStart(3, "0")}`),
+        owner,
+        secret: unless(secret === undefined, `${secret === true}`),
+      }),
+    ),
+    logs: { size: amount(container.logs.fileBytes), files: `${container.logs.files}` },
+    ...(container.ports.length === 0
       ? {}
       : {
-          ports: mixed(given.ports).map((opened): Written =>
-            coins() && opened.direct === undefined
+          ports: mixed(container.ports).map((opened): Written =>
+            randomBoolean() && opened.direct === undefined
               ? writtenPort(opened)
               : {
                   container: `${opened.container}`,
@@ -137,22 +143,22 @@ function otherContainer(
 }
 
 /**
- * Returns a manifest for the spec in a randomly chosen notation. `coins` returns a random boolean for each
+ * Returns a manifest for the spec in a randomly chosen notation. `randomBoolean` returns a random boolean for each
  * choice.
  */
 export function equivalentManifest(
   one: DeploymentSpec,
-  coins: () => boolean,
+  randomBoolean: () => boolean,
 ): { readonly [key: string]: Written | undefined } {
-  const { lines, mixed, duration, unless } = choicesOf(coins);
+  const { lines, mixed, duration, unless } = choicesOf(randomBoolean);
   const written = writtenSpec(one);
   const asList = (list: Written | undefined) => (Array.isArray(list) ? list : []);
   const [containers, inits] = [asList(written["containers"]), asList(written["initContainers"])].map(
     (list, at) =>
       list.map((item, index) => {
-        const given = (at === 0 ? one.template.containers : one.template.initContainers)[index];
-        if (given === undefined) throw new Error("a container was not written");
-        return otherContainer(given, item, coins);
+        const container = (at === 0 ? one.template.containers : one.template.initContainers)[index];
+        if (container === undefined) throw new Error("a container was not written");
+        return otherContainer(container, item, randomBoolean);
       }),
   );
   const replica = {
@@ -171,7 +177,7 @@ export function equivalentManifest(
           ),
     extraHosts: one.template.extraHosts
       ?.map((host) =>
-        coins() ? host.replace(":", "=") : host.toUpperCase().replace("HOST-GATEWAY", "host-gateway"),
+        randomBoolean() ? host.replace(":", "=") : host.toUpperCase().replace("HOST-GATEWAY", "host-gateway"),
       )
       .toReversed(),
     stopTimeout: duration(one.template.stopTimeoutMs),
@@ -179,7 +185,8 @@ export function equivalentManifest(
     initContainers: unless((inits ?? []).length === 0, inits),
   };
   const [only, second] = containers ?? [];
-  if (only === undefined || second !== undefined || (inits ?? []).length > 0 || !coins()) return replica;
+  if (only === undefined || second !== undefined || (inits ?? []).length > 0 || !randomBoolean())
+    return replica;
   if (one.template.containers[0]?.name !== "main") return replica;
   return { ...only, ...replica, containers: undefined, initContainers: undefined };
 }

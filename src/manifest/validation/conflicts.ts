@@ -304,11 +304,11 @@ function mountConflicts(mounts: readonly Mount[], memoryBytes: number): readonly
 function privilegeConflicts(container: ContainerTemplate): readonly Conflict[] {
   if (container.privileged !== true) return [];
   const { add, drop } = container.capabilities;
-  const beside = [
+  const conflicting = [
     container.userNamespace ? "userNamespace" : "",
     add.length + drop.length > 0 ? "capabilities" : "",
   ].filter((name) => name !== "");
-  return beside.map((name) => ({
+  return conflicting.map((name) => ({
     path: [name],
     message: "cannot be combined with privileged, which grants all privileges of root on the host",
   }));

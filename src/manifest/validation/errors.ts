@@ -81,7 +81,7 @@ function unknownKey(key: string, known: string): string {
   const ours = ourNameOf(key, names);
   if (ours === undefined && instead !== undefined)
     return `${JSON.stringify(key)} is not supported: ${instead}`;
-  const meant = ours ?? nearest(key, names);
-  if (meant !== undefined) return `${unknown}; did you mean ${meant}?`;
+  const suggestion = ours ?? nearest(key, names);
+  if (suggestion !== undefined) return `${unknown}; did you mean ${suggestion}?`;
   return names.length > namesShownMax ? unknown : `${unknown}; known here: ${names.join(", ")}`;
 }

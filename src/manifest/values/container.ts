@@ -73,18 +73,18 @@ export function parseGroup(text: string): Outcome<string, string> {
 export function parseStopSignal(text: string): Outcome<string, string> {
   const name = parseSignal(text);
   if (name !== undefined) return ok(name);
-  const meant = nearest(/^sig/i.test(text) ? text : `SIG${text}`, signalNames);
+  const suggestion = nearest(/^sig/i.test(text) ? text : `SIG${text}`, signalNames);
   return refused(
-    `is not a signal${meant === undefined ? " such as SIGTERM, INT or 15" : `; did you mean ${meant}?`}`,
+    `is not a signal${suggestion === undefined ? " such as SIGTERM, INT or 15" : `; did you mean ${suggestion}?`}`,
   );
 }
 
 export function parseCapabilityName(text: string): Outcome<string, string> {
   const name = parseCapability(text);
   if (name !== undefined) return ok(name);
-  const meant = nearest(text.replace(/^cap_/i, ""), capabilityNames);
+  const suggestion = nearest(text.replace(/^cap_/i, ""), capabilityNames);
   return refused(
-    `is not a capability${meant === undefined ? " such as NET_ADMIN, SYS_TIME or ALL" : `; did you mean ${meant}?`}`,
+    `is not a capability${suggestion === undefined ? " such as NET_ADMIN, SYS_TIME or ALL" : `; did you mean ${suggestion}?`}`,
   );
 }
 
@@ -119,9 +119,9 @@ export function parsePids(text: string): Outcome<number, string> {
 /** Parses the `SOFT[:HARD]` value of the ulimit `name`. As in Docker, -1 means unlimited. */
 export function parseUlimit(name: string, text: string): Outcome<string, string> {
   if (!ulimitNumbers.has(name)) {
-    const meant = nearest(name, [...ulimitNumbers.keys()]);
+    const suggestion = nearest(name, [...ulimitNumbers.keys()]);
     return refused(
-      `${describe(name)} is not a ulimit${meant === undefined ? " such as nofile or memlock" : `; did you mean ${meant}?`}`,
+      `${describe(name)} is not a ulimit${suggestion === undefined ? " such as nofile or memlock" : `; did you mean ${suggestion}?`}`,
     );
   }
   const parts = text.split(":").map((part) => (part === "-1" ? unlimited : part));

@@ -1,5 +1,5 @@
 /** Patterns, limits and parsers for spec values, shared by manifests, flags and the API. */
-import { imageMeantBy, ownImage } from "../../model/images/own-image.ts";
+import { imageFromManifest, ownImage } from "../../model/images/own-image.ts";
 import { isIPv4, isIPv6 } from "node:net";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { formatHostAddress } from "../../model/network/host-port.ts";
@@ -58,7 +58,7 @@ export function parseName(text: string): Outcome<string, string> {
 
 export function parseImage(text: string): Outcome<string, string> {
   if (text === ownImage || (text.length <= imageLengthMax && imagePattern.test(text)))
-    return ok(imageMeantBy(text));
+    return ok(imageFromManifest(text));
   return refused("is not an image reference such as nginx:1.27 or registry.example.com/team/app:1.2");
 }
 

@@ -102,8 +102,8 @@ function nonZero(value: Outcome<number, string>, min: number): Outcome<number, s
 function parseBytes(text: string, what: string, min: number): Outcome<number, string> {
   // Detect Docker's notation, such as `64m` for 64 MiB, so that the error can suggest `64Mi`.
   const [, count, unit = ""] = /^(\d+(?:\.\d+)?)([kmgt])i?b?$/i.exec(text) ?? [];
-  const meant = count === undefined ? "" : `; write ${count}${unit.toUpperCase()}i`;
-  const value = parseQuantity(text, 1n, `is not an amount of ${what} such as 64Mi, 1.5Gi or 500M${meant}`);
+  const hint = count === undefined ? "" : `; write ${count}${unit.toUpperCase()}i`;
+  const value = parseQuantity(text, 1n, `is not an amount of ${what} such as 64Mi, 1.5Gi or 500M${hint}`);
   if (!value.ok || value.value === 0 || value.value >= min) return value;
   return refused(
     /[0-9]m$/.test(text)

@@ -61,8 +61,8 @@ export function parseDocuments(
       logLevel: "silent",
     });
     for (const document of parsed) {
-      for (const error of document.errors) nameOddSpace(error, text);
-      document.errors = withBareSchedulesNamed(document.errors, text);
+      for (const error of document.errors) explainUnicodeSpace(error, text);
+      document.errors = explainUnquotedSchedules(document.errors, text);
     }
     return { parsed: [...parsed], placeAt, unreadable: undefined };
   } catch (error) {
@@ -76,7 +76,7 @@ export function parseDocuments(
  * Replaces the parser's message if the line has a Unicode space, such as a no-break space pasted from a web
  * page. YAML treats those as ordinary characters.
  */
-function nameOddSpace(error: YAMLError, text: string): void {
+function explainUnicodeSpace(error: YAMLError, text: string): void {
   const start = text.lastIndexOf("\n", error.pos[0] - 1) + 1;
   if (/^[^#"'\n]*[\u00a0\u2000-\u200b\u202f\u3000]/.test(text.slice(start, start + 1_000)))
     error.message =
@@ -87,7 +87,7 @@ function nameOddSpace(error: YAMLError, text: string): void {
  * Improves the error for unquoted cron schedules, where YAML treats `*` as an alias and `@` as reserved.
  * Keeps one error per line.
  */
-function withBareSchedulesNamed(errors: readonly YAMLError[], text: string): YAMLError[] {
+function explainUnquotedSchedules(errors: readonly YAMLError[], text: string): YAMLError[] {
   const named = new Set<number>();
   return errors.filter((error) => {
     const start = text.lastIndexOf("\n", error.pos[0] - 1) + 1;

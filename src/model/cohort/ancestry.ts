@@ -67,7 +67,7 @@ export function lineAfter({ line, group, specVersion }: Branch): readonly Ancest
   return [...line, { group, specVersion }].slice(-rememberedMax);
 }
 
-export function hasMet(relations: Relations | undefined, one: Ancestor): Relations {
+export function withMerged(relations: Relations | undefined, one: Ancestor): Relations {
   const { line = [], met = [], first } = relations ?? {};
   const others = met.filter(({ group }) => group !== one.group);
   return {

@@ -44,7 +44,7 @@ export function isAutoscaled<Spec extends Sized>(spec: Spec): spec is Spec & { r
  * Returns the spec with the current replica count, clamped to the `scale` range. The spec's own count applies
  * only if nothing is running.
  */
-export function keepingNumber<Spec extends Sized>(before: Sized | undefined, spec: Spec): Spec {
+export function withCurrentReplicaCount<Spec extends Sized>(before: Sized | undefined, spec: Spec): Spec {
   if (!isAutoscaled(spec)) return spec;
   const running = before?.replicas ?? 0;
   return { ...spec, replicas: withinRange(spec.scale, running > 0 ? running : spec.replicas) };

@@ -14,7 +14,7 @@ type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | 
  * Returns a phrase such as `application shop` for each change. The type requires every field, because a
  * change without a phrase would go undetected. The text is stored in histories, so it must not change.
  */
-export function changesBeside(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
+export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
   const { application, after = {}, update = {}, place, guarantee } = spec;
   const changes: Readonly<Record<Beside, string | false>> = {
     scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,

@@ -17,7 +17,7 @@ import { omitUndefined } from "../omit-undefined.ts";
  * restart appends `+` and the version number to the unchanged template's hash.
  */
 export function restartedHash(templateHash: string, declaration: number): string {
-  return `${hashAlone(templateHash)}+${declaration}`;
+  return `${baseHash(templateHash)}+${declaration}`;
 }
 
 /** Returns the number that `restartedHash` has put into a hash, or 0. */
@@ -41,7 +41,7 @@ export function awardedHash(templateHash: string): string {
 }
 
 /** Returns the template's own hash, without the restart suffix. */
-export function hashAlone(templateHash: string): string {
+export function baseHash(templateHash: string): string {
   return templateHash.split("+", 1)[0] ?? "";
 }
 
@@ -65,14 +65,14 @@ function digestIn({ programsDigest, programs }: Compared): string | undefined {
  * Returns whether the replica count is determined by the number of nodes or by autoscaling. The declared
  * count then only says whether the deployment is stopped (0).
  */
-export function hasOwnNumber({ place, scale }: Pick<SpecVersion, "place" | "scale">): boolean {
+export function hasDynamicReplicaCount({ place, scale }: Pick<SpecVersion, "place" | "scale">): boolean {
   return isEverywhere(place) || scale !== undefined;
 }
 
 export function isSameVersion(one: Compared, other: Compared): boolean {
   return (
     one.templateHash === other.templateHash &&
-    (one.replicas === other.replicas || (hasOwnNumber(one) && one.replicas * other.replicas > 0)) &&
+    (one.replicas === other.replicas || (hasDynamicReplicaCount(one) && one.replicas * other.replicas > 0)) &&
     formatScale(one.scale) === formatScale(other.scale) &&
     reachChanges(one, other).length === 0 &&
     areSamePrerequisites(one.after, other.after) &&

@@ -1,6 +1,6 @@
 /** Updates that interrupt a service, because its only replica stops before the new one starts. */
 import type { DeploymentSpec, ReplicaTemplate } from "./spec.ts";
-import { canUpdateBeside } from "./template.ts";
+import { canStartFirst } from "./template.ts";
 
 export const stopsFirstWarning =
   "the update stops the only replica first, so the service is down until the new replica is ready";
@@ -9,5 +9,5 @@ export const stopsFirstWarning =
 export function updateStopsFirst(old: ReplicaTemplate, spec: DeploymentSpec): boolean {
   const { replicas, job, template, guarantee, update } = spec;
   if (replicas !== 1 || job !== undefined || template.restart === "never") return false;
-  return guarantee !== undefined || ![old, template].every((one) => canUpdateBeside(one, update?.order));
+  return guarantee !== undefined || ![old, template].every((one) => canStartFirst(one, update?.order));
 }

@@ -313,7 +313,7 @@ export function canOverlap(template: ReplicaTemplate): boolean {
  * `start-first`, the user vouches that two processes may use the shared volumes concurrently. A direct port
  * rules it out, because the port would have to move to another node.
  */
-export function canUpdateBeside(template: ReplicaTemplate, order: string | undefined): boolean {
+export function canStartFirst(template: ReplicaTemplate, order: string | undefined): boolean {
   const isBlockedByData = order === "start-first" ? keepsOwnData(template) : keepsData(template);
   return (
     order !== "stop-first" &&

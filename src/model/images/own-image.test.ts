@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
 import { policyRefusal } from "../fleet/node-policy.ts";
-import { imageAsWritten, imageMeantBy, ownImage } from "./own-image.ts";
+import { imageAsWritten, imageFromManifest, ownImage } from "./own-image.ts";
 import { isTag } from "./pin.ts";
 
 test("Docker Hub's muster image is never written as the node's own image", () => {
-  expect(imageMeantBy(imageAsWritten("muster"))).toBe("docker.io/library/muster");
-  expect(imageAsWritten(imageMeantBy("muster"))).toBe("muster");
-  expect(imageMeantBy("muster:latest")).toBe("muster:latest");
+  expect(imageFromManifest(imageAsWritten("muster"))).toBe("docker.io/library/muster");
+  expect(imageAsWritten(imageFromManifest("muster"))).toBe("muster");
+  expect(imageFromManifest("muster:latest")).toBe("muster:latest");
   expect(isTag(ownImage)).toBe(false);
 });
 

@@ -8,19 +8,19 @@ export const ownImage = "muster@node";
 const written = "muster";
 
 /** Converts a manifest's `image` to the name in a spec. */
-export function imageMeantBy(text: string): string {
+export function imageFromManifest(text: string): string {
   return text === written ? ownImage : text;
 }
 
-/** The inverse of `imageMeantBy`. */
+/** The inverse of `imageFromManifest`. */
 export function imageAsWritten(image: string): string {
-  return image === ownImage ? written : ofRegistry(image);
+  return image === ownImage ? written : asRegistryImage(image);
 }
 
 /**
  * Returns a name that unambiguously refers to a registry image: `muster` becomes Docker Hub's full name. Used
  * for sources that only know registry images, such as Compose files.
  */
-export function ofRegistry(image: string): string {
+export function asRegistryImage(image: string): string {
   return image === written ? `docker.io/library/${written}` : image;
 }

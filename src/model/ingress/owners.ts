@@ -61,7 +61,7 @@ function ownerOf(namespace: string, places: Owner["places"], priority: number): 
   return priority === 0 ? { namespace, places } : { namespace, places, priority };
 }
 
-export function settle({ stored, before, claims, unheard, nowMs }: Settling): Owners {
+export function settle({ stored, before, claims, unheard: unknownDeployments, nowMs }: Settling): Owners {
   const named = new Map(
     claims.map((claim) => [
       `${claim.deployment} ${claim.site.host}${placeOf(claim.site)}`,
@@ -72,12 +72,12 @@ export function settle({ stored, before, claims, unheard, nowMs }: Settling): Ow
   const owners = new Map<string, Owner>();
   for (const [host, { namespace, places, unnamedSinceMs = nowMs, priority = 0 }] of stored) {
     const priorityAt = ([place, deployment]: readonly [string, DeploymentName]): number =>
-      unheard.has(deployment)
+      unknownDeployments.has(deployment)
         ? Math.max(priority, priorityOf({ deployment }))
         : (named.get(`${deployment} ${host}${place}`) ?? -1);
     const highest = Math.max(0, ...Object.entries(places).map(priorityAt));
     const kept = Object.entries(places).filter(
-      (entry) => unheard.has(entry[1]) || priorityAt(entry) === highest,
+      (entry) => unknownDeployments.has(entry[1]) || priorityAt(entry) === highest,
     );
     if (kept.length > 0 || namedHosts.has(`${namespace} ${host}`))
       owners.set(host, ownerOf(namespace, Object.fromEntries(kept), highest));

@@ -106,12 +106,12 @@ export interface Sites {
 
 export type SiteField = keyof typeof siteValues;
 
-const answering = ["host", "path", "addresses", "redirect", "headers", "users", "rateLimit"] as const;
-const leading = ["port", "protocol", "timeout", "proxyProtocol"] as const;
+const httpFields = ["host", "path", "addresses", "redirect", "headers", "users", "rateLimit"] as const;
+const backendFields = ["port", "protocol", "timeout", "proxyProtocol"] as const;
 const fieldsOf: Readonly<Record<Exclude<Site["kind"], "closed">, readonly SiteField[]>> = {
-  web: [...answering, ...leading, "stripPath", "sticky", "maxBody", "requestHeaders"],
-  redirect: [...answering, "redirectTo"],
-  tls: ["host", "addresses", "listen", ...leading],
+  web: [...httpFields, ...backendFields, "stripPath", "sticky", "maxBody", "requestHeaders"],
+  redirect: [...httpFields, "redirectTo"],
+  tls: ["host", "addresses", "listen", ...backendFields],
 };
 const misplaced = {
   web: "is only for protocol: tls",

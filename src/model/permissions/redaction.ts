@@ -57,35 +57,35 @@ type Change = (text: string) => string;
 function withPrivateTexts(template: ReplicaTemplate, change: Change): ReplicaTemplate {
   return {
     ...template,
-    initContainers: template.initContainers.map((one) => ofContainer(one, change)),
-    containers: template.containers.map((one) => ofContainer(one, change)),
+    initContainers: template.initContainers.map((one) => mapContainerTexts(one, change)),
+    containers: template.containers.map((one) => mapContainerTexts(one, change)),
     ...(template.configs === undefined
       ? {}
       : { configs: template.configs.map((copy) => ({ ...copy, content: change(copy.content) })) }),
   };
 }
 
-function ofContainer(container: ContainerTemplate, change: Change): ContainerTemplate {
+function mapContainerTexts(container: ContainerTemplate, change: Change): ContainerTemplate {
   const { entrypoint, command, env, files, probes, preStop } = container;
   return {
     ...container,
-    ...(entrypoint === undefined ? {} : { entrypoint: ofArguments(entrypoint, change) }),
-    ...(command === undefined ? {} : { command: ofArguments(command, change) }),
+    ...(entrypoint === undefined ? {} : { entrypoint: mapArguments(entrypoint, change) }),
+    ...(command === undefined ? {} : { command: mapArguments(command, change) }),
     env: Object.fromEntries(
       Object.entries(env).map(([name, value]) => [name, typeof value === "string" ? change(value) : value]),
     ),
     files: files.map((file) =>
       file.content === undefined ? file : { ...file, content: change(file.content) },
     ),
-    probes: ofProbes(probes, change),
-    ...(preStop === undefined ? {} : { preStop: ofHook(preStop, change) }),
+    probes: mapProbeTexts(probes, change),
+    ...(preStop === undefined ? {} : { preStop: mapHookTexts(preStop, change) }),
   };
 }
 
-function ofProbes(probes: Probes, change: Change): Probes {
+function mapProbeTexts(probes: Probes, change: Change): Probes {
   const { startup, readiness, liveness } = probes;
   const ofAction = (action: ProbeAction): ProbeAction =>
-    action.kind === "exec" || action.kind === "http" ? ofHook(action, change) : action;
+    action.kind === "exec" || action.kind === "http" ? mapHookTexts(action, change) : action;
   const ofProbe = (probe: Probe): Probe => ({ ...probe, action: ofAction(probe.action) });
   return {
     ...probes,
@@ -95,16 +95,16 @@ function ofProbes(probes: Probes, change: Change): Probes {
   };
 }
 
-function ofHook(hook: StopHook, change: Change): StopHook {
-  if (hook.kind === "exec") return { ...hook, command: ofArguments(hook.command, change) };
-  return { ...hook, path: `/${change(hook.path.slice(1))}`, headers: ofValues(hook.headers, change) };
+function mapHookTexts(hook: StopHook, change: Change): StopHook {
+  if (hook.kind === "exec") return { ...hook, command: mapArguments(hook.command, change) };
+  return { ...hook, path: `/${change(hook.path.slice(1))}`, headers: mapValues(hook.headers, change) };
 }
 
 /** Equal arguments are merged, so that a redacted command does not reveal its length. */
-function ofArguments(args: readonly string[], change: Change): readonly string[] {
+function mapArguments(args: readonly string[], change: Change): readonly string[] {
   return [...new Set(args.map(change))];
 }
 
-function ofValues(values: Readonly<Record<string, string>>, change: Change): Record<string, string> {
+function mapValues(values: Readonly<Record<string, string>>, change: Change): Record<string, string> {
   return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, change(value)]));
 }

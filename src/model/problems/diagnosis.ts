@@ -154,11 +154,11 @@ export function problemsOfWatched(
   const deployment = deploymentName(view);
   if (source === "charter")
     return [problem({ kind: "no-member" }, "attention", { kind: "recover", deployment })];
-  const unled =
+  const leaderless =
     source === "steward"
       ? []
       : [problem({ kind: "no-steward" }, "attention", { kind: "recover", deployment })];
-  if (view.status !== "active") return [...unled, problem({ kind: "deleting" }, "time")];
+  if (view.status !== "active") return [...leaderless, problem({ kind: "deleting" }, "time")];
   const isSurplus = view.replicas.filter((one) => one.phase !== "broken").length > view.desired;
   const { job } = view;
   const ofReplicas = view.replicas.flatMap(
@@ -168,14 +168,14 @@ export function problemsOfWatched(
   // A job's container is never restarted in place, so `backoff` always means a failed start.
   const ofWork =
     job === undefined
-      ? [...ofReplicas, ...ofVersions(view)]
+      ? [...ofReplicas, ...rolloutProblems(view)]
       : [
           ...ofReplicas.filter(({ kind }) => ["starting", "cannot-start", "backoff"].includes(kind)),
           ...view.replicas.flatMap((replica) => ofOpenRun(deployment, replica)),
-          ...ofVersions(view).filter(({ kind }) => kind !== "updating"),
+          ...rolloutProblems(view).filter(({ kind }) => kind !== "updating"),
           ...problemsOfRuns(deployment, job, around.nowMs),
         ];
-  const own = [...ofPlaces(view, around), ...ofWork];
+  const own = [...startProblems(view, around), ...ofWork];
   const isExplained =
     job !== undefined ||
     own.some(({ kind }) => !["restarted", "misplaced", "version-failed", "paused", "held"].includes(kind));
@@ -183,15 +183,15 @@ export function problemsOfWatched(
     ...own,
     ...(isExplained || isComplete(view) ? [] : [problem({ kind: "changing" }, "time")]),
     ...problemsOfReports(deployment, view.replicas.filter(mayReport)),
-    ...view.replicas.flatMap((replica) => ofLimits(replica, around.nowMs)),
+    ...view.replicas.flatMap((replica) => limitProblems(replica, around.nowMs)),
     ...(view.scale?.isOverloaded === true
       ? [problem({ kind: "overloaded", max: view.scale.max }, "attention", { kind: "raise-max" })]
       : []),
-    ...(around.network === undefined ? [] : ofNetwork(view, around.network)),
+    ...(around.network === undefined ? [] : networkProblems(view, around.network)),
   ];
   // Problems of a one-off run never need attention: its caller sees the error, and the leader cleans up.
-  if (view.outline.isOneOff === true) return [...unled, ...all.map((one) => problem(one, "time"))];
-  return [...unled, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
+  if (view.outline.isOneOff === true) return [...leaderless, ...all.map((one) => problem(one, "time"))];
+  return [...leaderless, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
 }
 
 function problem(symptom: Symptom, need: Need, ...helps: readonly Help[]): DeploymentProblem {
@@ -216,12 +216,12 @@ function isComplete({ replicas, desired }: Diagnosed): boolean {
   return replicas.length === desired && !replicas.some(isBeingRemoved);
 }
 
-function ofPlaces(view: Diagnosed, { others = [], nowMs }: Circumstances): readonly DeploymentProblem[] {
+function startProblems(view: Diagnosed, { others = [], nowMs }: Circumstances): readonly DeploymentProblem[] {
   const { awaits, unplaced: reasons } = view;
   if (awaits === undefined) {
     const untold: readonly Obstacle[] =
       reasons.length === 0 ? [] : [{ kind: "no-place", reasons, isLasting: false }];
-    return (view.obstacles ?? untold).map((obstacle) => ofObstacle(view, obstacle));
+    return (view.obstacles ?? untold).map((obstacle) => obstacleProblem(view, obstacle));
   }
   const awaited = new Map([...others, view].map((one) => [deploymentName(one), one.awaits ?? {}]));
   const circle = cycleThrough(deploymentName(view), (name) => Object.keys(awaited.get(name) ?? {}));
@@ -235,11 +235,11 @@ function ofPlaces(view: Diagnosed, { others = [], nowMs }: Circumstances): reado
   ];
 }
 
-function ofObstacle(view: Diagnosed, obstacle: Obstacle): DeploymentProblem {
+function obstacleProblem(view: Diagnosed, obstacle: Obstacle): DeploymentProblem {
   if (obstacle.kind === "no-place")
     return problem(obstacle, obstacle.isLasting ? "person" : "attention", { kind: "make-room" });
   if (obstacle.kind === "no-image")
-    return problem(obstacle, "person", { kind: "declare-anew" }, ...loading(view, obstacle.image));
+    return problem(obstacle, "person", { kind: "declare-anew" }, ...loadImageHelp(view, obstacle.image));
   const { nodeName } = obstacle;
   const deployment = deploymentName(view);
   const found = { ...obstacle, volumes: view.outline.dataVolumes };
@@ -259,14 +259,14 @@ function ofObstacle(view: Diagnosed, obstacle: Obstacle): DeploymentProblem {
  * Suggests loading the image, except with `pull: always` or for a digest. `docker save` writes the latter
  * without its name.
  */
-function loading({ outline: { images } }: Diagnosed, image: string | undefined): readonly Help[] {
+function loadImageHelp({ outline: { images } }: Diagnosed, image: string | undefined): readonly Help[] {
   if (image === undefined || image.includes("@") || images.length === 0) return [];
   return images.some((one) => one.image === image && one.isAlwaysPulled)
     ? []
     : [{ kind: "load-image", image }];
 }
 
-function ofVersions(view: Diagnosed): readonly DeploymentProblem[] {
+function rolloutProblems(view: Diagnosed): readonly DeploymentProblem[] {
   const { rollout, replicas, templateHash, desired } = view;
   const deployment = deploymentName(view);
   const staying = replicas.filter((one) => !isBeingRemoved(one) && one.phase !== "broken");
@@ -322,7 +322,7 @@ function ofReplica(
   const unfit = containers.find(({ needsChange }) => needsChange);
   if (unfit !== undefined) {
     const { image } = view.outline.images.find(({ container }) => container === unfit.name) ?? {};
-    const load = unfit.imageDigest === undefined ? loading(view, image) : [];
+    const load = unfit.imageDigest === undefined ? loadImageHelp(view, image) : [];
     return problem(
       { kind: "cannot-start", ...about(replica, unfit) },
       finalNeed,
@@ -354,7 +354,7 @@ function ofReplica(
     const symptom = { kind: "restarted", ...about(replica, ended), ...end, agoMs } as const;
     return problem(symptom, "attention", logsOf(deployment, replica, ended));
   }
-  if (phase === "running") return ofMisfit(view, replica);
+  if (phase === "running") return misplacementProblem(view, replica);
   const symptom = { kind: "starting", ...about(replica), pulls: pullsOf(view.outline, replica) } as const;
   return problem(symptom, need, { kind: "read-events", deployment });
 }
@@ -370,7 +370,7 @@ function ofOpenRun(deployment: DeploymentName, replica: ReplicaView): readonly D
 }
 
 /** Returns the recent limit hits of containers that are still running. */
-function ofLimits(replica: ReplicaView, nowMs: number): readonly DeploymentProblem[] {
+function limitProblems(replica: ReplicaView, nowMs: number): readonly DeploymentProblem[] {
   if (isBeingRemoved(replica) || replica.phase === "broken") return [];
   return replica.containers.flatMap((container) => {
     if (container.limitHits === undefined) return [];
@@ -385,7 +385,7 @@ function ofLimits(replica: ReplicaView, nowMs: number): readonly DeploymentProbl
  * Reports a replica whose node no longer matches its placement rules. It moves automatically only if it may
  * briefly run twice. Otherwise the user must act.
  */
-function ofMisfit(view: Diagnosed, replica: ReplicaView): DeploymentProblem | undefined {
+function misplacementProblem(view: Diagnosed, replica: ReplicaView): DeploymentProblem | undefined {
   const { outline, homes = [] } = view;
   const { misfit, nodeName, wantedOn } = replica;
   if (misfit === undefined) return undefined;
@@ -442,7 +442,7 @@ export function pullsOf({ images }: Outline, replica: ReplicaView): readonly str
   ];
 }
 
-function ofNetwork(
+function networkProblems(
   { namespace, name, ports, outline, replicas }: Diagnosed,
   { nodes }: NetworkView,
 ): readonly DeploymentProblem[] {
@@ -466,14 +466,14 @@ function ofNetwork(
     return from.length === 0 ? [] : problem(symptom, "attention", networkHint);
   });
   const hosts = new Set(replicas.filter(({ phase }) => phase === "running").map(({ nodeName }) => nodeName));
-  return [...cut, ...taken, ...nowhere, ...ofFirewalls(ports, outline, nodes, hosts)];
+  return [...cut, ...taken, ...nowhere, ...firewallProblems(ports, outline, nodes, hosts)];
 }
 
 /**
  * Reports firewalls that block the deployment's traffic. `hosts` are the names of the nodes that run its
  * replicas.
  */
-export function ofFirewalls(
+export function firewallProblems(
   ports: readonly PortSpec[],
   { networkMode }: Pick<Outline, "networkMode">,
   nodes: readonly NodeNetworkView[],

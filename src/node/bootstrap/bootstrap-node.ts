@@ -87,9 +87,9 @@ export async function bootstrapCohort(
 class BootstrapNode {
   readonly #ports: BootstrapPorts;
   readonly #request: BootstrapRequest;
-  readonly #lane: BootstrapDriver;
+  readonly #driver: BootstrapDriver;
   readonly #result = Promise.withResolvers<Outcome<WriteResponse, Problem>>();
-  #volunteers: OfferResults | undefined;
+  #offerResults: OfferResults | undefined;
   #first: InitialPlacement | undefined;
   #initialState: InitialState | undefined;
   /**
@@ -101,7 +101,7 @@ class BootstrapNode {
   constructor(ports: BootstrapPorts, request: BootstrapRequest) {
     this.#ports = ports;
     this.#request = request;
-    this.#lane = new BootstrapDriver(ports, {
+    this.#driver = new BootstrapDriver(ports, {
       isFleetKnown: () => !ports.isSearching(),
       isElected: (group) => ports.groups.get(group)?.isSteward === true,
       runEffect: (effect) => this.#runEffect(effect),
@@ -115,7 +115,7 @@ class BootstrapNode {
     const { namespace, name } = spec;
     const ancestry = left === undefined ? {} : { ancestry: ancestryAfter(left.state) };
     const declaration = this.#declaration();
-    this.#lane.feed({
+    this.#driver.feed({
       kind: "declared",
       deployment,
       namespace,
@@ -164,16 +164,16 @@ class BootstrapNode {
 
   async #requestOffers(isAgain: boolean): Promise<void> {
     const { deployment, spec } = this.#request;
-    const given = isAgain ? undefined : this.#request.volunteers;
+    const pendingOffers = isAgain ? undefined : this.#request.volunteers;
     if (this.#ports.directory.isFull(spec.namespace)) return this.#object(namespaceFullProblem(spec));
-    const volunteers = await (given ?? requestOffers(this.#ports, deployment, spec, isAgain));
-    const first = await initialPlacement(this.#ports, this.#request, volunteers);
-    this.#volunteers = volunteers;
+    const offerResults = await (pendingOffers ?? requestOffers(this.#ports, deployment, spec, isAgain));
+    const first = await initialPlacement(this.#ports, this.#request, offerResults);
+    this.#offerResults = offerResults;
     this.#first = first;
-    const nodes = this.#withoutLeaving(this.#withProtocolSupport(volunteers.respondents));
+    const nodes = this.#withoutLeaving(this.#withProtocolSupport(offerResults.respondents));
     const isPlaceable = first.placeable > 0 || spec.replicas === 0 || first.mayWait;
     const votersMax = votersTarget(nodes.length, spec.replicas);
-    this.#lane.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
+    this.#driver.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
   }
 
   /**
@@ -202,13 +202,13 @@ class BootstrapNode {
   async #admit(): Promise<void> {
     const { isOpen, spec } = this.#request;
     const objection = isOpen === true ? undefined : await this.#ports.namespaces.admit(spec.namespace);
-    if (objection === undefined) this.#lane.feed({ kind: "admitted" });
+    if (objection === undefined) this.#driver.feed({ kind: "admitted" });
     else this.#object(objection);
   }
 
   #object(objection: Problem): void {
     this.#objection = objection;
-    this.#lane.feed({ kind: "objected" });
+    this.#driver.feed({ kind: "objected" });
   }
 
   /** Sends the same initial state to all voters: first to the others, then to this node. */
@@ -220,11 +220,11 @@ class BootstrapNode {
     const calls = peers.callEach(nodes, methods.found, request, bootstrapTimeoutMs);
     for (const [at, node] of nodes.entries())
       defined(calls[at], "a call for each node").then(
-        () => this.#lane.feed({ kind: "durable", node }),
+        () => this.#driver.feed({ kind: "durable", node }),
         (error: unknown) => {
           logger.debug("a voter failed to persist a new cohort", { node, error: String(error) });
           const reason = errorMessage(error);
-          this.#lane.feed({ kind: "not-durable", node, reason });
+          this.#driver.feed({ kind: "not-durable", node, reason });
         },
       );
   }
@@ -264,14 +264,14 @@ class BootstrapNode {
     const notes = [...toleranceNotes(voters, fleetOf(this.#ports.fleet()), spec)];
     if (placeable < spec.replicas && !isWaiting)
       notes.push(
-        waitingNote(this.#ports.policy, this.#request, placeable, defined(this.#volunteers, "volunteers")),
+        waitingNote(this.#ports.policy, this.#request, placeable, defined(this.#offerResults, "volunteers")),
       );
     return { deployment, templateHash, desired: spec.replicas, changed: true, epoch, index: 1, notes };
   }
 
   #refuse(obstacle: BootstrapFailure): void {
-    this.#lane.close();
-    const { directoryError } = this.#lane;
+    this.#driver.close();
+    const { directoryError } = this.#driver;
     if (obstacle.kind === "unanswered" && directoryError !== undefined)
       return this.#result.reject(directoryError);
     this.#result.resolve(refused(this.#problemOf(obstacle)));
@@ -285,8 +285,8 @@ class BootstrapNode {
         obstacle.silent,
         this.#ports.membership.allKnownMembers(),
       );
-    if (obstacle.kind === "nobody") return noResponseProblem(this.#request.spec, this.#volunteers?.failure);
+    if (obstacle.kind === "nobody") return noResponseProblem(this.#request.spec, this.#offerResults?.failure);
     if (obstacle.kind !== "unplaceable") return bootstrapProblem(this.#request.spec, obstacle);
-    return unplaceableProblem(this.#ports.policy, this.#request, defined(this.#volunteers, "volunteers"));
+    return unplaceableProblem(this.#ports.policy, this.#request, defined(this.#offerResults, "volunteers"));
   }
 }

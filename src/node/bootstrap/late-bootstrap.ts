@@ -20,7 +20,7 @@ export interface LateBootstrapPorts extends BootstrapDriverPorts {
 export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): Promise<boolean> {
   const { charter, state } = group;
   return new Promise((resolve) => {
-    const lane = new BootstrapDriver(ports, {
+    const driver = new BootstrapDriver(ports, {
       isFleetKnown: () => ports.membership.isSettled,
       isOver: () => !group.isSteward,
       runEffect: async ({ kind }) => {
@@ -35,6 +35,6 @@ export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): 
       },
       failed: () => resolve(false),
     });
-    lane.feed({ kind: "elected", charter, isExclusive: state?.spec.guarantee === "exclusive" });
+    driver.feed({ kind: "elected", charter, isExclusive: state?.spec.guarantee === "exclusive" });
   });
 }

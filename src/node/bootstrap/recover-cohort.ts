@@ -87,7 +87,7 @@ export async function recoverCohort(
     newest === undefined
       ? defined(declaredState(charter), "the spec in the directory record")
       : withRuns(stateIn(newest.state), charter, newest.node);
-  const state = withHeld(known, remains);
+  const state = withAdoptedReplicas(known, remains);
   const { spec, templateHash, epoch, deployment } = state;
   const cause = recoveryCause(ports, left);
   const outcome = await bootstrapCohort(ports, {
@@ -109,8 +109,8 @@ function withDeclared(state: CohortState, charter: Charter, node: NodeId): Cohor
   const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: "declared" } as const;
   // Only this node applies the entry, so `comparesSettings` can be set even if other nodes run a release that
   // lacks it.
-  const reminder = { ...restoreChangeOf(charter, node), ...stamp, comparesSettings: true } as const;
-  return applyCommand(state, reminder, state.index + 1).state;
+  const restoreCommand = { ...restoreChangeOf(charter, node), ...stamp, comparesSettings: true } as const;
+  return applyCommand(state, restoreCommand, state.index + 1).state;
 }
 
 /** Like `withDeclared`, and also adds the job runs that only the directory record has. */
@@ -121,7 +121,7 @@ function withRuns(state: CohortState, charter: Charter, node: NodeId): CohortSta
 }
 
 /** Adopts the replicas on live nodes, so that they keep running there. */
-function withHeld(state: CohortState, remains: readonly NodeRemains[]): CohortState {
+function withAdoptedReplicas(state: CohortState, remains: readonly NodeRemains[]): CohortState {
   let next = state;
   for (const { node, held } of remains) {
     const from = { group: state.group, specVersion: 0, line: [] };

@@ -40,7 +40,7 @@ export function surveyOf({ groups, promiseTable, directory }: HoldingsPorts): Su
   const promisees = [...lastOfEach.values()].flatMap((promise) => promiseTable.get(promise)?.cohort ?? []);
   return {
     kind: "surveyed",
-    members: groups.all().map(keptOf),
+    members: groups.all().map(memberSummaryOf),
     promised: promisees.map((promisee) => ({ promisee, guarded: directory.held(promisee.deployment) })),
   };
 }
@@ -61,7 +61,7 @@ export function fleetInputOf({ groups, directory }: HoldingsPorts, { alive, dead
   return { ...fleet, members, guarded };
 }
 
-function keptOf({
+function memberSummaryOf({
   serial,
   charter,
   standing,
@@ -82,7 +82,7 @@ function keptOf({
 function memberOf(member: Group): Member {
   const { voters, votersOutgoing } = member.status();
   return {
-    ...keptOf(member),
+    ...memberSummaryOf(member),
     isYielding: member.standing.kind === "yielding",
     voters,
     votersOutgoing,

@@ -66,12 +66,14 @@ export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voter
   // changed since.
   const respondents = new Set(remains.map(({ node }) => node));
   const dead = lost.filter((node) => !respondents.has(node)).map((node) => nodeNameOf(ports.view, node));
-  const forgetful = lost.filter((node) => respondents.has(node)).map((node) => nodeNameOf(ports.view, node));
+  const withoutState = lost
+    .filter((node) => respondents.has(node))
+    .map((node) => nodeNameOf(ports.view, node));
   const losses = [
     ...(dead.length === 0 ? [] : [`${dead.join(", ")} ${dead.length === 1 ? "is" : "are"} lost`]),
-    ...(forgetful.length === 0
+    ...(withoutState.length === 0
       ? []
-      : [`${forgetful.join(", ")} ${forgetful.length === 1 ? "has" : "have"} forgotten it`]),
+      : [`${withoutState.join(", ")} ${withoutState.length === 1 ? "has" : "have"} forgotten it`]),
   ];
   const source =
     newest === undefined

@@ -29,7 +29,7 @@ export async function queryWitnesses(
 ): Promise<readonly WitnessResponse[]> {
   const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
   const queried = nearestIds(deployment, members.map(({ id }) => id).toSorted(), queriedMax);
-  const testimonies = queried.map(async (node): Promise<WitnessResponse> => {
+  const responses = queried.map(async (node): Promise<WitnessResponse> => {
     try {
       const { group, isNew } = await peers.call(node, methods.cohortOf, { deployment }, responseTimeoutMs);
       if (group !== undefined) return { node, kind: "cohort", group };
@@ -38,5 +38,5 @@ export async function queryWitnesses(
       return { node, kind: "silent" };
     }
   });
-  return Promise.all(testimonies);
+  return Promise.all(responses);
 }

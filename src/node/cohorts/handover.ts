@@ -46,22 +46,22 @@ export async function handOver(ports: HandoverPorts): Promise<readonly string[]>
     group.isSteward && group.status().voters.some((node) => node !== peers.self && isUp(node));
   const all = await groups.allCreated();
   const needed = new Set(all.filter((group) => isNeededBy(group, peers.self, isUp)));
-  let left = all.filter((group) => isLeaderOf(group) || needed.has(group));
+  let remaining = all.filter((group) => isLeaderOf(group) || needed.has(group));
   const end = clock.now() + handoverMs;
-  while (left.length > 0 && clock.now() < end) {
+  while (remaining.length > 0 && clock.now() < end) {
     await pause(clock, pollIntervalMs);
     const isOver = await Promise.all(
-      left.map(
+      remaining.map(
         async (group) => !isLeaderOf(group) && (!needed.has(group) || (await isRemovedAsVoter(group, peers))),
       ),
     );
-    left = left.filter((_, at) => isOver[at] !== true);
+    remaining = remaining.filter((_, at) => isOver[at] !== true);
   }
-  for (const { charter } of left)
+  for (const { charter } of remaining)
     logger.warn("handover timed out: no other node took over the deployment's log", {
       deployment: deploymentName(charter),
     });
-  return left.filter((group) => needed.has(group)).map(({ charter }) => formatCohortName(charter));
+  return remaining.filter((group) => needed.has(group)).map(({ charter }) => formatCohortName(charter));
 }
 
 /** Returns the error for a node that cannot leave because deployments need its vote. */

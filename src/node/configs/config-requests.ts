@@ -107,13 +107,13 @@ export class ConfigRequests implements ConfigsApi {
 
   async set(
     key: KindedKey,
-    { again, ...given }: FileContent & { readonly again: boolean },
+    { again, ...newContent }: FileContent & { readonly again: boolean },
     options: ConfigWriteOptions,
   ): ConfigResult<ConfigWriteResponse> {
-    const fault = contentError(given);
+    const fault = contentError(newContent);
     if (fault !== undefined)
       return refused({ code: "invalid-request", message: `the ${formatKey(key)} ${fault}` });
-    const bytes = bytesOfContent(given);
+    const bytes = bytesOfContent(newContent);
     const sealed = key.kind === "secret" ? { content: this.#ports.repository.sealed(key, bytes) } : {};
     return this.#write(key, { ...contentOfBytes(bytes), ...sealed }, again, options);
   }
@@ -174,12 +174,12 @@ export class ConfigRequests implements ConfigsApi {
 
   async #write(
     key: KindedKey,
-    given: Content,
+    newContent: Content,
     again: boolean,
     options: ConfigWriteOptions,
   ): ConfigResult<ConfigWriteResponse> {
     const { repository, clock, deployments, delivery, fleet } = this.#ports;
-    const behind = outdatedNodeNames(fleetOf(fleet()), protocolOfCopies([given]));
+    const behind = outdatedNodeNames(fleetOf(fleet()), protocolOfCopies([newContent]));
     if (behind.length > 0) {
       const problem = behindProblem(behind);
       return refused({
@@ -201,11 +201,11 @@ export class ConfigRequests implements ConfigsApi {
         setMs: Math.max(Math.round(clock.wallMs()), (before?.setMs ?? 0) + 1),
         ...(key.kind === "secret" ? { secret: true } : {}),
         ...byField(options.by),
-        ...given,
+        ...newContent,
       };
       const problem = usersProblem(views, key, next, options);
       if (problem !== undefined) return refused(problem);
-      if (before !== undefined && isSameContent(before, given) && !again)
+      if (before !== undefined && isSameContent(before, newContent) && !again)
         return ok({ version: before.version, changed: false, users: await deliver(before) });
       const loss =
         options.discardUnnamed === true
@@ -258,10 +258,10 @@ function versionToUndoTo(
   return [...running, ...earlier].find((one) => !isSameContent(one, newest));
 }
 
-function contentError(given: FileContent): string | undefined {
-  const { content, binary } = given;
+function contentError(newContent: FileContent): string | undefined {
+  const { content, binary } = newContent;
   if (binary === true && !isBase64(content)) return "is marked as binary, but its content is not base64";
-  if (bytesOfContent(given).byteLength > configBytesMax)
+  if (bytesOfContent(newContent).byteLength > configBytesMax)
     return `would be larger than ${configBytesMax / 1024} KiB`;
   const isText = !content.includes("\0") && content.isWellFormed();
   return isText ? undefined : "is not valid UTF-8 text: send it in base64, with binary: true";

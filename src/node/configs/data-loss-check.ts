@@ -27,7 +27,7 @@ export async function replacementProblem(
     const copy = copyOf(template.configs, next.name);
     const isChanged = copy !== undefined && !isSameContent(copy, next);
     return view.status === "active" && isChanged && !isReloaded(template, next.name)
-      ? lastingReplicas(view)
+      ? longRunningReplicas(view)
       : [];
   });
   const { promises, silent } = await promisesOn(new Set(replaced.map(({ node }) => node)));
@@ -45,7 +45,7 @@ export async function replacementProblem(
  * Returns the replicas that can have unnamed data. Jobs, one-off runs and stopped replicas are skipped, so
  * that their machines need not respond.
  */
-function lastingReplicas({ spec, replicas }: DeploymentView): readonly ReplicaView[] {
+function longRunningReplicas({ spec, replicas }: DeploymentView): readonly ReplicaView[] {
   if (spec.job !== undefined || spec.template.oneOff !== undefined) return [];
   return replicas.filter(({ phase }) => !["completed", "stopping", "stopped", "broken"].includes(phase));
 }

@@ -5,7 +5,7 @@
 import type { ContainerChoice } from "../../api/containers.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import { machineProblem, viewProblem, unknownReachProblem } from "../../model/permissions/confinement.ts";
-import { hashAlone } from "../../model/deployment/spec-version.ts";
+import { baseHash } from "../../model/deployment/spec-version.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
@@ -47,7 +47,7 @@ export function chosenContainer(
  */
 export function accessProblem(view: DeploymentView, replica: ReplicaView): Problem | undefined {
   const isItsVersion = ({ templateHash }: { readonly templateHash: string }): boolean =>
-    hashAlone(templateHash) === hashAlone(replica.templateHash);
+    baseHash(templateHash) === baseHash(replica.templateHash);
   const problem = viewProblem(view);
   if (problem !== undefined || isItsVersion(view)) return problem;
   const name = `${deploymentName(view)}/${replica.replica}`;

@@ -15,8 +15,8 @@ const codes: Readonly<Partial<Record<RuntimeErrorInfo["code"], Problem["code"]>>
 export function problemFrom(error: unknown): Problem {
   if (error instanceof ProblemError) return error.problem;
   const code = error instanceof RuntimeError ? (codes[error.info.code] ?? "internal") : "internal";
-  const helps = error instanceof RuntimeError && error.info.code === "bad-path" ? error.info.helps : [];
-  if (code !== "conflict") return { code, message: reasonOf(error), ...helpsField(helps) };
+  const suggestions = error instanceof RuntimeError && error.info.code === "bad-path" ? error.info.helps : [];
+  if (code !== "conflict") return { code, message: reasonOf(error), ...helpsField(suggestions) };
   return {
     code,
     message: "the container is not running",

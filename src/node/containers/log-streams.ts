@@ -86,7 +86,7 @@ export class LogStreams {
   ): Outcome<AsyncIterable<ReplicaLogLine>, Problem> {
     const unknown = unknownContainer(view, query.container);
     if (unknown !== undefined) return refused(unknown);
-    const wanted = wantedOf(view, query);
+    const wanted = selectedReplicas(view, query);
     if (wanted.length === 0 && !(query.follow && isPending(view, query)))
       return refused(noReplica(view, query.replica));
     const channel = new Channel<ReplicaLogLine>(linesInFlightMax, weigh);
@@ -145,7 +145,7 @@ export class LogStreams {
         });
       inFlight.add(task);
     };
-    for (const replica of wantedOf(first, query)) read(replica, false);
+    for (const replica of selectedReplicas(first, query)) read(replica, false);
     let pauseMs = firstPollIntervalMs / 2;
     while (!query.signal.aborted) {
       pauseMs = readers.size === 0 ? Math.min(2 * pauseMs, pollIntervalMs) : pollIntervalMs;
@@ -154,7 +154,7 @@ export class LogStreams {
       // Ignore a failed lookup: the next poll may succeed, and the open streams continue meanwhile.
       if (!seen.ok && seen.error.code !== "not-found") continue;
       if (!seen.ok || seen.value.status === "deleted") break;
-      for (const replica of wantedOf(seen.value, query)) read(replica, true);
+      for (const replica of selectedReplicas(seen.value, query)) read(replica, true);
     }
     await Promise.race([Promise.all(inFlight), pause(this.#ports.clock, finalLinesWaitMs, query.signal)]);
   }
@@ -279,7 +279,7 @@ export class LogStreams {
   }
 }
 
-function wantedOf(view: DeploymentView, { replica }: LogQuery): readonly ReplicaView[] {
+function selectedReplicas(view: DeploymentView, { replica }: LogQuery): readonly ReplicaView[] {
   return view.replicas.filter((one) => isHeld(one) && (replica === undefined || one.replica === replica));
 }
 

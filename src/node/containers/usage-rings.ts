@@ -95,15 +95,19 @@ export class UsageRings {
    */
   read(until: number, { namespaces, name, steps, containersMax }: PastUsageRequest): Omit<OwnPast, "ageMs"> {
     const from = until - Math.min(steps, pastSteps) + 1;
-    const matches = (place: ContainerKey): boolean =>
-      (name === undefined || place.name === name) && namespaces?.includes(place.namespace) !== false;
+    const matches = (containerKey: ContainerKey): boolean =>
+      (name === undefined || containerKey.name === name) &&
+      namespaces?.includes(containerKey.namespace) !== false;
     const matching = [...this.#rings.values()].filter(
-      ({ place, ring }) => ring.last >= from && matches(place),
+      ({ place: containerKey, ring }) => ring.last >= from && matches(containerKey),
     );
     const returned = matching.slice(Math.max(0, matching.length - containersMax));
     return {
       machine: this.#machine.read(from, until),
-      containers: returned.map(({ place, ring }) => ({ ...place, ...ring.read(from, until) })),
+      containers: returned.map(({ place: containerKey, ring }) => ({
+        ...containerKey,
+        ...ring.read(from, until),
+      })),
       omitted: matching.length - returned.length + this.#untracked.filter(matches).length,
     };
   }
@@ -121,7 +125,7 @@ export class UsageRings {
       const kept = this.#rings.get(key);
       this.#rings.delete(key);
       if (kept !== undefined) this.#rings.set(key, kept);
-      else if (run !== undefined) added.set(key, placeOf(run));
+      else if (run !== undefined) added.set(key, containerKeyOf(run));
     }
     for (const [key, { ring }] of this.#rings) {
       const fits = this.#rings.size + added.size <= ringsMax;
@@ -129,15 +133,15 @@ export class UsageRings {
       this.#rings.delete(key);
     }
     const untracked: ContainerKey[] = [];
-    for (const [key, place] of added) {
-      if (this.#rings.size < ringsMax) this.#rings.set(key, { place, ring: new Ring(step) });
-      else untracked.push(place);
+    for (const [key, containerKey] of added) {
+      if (this.#rings.size < ringsMax) this.#rings.set(key, { place: containerKey, ring: new Ring(step) });
+      else untracked.push(containerKey);
     }
     return untracked;
   }
 }
 
-function placeOf({ namespace, name, replica, container }: ContainerKey): ContainerKey {
+function containerKeyOf({ namespace, name, replica, container }: ContainerKey): ContainerKey {
   return { namespace, name, replica, container };
 }
 

@@ -52,21 +52,21 @@ export class EndpointListeners {
     this.#last.add(listener);
   }
 
-  changed(deployment: DeploymentId, debts: readonly PendingAck[]): void {
+  changed(deployment: DeploymentId, pendingAcks: readonly PendingAck[]): void {
     const busy = this.#busy.get(deployment);
     if (busy !== undefined) {
       busy.isNews = true;
-      busy.debts.push(...debts);
+      busy.debts.push(...pendingAcks);
       return;
     }
     const followed = this.#ports.current(deployment);
     const pending = notify(this.#listeners, followed);
-    if (pending.length > 0) void this.#await(followed, pending, debts);
-    else this.#finish(followed, debts);
+    if (pending.length > 0) void this.#await(followed, pending, pendingAcks);
+    else this.#finish(followed, pendingAcks);
   }
 
-  #finish(followed: Followed, debts: readonly PendingAck[]): void {
-    const ack = (): void => debts.forEach((debt) => this.#ports.taken(debt));
+  #finish(followed: Followed, pendingAcks: readonly PendingAck[]): void {
+    const ack = (): void => pendingAcks.forEach((debt) => this.#ports.taken(debt));
     const pending = notify(this.#last, followed);
     if (pending.length === 0) ack();
     else void Promise.allSettled(pending).then(ack);
@@ -75,7 +75,7 @@ export class EndpointListeners {
   async #await(
     followed: Followed,
     pending: readonly Promise<void>[],
-    debts: readonly PendingAck[],
+    pendingAcks: readonly PendingAck[],
   ): Promise<void> {
     const { clock, logger } = this.#ports;
     const { deployment } = followed;
@@ -90,7 +90,7 @@ export class EndpointListeners {
       });
     }
     this.#busy.delete(deployment);
-    this.#finish(followed, debts);
+    this.#finish(followed, pendingAcks);
     if (busy.isNews) this.changed(deployment, busy.debts);
   }
 }

@@ -65,8 +65,8 @@ export class Quotas {
   /** Returns all quotas by namespace, after synchronizing with the directory nodes. */
   async all(): Promise<ReadonlyMap<string, Quota>> {
     await this.#record.read();
-    const given = this.#record.entries.filter(({ quota }) => !isEmptyQuota(quota));
-    return new Map(given.map(({ name, quota }) => [name, quota]));
+    const nonEmpty = this.#record.entries.filter(({ quota }) => !isEmptyQuota(quota));
+    return new Map(nonEmpty.map(({ name, quota }) => [name, quota]));
   }
 
   /** Replaces the namespace's quota. An empty quota removes it. */

@@ -80,8 +80,8 @@ export function createInvite(
     "base64url",
   );
   const { id, expiresAtMs } = invite;
-  const made = { id, expiresAtMs, madeAtMs: Math.round(options.nowMs), once: options.isSingle === true };
-  return { token: `${prefix}.${body}.${signature}`, expiresAtMs, made };
+  const summary = { id, expiresAtMs, madeAtMs: Math.round(options.nowMs), once: options.isSingle === true };
+  return { token: `${prefix}.${body}.${signature}`, expiresAtMs, made: summary };
 }
 
 /**

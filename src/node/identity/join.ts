@@ -132,9 +132,9 @@ export async function joinFleet(ports: { readonly dial: JoinDial }, options: Joi
   );
   const addresses = [...new Set(options.addresses.length > 0 ? options.addresses : invite.addresses)];
   const { fingerprint } = invite;
-  const kin = known === undefined ? {} : { kin: fingerprintOf(known.chain.founding.rootPem) };
+  const formerRoot = known === undefined ? {} : { kin: fingerprintOf(known.chain.founding.rootPem) };
   const { address, response } = await requestWithRetries(addresses, (target) =>
-    ports.dial(target, { fingerprint, ...kin, request, timeoutMs: dialTimeoutMs }),
+    ports.dial(target, { fingerprint, ...formerRoot, request, timeoutMs: dialTimeoutMs }),
   );
   return completeJoin(options.dataDirectory, { keyPem, response, address, fingerprint, known });
 }

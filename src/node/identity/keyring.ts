@@ -11,7 +11,7 @@ import {
   type ForgottenNode,
   type KeyChain,
 } from "../../model/fleet/key-chain.ts";
-import { markOf } from "../../wire/membership/key-chain.ts";
+import { keyChainIdOf } from "../../wire/membership/key-chain.ts";
 
 export interface KeyringPorts {
   /** Generates new keys. */
@@ -41,7 +41,7 @@ export class Keyring {
    * have never been rotated.
    */
   get mark(): string | undefined {
-    return markOf(this.#chain);
+    return keyChainIdOf(this.#chain);
   }
 
   get forgotten(): readonly ForgottenNode[] {

@@ -39,16 +39,16 @@ export class MeteredImages implements Images {
     return this.#images.find(reference);
   }
 
-  pinOf(...given: Parameters<Images["pinOf"]>): ReturnType<Images["pinOf"]> {
-    return this.#images.pinOf(...given);
+  pinOf(...args: Parameters<Images["pinOf"]>): ReturnType<Images["pinOf"]> {
+    return this.#images.pinOf(...args);
   }
 
-  digestOf(...given: Parameters<Images["digestOf"]>): ReturnType<Images["digestOf"]> {
-    return this.#images.digestOf(...given);
+  digestOf(...args: Parameters<Images["digestOf"]>): ReturnType<Images["digestOf"]> {
+    return this.#images.digestOf(...args);
   }
 
-  exposedPortsOf(...given: Parameters<Images["exposedPortsOf"]>): ReturnType<Images["exposedPortsOf"]> {
-    return this.#images.exposedPortsOf(...given);
+  exposedPortsOf(...args: Parameters<Images["exposedPortsOf"]>): ReturnType<Images["exposedPortsOf"]> {
+    return this.#images.exposedPortsOf(...args);
   }
 
   list(): ReturnType<Images["list"]> {
@@ -75,16 +75,16 @@ export class MeteredImages implements Images {
     return this.#images.prune(options);
   }
 
-  load(...given: Parameters<Images["load"]>): ReturnType<Images["load"]> {
-    return this.#images.load(...given);
+  load(...args: Parameters<Images["load"]>): ReturnType<Images["load"]> {
+    return this.#images.load(...args);
   }
 
-  save(...given: Parameters<Images["save"]>): ReturnType<Images["save"]> {
-    return this.#images.save(...given);
+  save(...args: Parameters<Images["save"]>): ReturnType<Images["save"]> {
+    return this.#images.save(...args);
   }
 
-  push(...given: Parameters<Images["push"]>): ReturnType<Images["push"]> {
-    return this.#images.push(...given);
+  push(...args: Parameters<Images["push"]>): ReturnType<Images["push"]> {
+    return this.#images.push(...args);
   }
 
   families(): readonly MetricFamily[] {

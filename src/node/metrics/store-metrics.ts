@@ -17,7 +17,7 @@ interface Cohort {
  */
 export function storeLeaders(
   cohorts: readonly Cohort[],
-  guarded: readonly Charter[],
+  directoryRecords: readonly Charter[],
   nodes: readonly NodeView[],
 ): MetricFamily {
   // Check that the leader is up, because a Raft learner never starts an election and so keeps naming a dead
@@ -26,7 +26,7 @@ export function storeLeaders(
     nodes.filter(({ status }) => status === "alive" || status === "suspect").map(({ id }) => id),
   );
   const samples = [
-    ...guarded.filter(({ deleted }) => !deleted).map((charter) => ({ charter, steward: undefined })),
+    ...directoryRecords.filter(({ deleted }) => !deleted).map((charter) => ({ charter, steward: undefined })),
     ...cohorts.filter(({ state }) => state?.status === "active"),
   ]
     .filter(({ charter }) => isStore(charter))

@@ -61,7 +61,7 @@ export async function planMove(
       ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
     });
   const views = deployments.filter(({ id }) => parties.some(({ deployment }) => deployment === id));
-  for (const view of views) refuseParty(view, request);
+  for (const view of views) assertMovable(view, request);
   if (request.discardUnnamed !== true) await refuseUnnamedData(ports, parties);
   const shared = volumes.flatMap(({ owner, volume }) =>
     owner.name === undefined ? `${namespace}/${volume}` : [],
@@ -87,28 +87,28 @@ async function affectedDeployments(
   if (name !== undefined) {
     const found = await deployments.inspect({ namespace, name });
     if (!found.ok) throw new ProblemError(found.error);
-    refuseParty(found.value, {});
+    assertMovable(found.value, {});
     if (sharedVolumesOf(found.value.spec).length === 0) return [found.value];
   }
   const listed = await deployments.listAwaitingLeaders(namespace);
   const owners = new Set(
     stored.flatMap(({ owner }) => (owner.namespace === namespace ? (owner.name ?? []) : [])),
   );
-  const doubt = "it is not known whether its data has to move too";
+  const consequence = "it is not known whether its data has to move too";
   // The list omits a deployment whose directory record is unreachable, so look up each unlisted deployment
   // that has volumes on this node.
   for (const owner of owners.difference(new Set(listed.map((one) => one.name)))) {
     const found = await deployments.inspect({ namespace, name: owner });
     if (found.ok ? found.value.status === "active" : found.error.code !== "not-found")
-      throw new ProblemError(unknownProblem({ namespace, name: owner }, doubt));
+      throw new ProblemError(unknownProblem({ namespace, name: owner }, consequence));
   }
-  const views = allKnown(listed, doubt).filter(({ status }) => status === "active");
+  const views = allKnown(listed, consequence).filter(({ status }) => status === "active");
   // A view from a non-leader may lack the latest mounts and data locations.
   const stale = views.find(
     (view) =>
       view.freshness.source !== "steward" && (owners.has(view.name) || sharedVolumesOf(view.spec).length > 0),
   );
-  if (stale !== undefined) throw new ProblemError(unknownProblem(stale, doubt));
+  if (stale !== undefined) throw new ProblemError(unknownProblem(stale, consequence));
   return views;
 }
 
@@ -130,7 +130,7 @@ async function refuseUnnamedData(
   if (problem !== undefined) throw new ProblemError(problem);
 }
 
-function refuseParty(view: DeploymentView, { isConfined }: Confinement): void {
+function assertMovable(view: DeploymentView, { isConfined }: Confinement): void {
   const deployment = deploymentName(view);
   if (view.freshness.source !== "steward")
     throw new ProblemError(unknownProblem(view, "its data cannot move"));

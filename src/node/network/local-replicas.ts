@@ -14,7 +14,7 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
  * How long a replica is remembered after it stops. This is longer than it takes to stop a replica and start
  * its replacement.
  */
-const keptMs = 60_000;
+const rememberedMs = 60_000;
 
 interface SeenPort {
   readonly deployment: DeploymentId;
@@ -116,14 +116,15 @@ export class OwnReplicas {
       if (isEverywhere(cohort.place)) everywhere.add(deployment);
     }
     for (const [deployment, seenAt] of this.#seenAt)
-      if (now >= seenAt + keptMs) this.#seenAt.delete(deployment);
-    for (const [key, { seenAt }] of this.#seenPorts) if (now >= seenAt + keptMs) this.#seenPorts.delete(key);
+      if (now >= seenAt + rememberedMs) this.#seenAt.delete(deployment);
+    for (const [key, { seenAt }] of this.#seenPorts)
+      if (now >= seenAt + rememberedMs) this.#seenPorts.delete(key);
     const changed = [...ready.symmetricDifference(this.#ready)];
-    const placedOtherwise = everywhere.symmetricDifference(this.#everywhere);
+    const placementChanged = everywhere.symmetricDifference(this.#everywhere);
     this.#ready = ready;
     this.#everywhere = everywhere;
     this.#namespaces = namespaces;
     this.#resolvers = resolvers;
-    return new Set(changed.map((key) => key.slice(0, key.indexOf("/")))).union(placedOtherwise);
+    return new Set(changed.map((key) => key.slice(0, key.indexOf("/")))).union(placementChanged);
   }
 }

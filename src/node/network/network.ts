@@ -425,17 +425,17 @@ export class Network {
       .map((member): MemberRecord => withEffectiveStatus(member, id));
     // `isSettled` is false until this node has contacted its fleet or given up on it. Until then, its list of
     // members is incomplete.
-    const hasMet = membership.isSettled;
-    this.#recheckAt = hasMet ? membership.cachedMembersDeadAt : clock.now() + firstContactPollMs;
+    const isMembershipSettled = membership.isSettled;
+    this.#recheckAt = isMembershipSettled ? membership.cachedMembersDeadAt : clock.now() + firstContactPollMs;
     const update = (): void => {
-      const changed = this.#peers.update(members, this.#own.block, !hasMet);
+      const changed = this.#peers.update(members, this.#own.block, !isMembershipSettled);
       if (changed.length === 0) return;
       this.#arePeersSynced = false;
       this.#services.markNodes(new Set(changed));
     };
     update();
     const { block } = this.#own;
-    if (hasMet)
+    if (isMembershipSettled)
       this.#own.evaluate({
         others: this.#peers.claims,
         constraints: this.#surroundings.blockConstraints(members),
@@ -445,20 +445,20 @@ export class Network {
     const otherBlocks = this.#surroundings.otherBlocks(this.#peers.claims);
     if (!Bun.deepEquals(otherBlocks, this.#otherBlocks)) this.#arePeersSynced = false;
     this.#otherBlocks = otherBlocks;
-    if (hasMet) {
+    if (isMembershipSettled) {
       gossip.setBlock(this.#own.block);
       this.#problem = "the fleet has no free address block left";
     }
     if (this.#own.block === undefined) {
-      if (hasMet) this.#nameService.refrain();
+      if (isMembershipSettled) this.#nameService.refrain();
       return;
     }
     try {
-      if (hasMet) await namespaces.ensureLoaded();
+      if (isMembershipSettled) await namespaces.ensureLoaded();
       await this.#own.join();
       // While the list of members is incomplete, leave the peers alone: the kernel state from the previous
       // agent run is more accurate than the persisted peer list.
-      if (this.#arePeersSynced || !hasMet) return;
+      if (this.#arePeersSynced || !isMembershipSettled) return;
       this.#arePeersSynced = true;
       this.#hasBegun = true;
       this.#beginning.resolve();

@@ -20,7 +20,7 @@ export interface InheritancePorts {
  * Returns the cohort with `groupsBefore` (its predecessor lineages) limited to those from which it may
  * inherit promises on this node: the ones that have promises here and no live leader.
  */
-export async function heirOf(
+export async function withInheritablePredecessors(
   { peers, promiseTable }: InheritancePorts,
   cohort: CohortRef,
 ): Promise<CohortRef> {

@@ -37,19 +37,19 @@ export interface Requests {
 }
 
 /** Creates the modules and registers their RPC handlers, so the node serves its peers from this call on. */
-export function openRequests(given: RequestsPorts, options: AgentOptions): Requests {
-  const deployments = new DeploymentRequests(given);
+export function openRequests(dependencies: RequestsPorts, options: AgentOptions): Requests {
+  const deployments = new DeploymentRequests(dependencies);
   const ports = {
-    ...given,
+    ...dependencies,
     deployments,
     givingUp: deployments.givingUp,
     inspect: deployments.inspect.bind(deployments),
     runs: deployments.runs.bind(deployments),
     ownPromises: (): Promise<readonly PromiseView[]> =>
       Promise.all(
-        given.promiseTable.entries().map(async (entry) => ({
+        dependencies.promiseTable.entries().map(async (entry) => ({
           ...promiseView(entry, options),
-          ...(await unnamedDataOf(given.runtime, entry)),
+          ...(await unnamedDataOf(dependencies.runtime, entry)),
         })),
       ),
   };

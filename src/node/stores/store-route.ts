@@ -167,8 +167,8 @@ export class StoreRoute {
     const deployment = storeIdOf(store);
     return this.creations.run(deployment, async () => {
       const { charter } = await lookUp(this.#ports, deployment);
-      const isThere = saved === undefined ? charter?.deleted === false : (charter?.epoch ?? 0) > saved.epoch;
-      if (isThere) return ok(false);
+      const exists = saved === undefined ? charter?.deleted === false : (charter?.epoch ?? 0) > saved.epoch;
+      if (exists) return ok(false);
       if (saved === undefined && (await this.#ports.directory.storesOf(store.namespace)).length >= storesMax)
         return refused(tooManyStores(store));
       const spec = specOf(store);

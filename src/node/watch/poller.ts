@@ -39,7 +39,7 @@ export class Poller {
     const abort = new AbortController();
     const { signal } = abort;
     const running = (this.#running = { abort, bell: new Notifier(signal), hasReason: false });
-    const hasReason = (): boolean => running.hasReason;
+    const isTriggered = (): boolean => running.hasReason;
     while (!signal.aborted) {
       const nextAt = clock.now() + this.#options.intervalMs;
       running.hasReason = false;
@@ -49,7 +49,7 @@ export class Poller {
         logger.debug("watch poll failed", { error: String(error) });
       }
       await pause(clock, this.#options.minPauseMs, signal);
-      if (hasReason()) continue;
+      if (isTriggered()) continue;
       const cancel = clock.at(nextAt, () => running.bell.notify());
       await running.bell.wait();
       cancel();

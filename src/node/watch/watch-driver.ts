@@ -87,20 +87,20 @@ export class WatchDriver {
     return this.#readers.size;
   }
 
-  join(wish: WatchSubscription): ReaderId {
+  join(subscription: WatchSubscription): ReaderId {
     const reader = this.#nextReader++;
-    this.#readers.set(reader, { kinds: wish.kinds, deliver: () => {} });
-    this.#feed({ kind: "open", reader, wish });
+    this.#readers.set(reader, { kinds: subscription.kinds, deliver: () => {} });
+    this.#feed({ kind: "open", reader, wish: subscription });
     this.#updatePollers();
     return reader;
   }
 
   /** Resolves with the client's next batch of watch messages, or with undefined once it has disconnected. */
   async next(reader: ReaderId): Promise<readonly WatchLine[] | undefined> {
-    const seat = this.#readers.get(reader);
-    if (seat === undefined) return undefined;
+    const entry = this.#readers.get(reader);
+    if (entry === undefined) return undefined;
     return new Promise((resolve) => {
-      seat.deliver = resolve;
+      entry.deliver = resolve;
       this.#feed({ kind: "ready", reader });
     });
   }
@@ -116,10 +116,10 @@ export class WatchDriver {
     for (const reader of this.#readers.keys()) this.leave(reader);
   }
 
-  /** `isOfWork` is true if only the free capacity of a machine has changed. */
-  fleetChanged(isOfWork: boolean): void {
+  /** `isLoadOnly` is true if only the free capacity of a machine has changed. */
+  fleetChanged(isLoadOnly: boolean): void {
     this.#pollers.node.trigger();
-    if (isOfWork) return;
+    if (isLoadOnly) return;
     this.#updatePollers();
     this.#pollers.census.trigger();
   }
@@ -130,7 +130,7 @@ export class WatchDriver {
 
   /** Starts and stops the pollers, so that only the kinds of object that some client watches are polled. */
   #updatePollers(): void {
-    const kinds = new Set([...this.#readers.values()].flatMap((seat) => seat.kinds));
+    const kinds = new Set([...this.#readers.values()].flatMap((entry) => entry.kinds));
     const wantsDeployments = kinds.has("deployment") || kinds.has("event");
     if (wantsDeployments) this.#sources.reconcile();
     else this.#sources.close();

@@ -87,11 +87,11 @@ export class Watching implements WatchApi {
     this.#publisher.stepped(group);
   }
 
-  /** `isOfWork` is true if only the free capacity of a machine has changed. */
-  fleetChanged(isOfWork: boolean): void {
-    if (!isOfWork) this.#publisher.fleetChanged();
-    if (!isOfWork) this.#routes.fleetChanged();
-    this.#driver?.fleetChanged(isOfWork);
+  /** `isLoadOnly` is true if only the free capacity of a machine has changed. */
+  fleetChanged(isLoadOnly: boolean): void {
+    if (!isLoadOnly) this.#publisher.fleetChanged();
+    if (!isLoadOnly) this.#routes.fleetChanged();
+    this.#driver?.fleetChanged(isLoadOnly);
   }
 
   namespacesChanged(): void {

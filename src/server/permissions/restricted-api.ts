@@ -126,11 +126,15 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
    * because an operator added them.
    */
   const checkForeignReferences = async (spec: DeploymentSpec): Promise<void> => {
-    const beyond = referencesOf(spec).filter(({ name, need }) => !isAllowed(caller, need, namespaceOf(name)));
-    if (beyond.length === 0) return;
+    const foreignReferences = referencesOf(spec).filter(
+      ({ name, need }) => !isAllowed(caller, need, namespaceOf(name)),
+    );
+    if (foreignReferences.length === 0) return;
     const held = await api.inspect(spec);
-    const had = held.ok ? referencesOf(held.value.spec) : [];
-    const added = beyond.find(({ name, need }) => !had.some((one) => one.name === name && one.need === need));
+    const existingReferences = held.ok ? referencesOf(held.value.spec) : [];
+    const added = foreignReferences.find(
+      ({ name, need }) => !existingReferences.some((one) => one.name === name && one.need === need),
+    );
     if (added !== undefined) requirePermission(caller, "change", namespaceOf(added.name));
   };
   return {
@@ -187,8 +191,8 @@ function referencesOf(spec: DeploymentSpec): readonly { readonly name: string; r
   const placedBy = [...on, ...prefer].flatMap((constraint) => {
     const parts = constraintParts(constraint);
     if (parts?.name !== "runs" || parts.value === undefined) return [];
-    const keepsOff = on.includes(constraint) && !parts.isWanted;
-    return [{ name: parts.value, need: keepsOff ? "change" : "look" } as const];
+    const isAntiAffinity = on.includes(constraint) && !parts.isWanted;
+    return [{ name: parts.value, need: isAntiAffinity ? "change" : "look" } as const];
   });
   return [...Object.keys(after).map((name) => ({ name, need: "look" }) as const), ...placedBy];
 }
@@ -345,11 +349,11 @@ function movesFor(api: NodeApi["moves"], deployments: DeploymentsApi, caller: Ca
   };
   return {
     list,
-    begin(request, asker) {
+    begin(request, requester) {
       requirePermission(caller, "change", request.namespace);
-      return withCallerErrors(caller, api.begin(request, { ...asker, ...confined }));
+      return withCallerErrors(caller, api.begin(request, { ...requester, ...confined }));
     },
-    async cancel(move, asker) {
+    async cancel(move, requester) {
       const own = (await list(move.from)).moves.find(({ id }) => id === move.id);
       if (own === undefined) return refused({ code: "not-found", message: `there is no move ${move.id}` });
       requirePermission(caller, "change", own.namespace);
@@ -357,7 +361,7 @@ function movesFor(api: NodeApi["moves"], deployments: DeploymentsApi, caller: Ca
         const problem = await ownerProblem(deployments, { namespace: own.namespace, name });
         if (problem !== undefined) return refused(refusalFor(caller, problem));
       }
-      return withCallerErrors(caller, api.cancel(move, { ...asker, ...confined }));
+      return withCallerErrors(caller, api.cancel(move, { ...requester, ...confined }));
     },
   };
 }

@@ -19,10 +19,10 @@ export async function refuseNewWildcards(
   if (wanted.length === 0) return;
   const listed = await quotas.wildcards(spec.namespace);
   if (wanted.every((host) => listed.includes(host))) return;
-  const held = await deployments.inspect(spec);
-  if (!held.ok && held.error.code !== "not-found") throw new ProblemError(held.error);
-  const had = held.ok && held.value.status === "active" ? wildcardsOf(held.value.spec) : [];
-  const added = [...new Set(wanted)].filter((host) => !listed.includes(host) && !had.includes(host));
+  const current = await deployments.inspect(spec);
+  if (!current.ok && current.error.code !== "not-found") throw new ProblemError(current.error);
+  const existing = current.ok && current.value.status === "active" ? wildcardsOf(current.value.spec) : [];
+  const added = [...new Set(wanted)].filter((host) => !listed.includes(host) && !existing.includes(host));
   if (added.length === 0) return;
   throw new ProblemError({
     code: "forbidden",

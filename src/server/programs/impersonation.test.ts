@@ -11,7 +11,7 @@ import { tokenHeader, tokenPattern, unknownTokenProblem } from "../../model/perm
 import { usersSchema } from "../../node/identity/pending-restore.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { forHolderOf } from "../../client/connection/connector.ts";
+import { tokenConnector } from "../../client/connection/connector.ts";
 import { watchesMax } from "./replica-socket.ts";
 import { Impersonation } from "./impersonation.ts";
 
@@ -48,7 +48,7 @@ const socketOf = (name: string): string =>
   join(directory, readdirSync(directory).find((one) => one.startsWith(`${name}-0-`)) ?? "", "muster.sock");
 const tokenFor = async (name: string, more = "--role editor -n shop"): Promise<string> =>
   (await must(`access add ${name} ${more} --token`)).trimEnd();
-const holder = (token: string) => new MusterClient(forHolderOf(socketOf("gate"), token));
+const holder = (token: string) => new MusterClient(tokenConnector(socketOf("gate"), token));
 const ask = (token: string, path = "/v1/self", init: BunFetchRequestInit = {}) =>
   fetch(`http://muster${path}`, { unix: socketOf("gate"), headers: { [tokenHeader]: token }, ...init });
 

@@ -256,7 +256,7 @@ const portNumber = v.pipe(
   v.minValue(1, expected("a port")),
   v.maxValue(65_535, expected("a port")),
 );
-const partyText = v.pipe(
+const traceEndpointSchema = v.pipe(
   text,
   v.minLength(1, expected("a replica, a deployment or a node")),
   v.maxLength(253),
@@ -266,8 +266,8 @@ const partyText = v.pipe(
  * without one.
  */
 export const traceQuery = closedObject({
-  from: partyText,
-  to: partyText,
+  from: traceEndpointSchema,
+  to: traceEndpointSchema,
   namespace: v.optional(nameSchema, "default"),
   port: v.exactOptional(portNumber),
   protocol: v.optional(v.picklist(protocols, expected("tcp or udp")), "tcp"),

@@ -55,7 +55,7 @@ export class AuditLog {
     if (isRoutine && !isRefused) return;
     const fields = {
       request: `${method} ${withoutTokens(new URL(request.url).pathname).slice(0, textMax)}`,
-      ...namedIn(given),
+      ...targetFieldsOf(given),
       ...(typeof user === "string" ? { person: user.slice(0, textMax) } : {}),
     };
     if (isRefused) return this.refused(problem, fields);
@@ -86,10 +86,10 @@ export class AuditLog {
   }
 }
 
-function namedIn(given: unknown): LogFields {
+function targetFieldsOf(given: unknown): LogFields {
   if (typeof given !== "object" || given === null) return {};
   // A request with an archive has its fields under `query`.
-  if ("query" in given) return namedIn(given.query);
+  if ("query" in given) return targetFieldsOf(given.query);
   const named = Object.entries(given).filter(
     ([field, value]) => namingFields.includes(field) && isPlain(value),
   );

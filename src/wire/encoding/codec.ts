@@ -39,8 +39,9 @@ export function encode(value: unknown): Uint8Array {
       "too-large",
       `a message of ${packed.byteLength} bytes exceeds the limit of ${messageBytesMax} bytes`,
     );
-  const fault = findStructureError(packed);
-  if (fault !== undefined) throw new WireError("unencodable", `the value is not plain data: ${fault}`);
+  const structureError = findStructureError(packed);
+  if (structureError !== undefined)
+    throw new WireError("unencodable", `the value is not plain data: ${structureError}`);
   return new Uint8Array(packed.buffer, packed.byteOffset, packed.byteLength);
 }
 
@@ -53,8 +54,8 @@ export function decode(bytes: Uint8Array): unknown {
       "too-large",
       `a message of ${bytes.byteLength} bytes exceeds the limit of ${messageBytesMax} bytes`,
     );
-  const fault = findStructureError(bytes);
-  if (fault !== undefined) throw new WireError("malformed", `malformed message: ${fault}`);
+  const structureError = findStructureError(bytes);
+  if (structureError !== undefined) throw new WireError("malformed", `malformed message: ${structureError}`);
   try {
     // Pass a plain Uint8Array, because with a Buffer the binary fields would be decoded as Buffers.
     return packr.unpack(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));

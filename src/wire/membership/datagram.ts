@@ -22,7 +22,7 @@ export interface MembershipDatagram {
   readonly target?: string;
 }
 
-const shortMark = 0xc1;
+const shortLayoutTag = 0xc1;
 const kinds = ["ping", "ack", "nack"] as const;
 const headerBytes = 6;
 const idBytes = 16;
@@ -39,7 +39,7 @@ export function encodeMembership(message: MembershipDatagram): Uint8Array {
 
 /** Decodes and validates a datagram in either layout. Throws WireError as `decodeAs` does. */
 export function decodeMembership(bytes: Uint8Array): Message {
-  return bytes[0] === shortMark ? readShort(bytes) : decodeAs(membershipMessageSchema, bytes);
+  return bytes[0] === shortLayoutTag ? readShort(bytes) : decodeAs(membershipMessageSchema, bytes);
 }
 
 function shortForm(message: MembershipDatagram): Uint8Array | undefined {
@@ -48,7 +48,7 @@ function shortForm(message: MembershipDatagram): Uint8Array | undefined {
   if (sequence > sequenceMax || !addressPattern.test(from.address)) return undefined;
   const addressAt = headerBytes + (kind === "ping" ? 2 : 1) * idBytes;
   const bytes = Buffer.allocUnsafe(addressAt + from.address.length);
-  bytes[0] = shortMark;
+  bytes[0] = shortLayoutTag;
   bytes[1] = kinds.indexOf(kind);
   bytes.writeUInt32BE(sequence, 2);
   bytes.write(from.id, headerBytes, idBytes, "hex");

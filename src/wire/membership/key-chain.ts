@@ -32,12 +32,12 @@ export const keyChainSchema = v.object({
  * digest reveals nothing, because the chain contains 256-bit random secrets. Returns undefined before the
  * first rotation.
  */
-export function markOf(chain: KeyChain): string | undefined {
+export function keyChainIdOf(chain: KeyChain): string | undefined {
   const { length } = chain.changes;
   return length === 0 ? undefined : `${length}.${sha256Hex(textOf(chain)).slice(0, 8)}`;
 }
 
-/** Returns the number of key rotations in a chain, given its identifier from `markOf`. */
-export function changesIn(mark: string | undefined): number {
+/** Returns the number of key rotations in a chain, given its identifier from `keyChainIdOf`. */
+export function rotationCountOf(mark: string | undefined): number {
   return mark === undefined ? 0 : Number.parseInt(mark, 10);
 }

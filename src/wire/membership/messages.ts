@@ -23,14 +23,17 @@ export const availabilitySchema = v.picklist(availabilities);
 
 /** Limit on labels and taints. More than this would not fit in a datagram anyway. */
 const labelsAndTaintsMax = 256;
-const markSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(253));
+const labelKeySchema = v.pipe(v.string(), v.minLength(1), v.maxLength(253));
 const labelValueSchema = v.pipe(v.string(), v.maxLength(253));
-export const labelsSchema = v.pipe(v.record(markSchema, labelValueSchema), v.maxEntries(labelsAndTaintsMax));
-export const taintsSchema = v.pipe(v.array(markSchema), v.maxLength(labelsAndTaintsMax));
+export const labelsSchema = v.pipe(
+  v.record(labelKeySchema, labelValueSchema),
+  v.maxEntries(labelsAndTaintsMax),
+);
+export const taintsSchema = v.pipe(v.array(labelKeySchema), v.maxLength(labelsAndTaintsMax));
 
 export const labelsAndTaintsChangeSchema = v.object({
-  labels: v.pipe(v.record(markSchema, v.nullable(labelValueSchema)), v.maxEntries(labelsAndTaintsMax)),
-  taints: v.pipe(v.record(markSchema, v.boolean()), v.maxEntries(labelsAndTaintsMax)),
+  labels: v.pipe(v.record(labelKeySchema, v.nullable(labelValueSchema)), v.maxEntries(labelsAndTaintsMax)),
+  taints: v.pipe(v.record(labelKeySchema, v.boolean()), v.maxEntries(labelsAndTaintsMax)),
 });
 
 export const memberMetaSchema = v.object({

@@ -211,7 +211,7 @@ function commonRefusalFields(is: ViewRules) {
   };
 }
 
-function whyOf(is: ViewRules): Checked<Why> {
+function schedulingReasonOf(is: ViewRules): Checked<Why> {
   return is.object({
     replicas: described(
       is.count,
@@ -224,10 +224,10 @@ function whyOf(is: ViewRules): Checked<Why> {
 }
 
 export function obstacleOf(is: ViewRules): Checked<Obstacle> {
-  const ofData = { nodeName: text, replicas: v.array(is.count) };
+  const dataFields = { nodeName: text, replicas: v.array(is.count) };
   return v.union([
-    is.object({ kind: v.literal("data-away"), ...ofData }),
-    is.object({ kind: v.literal("data-refused"), ...ofData, detail: text, isLasting: flag }),
+    is.object({ kind: v.literal("data-away"), ...dataFields }),
+    is.object({ kind: v.literal("data-refused"), ...dataFields, detail: text, isLasting: flag }),
     is.object({ kind: v.literal("no-image"), nodeName: text, image: optional(text), detail: text }),
     is.object({
       kind: v.literal("no-place"),
@@ -271,7 +271,9 @@ export function deploymentFieldsOf(is: ViewRules) {
         "`unplaced` as structured data; absent while nodes are being asked for offers again.",
       ),
     ),
-    why: optional(described(v.array(whyOf(is)), "`obstacles` prepared for display, one entry per reason.")),
+    why: optional(
+      described(v.array(schedulingReasonOf(is)), "`obstacles` prepared for display, one entry per reason."),
+    ),
     helps: optional(is.helps),
     rollout: optional(rolloutViewOf(is)),
     awaits: optional(

@@ -23,12 +23,12 @@ export const pastUsageRequestSchema: Checked<PastUsageRequest> = v.object({
 });
 
 function pastFieldsOf(is: ViewRules) {
-  const figures = v.pipe(v.array(v.nullable(is.count)), v.maxLength(pastSteps));
-  const both = { cpuMillis: figures, memoryBytes: figures };
+  const samples = v.pipe(v.array(v.nullable(is.count)), v.maxLength(pastSteps));
+  const usageFields = { cpuMillis: samples, memoryBytes: samples };
   return {
-    machine: is.object(both),
+    machine: is.object(usageFields),
     containers: v.array(
-      is.object({ namespace: text, name: text, replica: is.count, container: text, ...both }),
+      is.object({ namespace: text, name: text, replica: is.count, container: text, ...usageFields }),
     ),
     omitted: is.count,
   };

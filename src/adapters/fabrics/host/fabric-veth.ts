@@ -52,7 +52,7 @@ const metricLast = 4_096;
  * them.
  */
 const fabricMetric = 2_048;
-const createBeside = netlinkFlag.create | netlinkFlag.append;
+const createOrAppend = netlinkFlag.create | netlinkFlag.append;
 const machineTable = 100;
 const machineRules = ([4, 6] as const).map((version): RoutingRule => {
   // Preference 0 puts the rule next to the kernel's local rule, ahead of all others.
@@ -199,7 +199,7 @@ export class FabricVeth {
         // When the host connects from ::1 to a published port, the replies arrive on this link. The kernel
         // accepts them only if ::1 has a local route on this link.
         what: `route to ::1 via ${this.link}`,
-        add: () => addRoute(machine, toLoopback(link), createBeside),
+        add: () => addRoute(machine, toLoopback(link), createOrAppend),
       },
     ];
   }

@@ -101,10 +101,10 @@ export class HostFabric implements Fabric {
     this.managed = new ManagedFabric({ ...ports, records, place, allocator }, options);
   }
 
-  async attach(given: EndpointSpec): Promise<Endpoint> {
-    if (!idPattern.test(given.id) || !isIpv6(given.ipv6))
-      throw failed(`attach ${given.id}`, new Error("invalid endpoint ID or IPv6 address"));
-    const spec = { ...given, ipv6: canonicalIpv6(given.ipv6) };
+  async attach(requested: EndpointSpec): Promise<Endpoint> {
+    if (!idPattern.test(requested.id) || !isIpv6(requested.ipv6))
+      throw failed(`attach ${requested.id}`, new Error("invalid endpoint ID or IPv6 address"));
+    const spec = { ...requested, ipv6: canonicalIpv6(requested.ipv6) };
     const kernel = this.managed.kernel();
     this.managed.prepareMachine();
     const before = this.#records.get(spec.id);

@@ -35,7 +35,7 @@ export class ImageSweep {
   async sweep(choose: (records: readonly ImageRecord[]) => readonly ImageRecord[]): Promise<PruneReport> {
     const { index, layers, blobs, disk, log } = this.#ports;
     const before = await disk.free();
-    const gone = await index.exclusively(async (write) => {
+    const removed = await index.exclusively(async (write) => {
       const all = index.all();
       const chosen = new Set(choose(all));
       const kept = all.filter((record) => !chosen.has(record));
@@ -46,8 +46,9 @@ export class ImageSweep {
     // Runs outside the index lock, because removing a large tree is slow.
     await Promise.all([layers.emptyTrash(), blobs.emptyTrash()]);
     const bytes = Math.max(0, (await disk.free()) - before);
-    for (const record of gone) log.info("removed an image", { image: record.written, digest: record.digest });
-    return { images: gone.map(nameOf), bytes };
+    for (const record of removed)
+      log.info("removed an image", { image: record.written, digest: record.digest });
+    return { images: removed.map(nameOf), bytes };
   }
 
   /**

@@ -57,7 +57,7 @@ export class TreeWriter implements TarSink {
    * Directories created so far. Their metadata is set last, because writing into one changes its mtime and
    * its mode may forbid writing.
    */
-  readonly #made: { readonly path: Buffer; readonly entry: TarEntry }[] = [];
+  readonly #createdDirectories: { readonly path: Buffer; readonly entry: TarEntry }[] = [];
 
   constructor(path: string, ownerBase: number, makePipe: (path: Buffer) => void) {
     this.#makePipe = makePipe;
@@ -78,10 +78,10 @@ export class TreeWriter implements TarSink {
     this.#renamed = { target: Buffer.from(clean), name, aside: Buffer.from(posix.join(parent, name)) };
   }
 
-  entry(given: TarEntry): void {
-    const path = this.#place(given.path);
+  entry(archived: TarEntry): void {
+    const path = this.#place(archived.path);
     const base = this.#ownerBase;
-    const entry = { ...given, uid: outsideId(given.uid, base), gid: outsideId(given.gid, base) };
+    const entry = { ...archived, uid: outsideId(archived.uid, base), gid: outsideId(archived.gid, base) };
     this.#entry = entry;
     switch (entry.kind) {
       case "directory":
@@ -176,7 +176,7 @@ export class TreeWriter implements TarSink {
   }
 
   #settleDirectories(): void {
-    for (const { path, entry } of this.#made.splice(0).toReversed()) {
+    for (const { path, entry } of this.#createdDirectories.splice(0).toReversed()) {
       lchownSync(path, entry.uid, entry.gid);
       chmodSync(path, entry.mode);
       setTime(path, entry);
@@ -189,7 +189,7 @@ export class TreeWriter implements TarSink {
     if (lstatSync(place, { throwIfNoEntry: false }) !== undefined)
       throw new ArchiveError(entry.path, `${place.toString()} exists and is not a directory`);
     mkdirSync(path, { mode: 0o700 });
-    this.#made.push({ path, entry });
+    this.#createdDirectories.push({ path, entry });
   }
 
   /** Returns the destination path of an archive entry. */

@@ -23,7 +23,7 @@ export interface NewContainer extends MonitoredContainer {
   /** Directory of the image volumes, which a replacement container inherits. */
   readonly volumes: string;
   /** Creates the bundle directory, with its metadata and log. */
-  open(made?: Partial<Pick<BundleMeta, "runtime" | "idBase">>): void;
+  open(overrides?: Partial<Pick<BundleMeta, "runtime" | "idBase">>): void;
   /** Starts the container's conmon, which waits while the bundle is prepared. */
   monitor(runtime: Pick<ConmonOptions, "runtimePath" | "runtimeArgs" | "runtimeEnvironment">): WaitingConmon;
 }

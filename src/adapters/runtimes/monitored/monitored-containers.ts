@@ -106,7 +106,7 @@ interface Opened {
  * Number of containers whose usage is read before yielding to the event loop. Each needs a dozen file reads,
  * so reading hundreds in one go would delay the replies to other nodes' pings.
  */
-const usagesAtOnce = 25;
+const usageBatchSize = 25;
 
 export class MonitoredContainers implements ContainerRuntime {
   readonly #ports: MonitoredContainersPorts;
@@ -258,7 +258,7 @@ export class MonitoredContainers implements ContainerRuntime {
     const { tree } = this.#open();
     const usages: ContainerUsage[] = [];
     for (const [index, id] of listIds(this.#directories.containers).entries()) {
-      if (index > 0 && index % usagesAtOnce === 0) await setImmediate();
+      if (index > 0 && index % usageBatchSize === 0) await setImmediate();
       const status = this.#status(id);
       if (status?.phase !== "running") continue;
       const usage = readUsage(tree, this.#container(id).cgroup, status.pid);
@@ -354,8 +354,8 @@ export class MonitoredContainers implements ContainerRuntime {
       cgroup,
       spec,
       volumes: join(this.#directories.volumes, volumes),
-      open: (made) => {
-        this.#metas.add(paths, createBundle(paths, spec, cgroup, { ...made, logs, volumes }));
+      open: (overrides) => {
+        this.#metas.add(paths, createBundle(paths, spec, cgroup, { ...overrides, logs, volumes }));
         if (replaced === undefined) return;
         const limits = { ...logs, ephemeralBytes: spec.ephemeralBytes ?? 0 };
         inheritLog(replaced.log, paths.log, limits);
@@ -414,11 +414,11 @@ export class MonitoredContainers implements ContainerRuntime {
 
   /** Removes image volumes that no container uses. Does nothing if any container's metadata is unreadable. */
   async #removeVolumes(): Promise<void> {
-    const there = listIds(this.#directories.containers).map((id) =>
+    const metas = listIds(this.#directories.containers).map((id) =>
       this.#metas.read(this.#container(id).paths),
     );
-    if (there.includes(undefined)) return;
-    const kept = new Set(there.map((meta) => meta?.volumes));
+    if (metas.includes(undefined)) return;
+    const kept = new Set(metas.map((meta) => meta?.volumes));
     for (const id of listIds(this.#directories.volumes))
       if (!kept.has(id)) await rm(join(this.#directories.volumes, id), { recursive: true, force: true });
   }

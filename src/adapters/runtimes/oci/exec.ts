@@ -53,11 +53,11 @@ export async function execInContainer(
     const command = [...options.command, "exec", "--process", processFile, pidOption, pidFile, id];
     // gVisor allocates no terminal inside the container. Its kernel uses the agent's terminal directly,
     // including for keys such as Ctrl-C that send signals.
-    const isPassedOn = options.killInside === undefined;
+    const isRelay = options.killInside === undefined;
     local =
       request.terminal === undefined
         ? spawnWithPipes(command, request, hasProgramEnded)
-        : spawnWithTerminal(command, request.terminal, isPassedOn);
+        : spawnWithTerminal(command, request.terminal, isRelay);
     pid = await startedPid(directory, pidFile, local.exited);
     if (pid === undefined) {
       const failure = await startFailure(id, local, request.args[0] ?? "");

@@ -102,7 +102,7 @@ function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeProg
 
 /** Completes the bundle with the container's root filesystem, files and config. */
 export async function fillBundle(
-  { spec: given, paths, cgroup, volumes }: Pick<NewContainer, "spec" | "paths" | "cgroup" | "volumes">,
+  { spec: declaredSpec, paths, cgroup, volumes }: Pick<NewContainer, "spec" | "paths" | "cgroup" | "volumes">,
   { machine, sandboxes, fills, appArmor }: BundlePorts,
   {
     program,
@@ -113,13 +113,13 @@ export async function fillBundle(
     range,
   }: OpenBundle & { readonly program: RuntimeProgram; readonly pidsMax: number },
 ): Promise<void> {
-  await fillVolumes(given, paths, { mounts: machine.mounts, fills });
-  const declared = given.mounts?.map((mount) => withDefaultPropagation(mount, paths)) ?? [];
+  await fillVolumes(declaredSpec, paths, { mounts: machine.mounts, fills });
+  const declared = declaredSpec.mounts?.map((mount) => withDefaultPropagation(mount, paths)) ?? [];
   const staged = stageSubpaths(
-    { id: given.id, directory: paths.directory, mounts: declared },
+    { id: declaredSpec.id, directory: paths.directory, mounts: declared },
     machine.mounts,
   );
-  const spec = { ...given, mounts: staged };
+  const spec = { ...declaredSpec, mounts: staged };
   const sandbox =
     spec.sandbox === undefined ? undefined : await sandboxes.ensure(spec.sandbox, spec.sharedMemoryBytes);
   const tree =
@@ -177,8 +177,8 @@ export async function fillBundle(
  * their removal.
  */
 function withDefaultPropagation(mount: ContainerMount, paths: BundlePaths): ContainerMount {
-  const isAround = mount.kind === "bind" && isWithin(paths.merged, mount.source);
-  return isAround ? { propagation: "slave", ...mount } : mount;
+  const containsRoots = mount.kind === "bind" && isWithin(paths.merged, mount.source);
+  return containsRoots ? { propagation: "slave", ...mount } : mount;
 }
 
 /**

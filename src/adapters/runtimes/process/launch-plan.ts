@@ -15,7 +15,7 @@ import {
 import { defaultPath, execEnvironment, withDefaults } from "../monitored/process-config/environment.ts";
 import { rlimitsOf } from "../monitored/process-config/ulimits.ts";
 import type { LaunchRequest } from "./launch-request.ts";
-import { findProgram, whyNoDirectory } from "./program-path.ts";
+import { findProgram, directoryProblem } from "./program-path.ts";
 
 export type LaunchPlan =
   { readonly ok: true; readonly request: LaunchRequest } | { readonly ok: false; readonly detail: string };
@@ -37,7 +37,7 @@ export function launchRequestOf(
   const user = userOf(spec.user);
   if (!user.ok) return user;
   const env = withDefaults(spec.env, [defaultPath, `HOSTNAME=${spec.hostname}`, `HOME=${user.home}`]);
-  const why = whyNoDirectory(workingDirectory);
+  const why = directoryProblem(workingDirectory);
   if (why !== undefined) return { ok: false, detail: why };
   const found = findProgram(program, env, workingDirectory);
   if (!found.ok) return found;

@@ -15,18 +15,18 @@ export function findProgram(program: string, env: readonly string[], workingDire
   // Do not reword "exec: ": agents of every release redact by this text (model/permissions/redaction.ts).
   if (program.includes("/")) {
     const path = isAbsolute(program) ? program : join(workingDirectory, program);
-    const detail = whyNot(path);
+    const detail = executableProblem(path);
     return detail === undefined ? { ok: true, path } : { ok: false, detail: `exec: "${program}": ${detail}` };
   }
   const search = env.find((line) => line.startsWith("PATH="))?.slice("PATH=".length) ?? pathDefault;
   for (const directory of search.split(":")) {
     const path = join(directory === "" ? workingDirectory : directory, program);
-    if (whyNot(path) === undefined) return { ok: true, path };
+    if (executableProblem(path) === undefined) return { ok: true, path };
   }
   return { ok: false, detail: `exec: "${program}": not found in PATH ${search}` };
 }
 
-function whyNot(path: string): string | undefined {
+function executableProblem(path: string): string | undefined {
   const stat = statSync(path, { throwIfNoEntry: false });
   if (stat === undefined) return "no such file";
   if (!stat.isFile()) return "is not a file";
@@ -38,7 +38,7 @@ function whyNot(path: string): string | undefined {
   }
 }
 
-export function whyNoDirectory(path: string): string | undefined {
+export function directoryProblem(path: string): string | undefined {
   const stat = statSync(path, { throwIfNoEntry: false });
   if (stat === undefined) return `chdir to cwd ${path}: no such directory`;
   return stat.isDirectory() ? undefined : `chdir to cwd ${path}: is not a directory`;

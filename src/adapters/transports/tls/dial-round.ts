@@ -71,8 +71,8 @@ export class DialRound {
     if (this.#isOver || this.#cancels.size > 0) return;
     this.#isOver = true;
     clearTimeout(this.#timer);
-    const worth = { refused: 2, stranger: 1, unreachable: 0 };
-    const [first] = this.#failures.toSorted((a, b) => worth[b.kind] - worth[a.kind]);
+    const priority = { refused: 2, stranger: 1, unreachable: 0 };
+    const [first] = this.#failures.toSorted((a, b) => priority[b.kind] - priority[a.kind]);
     this.#ports.failed(first ?? { kind: "unreachable", detail: "no address is known" });
   }
 }

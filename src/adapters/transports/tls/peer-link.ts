@@ -46,7 +46,7 @@ export class PeerLink {
   readonly #peer: NodeId;
   #addresses: readonly Address[] = [];
   #session: ClientSession | undefined;
-  readonly #aside = new Set<ClientSession>();
+  readonly #unresponsiveSessions = new Set<ClientSession>();
   readonly #rounds = new Set<DialRound>();
   readonly #waiters = new Set<Waiter>();
   #posts: { readonly channel: string; readonly payload: Uint8Array }[] = [];
@@ -125,9 +125,10 @@ export class PeerLink {
         session.connection.check();
       if (!session.isBusy && nowMs - session.connection.usedAtMs > idleMs) session.connection.close("idle");
     }
-    for (const old of this.#aside) if (!old.isBusy) old.connection.close("replaced");
+    for (const old of this.#unresponsiveSessions) if (!old.isBusy) old.connection.close("replaced");
     const isIdle =
-      this.#session === undefined && this.#rounds.size + this.#aside.size + this.#waiters.size === 0;
+      this.#session === undefined &&
+      this.#rounds.size + this.#unresponsiveSessions.size + this.#waiters.size === 0;
     return isIdle && nowMs - this.#usedAtMs > idleMs;
   }
 
@@ -137,7 +138,10 @@ export class PeerLink {
     clearTimeout(this.#knocking);
     for (const round of this.#rounds) round.cancel();
     this.#rounds.clear();
-    const sessions = this.#session === undefined ? [...this.#aside] : [this.#session, ...this.#aside];
+    const sessions =
+      this.#session === undefined
+        ? [...this.#unresponsiveSessions]
+        : [this.#session, ...this.#unresponsiveSessions];
     for (const session of sessions) {
       session.fail(new TransportError("the transport is closed", { code: "closed" }));
       session.connection.close("the transport is closed");
@@ -243,12 +247,12 @@ export class PeerLink {
   #setAside(session: ClientSession): void {
     if (this.#session !== session) return;
     this.#session = undefined;
-    this.#aside.add(session);
+    this.#unresponsiveSessions.add(session);
   }
 
   /** Reuses a connection that responds again, unless a newer one has replaced it. */
   #reuse(session: ClientSession): void {
-    if (this.#session !== undefined || !this.#aside.delete(session)) return;
+    if (this.#session !== undefined || !this.#unresponsiveSessions.delete(session)) return;
     this.#session = session;
     this.#isUnresponsive = false;
     for (const round of this.#rounds) round.cancel();
@@ -261,7 +265,7 @@ export class PeerLink {
 
   #lost(session: ClientSession, reason: string): void {
     if (this.#session === session) this.#session = undefined;
-    this.#aside.delete(session);
+    this.#unresponsiveSessions.delete(session);
     session.fail(
       new TransportError(`the connection broke: ${reason}`, { code: "unreachable", peer: this.#peer }),
     );

@@ -98,8 +98,8 @@ export function requestJoin(address: Address, options: JoinDialOptions): Promise
       {
         address,
         tls: { rejectUnauthorized: false },
-        fault: (shown) => {
-          certificate = shown;
+        fault: (presented) => {
+          certificate = presented;
           return undefined;
         },
         helloMs: options.timeoutMs,
@@ -107,9 +107,9 @@ export function requestJoin(address: Address, options: JoinDialOptions): Promise
         messageBytesMax: responseBytesMax,
       },
       {
-        connected: (made) => {
-          connection = made;
-          made.setHandlers(
+        connected: (established) => {
+          connection = established;
+          established.setHandlers(
             {
               message: receive,
               silent: () => undefined,
@@ -141,22 +141,22 @@ function verifyServer(
   certificate: X509Certificate | undefined,
   { fingerprint, kin }: Pick<JoinDialOptions, "fingerprint" | "kin">,
 ): string | undefined {
-  let shown: readonly X509Certificate[];
+  let presented: readonly X509Certificate[];
   try {
-    shown = (greeting.match(pemPattern) ?? []).map((pem) => new X509Certificate(pem));
+    presented = (greeting.match(pemPattern) ?? []).map((pem) => new X509Certificate(pem));
   } catch {
     return "it sent no valid root certificate";
   }
-  if (shown.length === 0) return "it sent no valid root certificate";
+  if (presented.length === 0) return "it sent no valid root certificate";
   const found = (wanted: string): X509Certificate | undefined =>
-    shown.find(({ raw }) => createHash("sha256").update(raw).digest("hex") === wanted);
+    presented.find(({ raw }) => createHash("sha256").update(raw).digest("hex") === wanted);
   const pinned = found(fingerprint);
   if (kin !== undefined && found(kin) === undefined) return "it belongs to another fleet than this machine";
   if (pinned === undefined) return "it belongs to another fleet, or the fleet's keys have changed since";
   if (certificate === undefined) return "it sent no certificate";
   const root = new FleetRoot(pinned.toString());
-  const proved = certificate.publicKey;
-  const proofs = [certificate, ...shown.filter((one) => one.publicKey.equals(proved))];
+  const serverKey = certificate.publicKey;
+  const proofs = [certificate, ...presented.filter((one) => one.publicKey.equals(serverKey))];
   const faults = proofs.map((proof) => root.memberOf(proof, Date.now()));
   const [first] = faults;
   if (first === undefined || faults.some((verdict) => !("fault" in verdict))) return undefined;

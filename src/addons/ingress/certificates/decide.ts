@@ -96,10 +96,10 @@ export function nextStep(facts: NameFacts, all: OrderContext): Step {
   const { host, ordered, selfCheck } = facts;
   const { nowMs } = all;
   if (ordered?.authority === all.authority && nowMs < ordered.renewAtMs) return {};
-  const never = whyUnissuable(host, all) ?? (ordered === undefined ? all.full : undefined);
+  const permanentReason = whyUnissuable(host, all) ?? (ordered === undefined ? all.full : undefined);
   const attempt = facts.attempt?.authority === all.authority ? facts.attempt : undefined;
-  if (never !== undefined && (attempt?.pending === undefined || never !== all.full))
-    return { obstacle: never };
+  if (permanentReason !== undefined && (attempt?.pending === undefined || permanentReason !== all.full))
+    return { obstacle: permanentReason };
   const name = { ...facts, attempt };
   const step = orderStep(name, all);
   // The self-check is skipped if there is no choice of method: for a wildcard, or for a pending order without
@@ -126,7 +126,7 @@ function orderStep(name: NameFacts, all: OrderContext): Step {
     return { obstacle: { message, ...omitUndefined({ next }), retryAtMs: dueMs } };
   }
   if (all.pause !== undefined) return { obstacle: all.pause };
-  const queue = pending === undefined ? queued(all.placedMs, action === "blind") : undefined;
+  const queue = pending === undefined ? rateLimitReason(all.placedMs, action === "blind") : undefined;
   return queue === undefined ? { action } : { obstacle: queue, isExpected: true };
 }
 
@@ -221,7 +221,7 @@ export function coversNames(
  * Returns a reason to wait if the order rate limit is reached. Orders for hosts that fail the self-check
  * (`isBlind`) may use only half of the limit, so misconfigured hosts cannot starve the others.
  */
-function queued(placedMs: readonly number[], isBlind: boolean): CertificateObstacle | undefined {
+function rateLimitReason(placedMs: readonly number[], isBlind: boolean): CertificateObstacle | undefined {
   const oldestMs = placedMs.at(isBlind ? -ordersMax / 2 : -ordersMax);
   if (oldestMs === undefined) return undefined;
   const message = `queued: at most ${ordersMax} certificates are requested in 3 hours`;
@@ -237,20 +237,20 @@ export function whyUnissuable(
   host: string,
   { isPublic, hasHook }: Pick<OrderContext, "isPublic" | "hasHook">,
 ): CertificateObstacle | undefined {
-  const own = `upload a certificate with ${certificateCommand(host)} < FILE`;
-  const never = neverSigned.exec(host)?.[1];
-  if (never !== undefined)
-    return { message: `Muster requests no certificates for .${never} names`, next: own };
+  const uploadHint = `upload a certificate with ${certificateCommand(host)} < FILE`;
+  const permanentReason = neverSigned.exec(host)?.[1];
+  if (permanentReason !== undefined)
+    return { message: `Muster requests no certificates for .${permanentReason} names`, next: uploadHint };
   const ending = privatelySigned.exec(host)?.[1];
   if (isPublic && (ending !== undefined || !host.includes(".")))
     return {
       message: `no public authority signs names ${ending === undefined ? "without a dot" : `in .${ending}`}`,
-      next: `${own}, or use a private CA with muster add ingress authority=URL authority-ca=@FILE`,
+      next: `${uploadHint}, or use a private CA with muster add ingress authority=URL authority-ca=@FILE`,
     };
   if (!host.startsWith("*.") || hasHook) return undefined;
   return {
     message: "a wildcard requires DNS-01 validation, but the ingress has no DNS hook to set TXT records",
-    next: `set one with muster add ingress dns-hook=@FILE, or ${own}`,
+    next: `set one with muster add ingress dns-hook=@FILE, or ${uploadHint}`,
   };
 }
 

@@ -54,16 +54,17 @@ export class Notes {
    * truncates the messages to 120 characters, then drops hosts, starting with those that have no problem.
    */
   fitted(): Entry[] {
-    const fits = (some: readonly Entry[]) => Buffer.byteLength(JSON.stringify(some)) < valueBytesMax - 100;
+    const fitsInValue = (some: readonly Entry[]) =>
+      Buffer.byteLength(JSON.stringify(some)) < valueBytesMax - 100;
     const all = [...this.#byHost]
       .map(([host, { note }]): Entry => [host, note])
       .toSorted(([a], [b]) => Number(this.isProblem(b)) - Number(this.isProblem(a)) || (a < b ? -1 : 1));
-    if (fits(all)) return all;
+    if (fitsInValue(all)) return all;
     let short = all.map(([host, { message, isProblem }]): Entry => [
       host,
       { message: message.slice(0, 120), ...(isProblem === true ? { isProblem } : {}) },
     ]);
-    while (!fits(short)) short = short.slice(0, Math.floor(0.9 * short.length));
+    while (!fitsInValue(short)) short = short.slice(0, Math.floor(0.9 * short.length));
     return short;
   }
 }

@@ -20,7 +20,7 @@ const authorities = new Map([
 ]);
 
 const directoryOf = (text: string): string => authorities.get(text.trim().toLowerCase()) ?? text.trim();
-const unless = (isRight: boolean, expected: string) => (isRight ? undefined : `expected ${expected}`);
+const errorUnless = (isValid: boolean, expected: string) => (isValid ? undefined : `expected ${expected}`);
 
 function rootsIn(text: string): string | undefined {
   try {
@@ -41,7 +41,7 @@ export const certificateParameters: readonly Parameter[] = [
     name: "mail",
     help: "contact email address for the certificate authority",
     fault: (text) =>
-      unless(
+      errorUnless(
         /^[\w.+'=-]+@[a-z\d-]+(\.[a-z\d-]+)+$/i.test(text.trim()),
         "one address, such as ann@example.org",
       ),
@@ -52,8 +52,8 @@ export const certificateParameters: readonly Parameter[] = [
     default: "letsencrypt",
     fault(text) {
       const url = URL.parse(directoryOf(text));
-      const isRight = url?.protocol === "https:" && url.username === "" && url.password === "";
-      return unless(isRight, "letsencrypt, staging, or the https:// URL of an ACME directory");
+      const isValid = url?.protocol === "https:" && url.username === "" && url.password === "";
+      return errorUnless(isValid, "letsencrypt, staging, or the https:// URL of an ACME directory");
     },
   },
   {
@@ -62,21 +62,21 @@ export const certificateParameters: readonly Parameter[] = [
     fault: (text) =>
       text.includes("PRIVATE KEY")
         ? "expected only certificates, but found a private key"
-        : unless(rootsIn(text) !== undefined, "certificates in PEM, such as authority-ca=@root.pem"),
+        : errorUnless(rootsIn(text) !== undefined, "certificates in PEM, such as authority-ca=@root.pem"),
   },
   {
     name: "authority-account",
     help: "KEY-ID:HMAC-KEY, for a CA that requires external account binding",
     secret: true,
     fault: (text) =>
-      unless(/^[!-~]+:[\w+/-]{16,}=*$/.test(text.trim()), "KEY-ID:HMAC-KEY, with the key in base64"),
+      errorUnless(/^[!-~]+:[\w+/-]{16,}=*$/.test(text.trim()), "KEY-ID:HMAC-KEY, with the key in base64"),
   },
   {
     name: "dns-hook",
     help: "URL that sets TXT records in lego's httpreq format, with USER:PASSWORD@ if needed; for wildcards and unreachable hosts",
     secret: true,
     fault: (text) =>
-      unless(
+      errorUnless(
         /^https?:$/.test(URL.parse(text.trim())?.protocol ?? ""),
         "a URL such as https://USER:PASSWORD@dns.example.org/acme",
       ),
@@ -84,7 +84,7 @@ export const certificateParameters: readonly Parameter[] = [
   {
     name: "resolver",
     help: "DNS server to use for looking up hosts, instead of the node's resolver",
-    fault: (text) => unless(isServer(text.trim()), "an address such as 192.0.2.53 or 192.0.2.53:5353"),
+    fault: (text) => errorUnless(isServer(text.trim()), "an address such as 192.0.2.53 or 192.0.2.53:5353"),
   },
 ];
 

@@ -229,11 +229,11 @@ class CertificateManager {
   }
 
   #start(host: string, job: Job, work: () => Promise<void>): boolean {
-    const alike = [...this.#jobs].filter(([, one]) => one.job === job);
+    const sameKindJobs = [...this.#jobs].filter(([, one]) => one.job === job);
     // Orders that share a TXT record run one at a time, because many hooks keep only one value per record or
     // remove all values together.
-    const sharesRecord = job === "dns" && alike.some(([other]) => recordOf(other) === recordOf(host));
-    if (this.#jobs.has(host) || alike.length >= concurrencyLimits[job] || sharesRecord) return false;
+    const sharesRecord = job === "dns" && sameKindJobs.some(([other]) => recordOf(other) === recordOf(host));
+    if (this.#jobs.has(host) || sameKindJobs.length >= concurrencyLimits[job] || sharesRecord) return false;
     const done = work()
       .catch((error: unknown) => this.#pauseAll(error))
       .finally(() => this.#jobs.delete(host));
@@ -244,7 +244,7 @@ class CertificateManager {
   async #selfCheck(host: string): Promise<void> {
     const { dns, settings, log } = this.#ordering;
     const isPublic = settings.authorityCa === undefined;
-    const seen = await selfCheck(host, {
+    const checkResult = await selfCheck(host, {
       dns,
       isPublic,
       thumbprint: this.#thumbprint,
@@ -253,9 +253,9 @@ class CertificateManager {
       securePort: httpsPort,
     });
     const before = this.#selfChecks.get(host);
-    if (seen.obstacle !== undefined && seen.obstacle.message !== before?.obstacle?.message)
-      log(`${host}: ${seen.obstacle.message}`);
-    this.#selfChecks.set(host, afterSelfCheck(before, seen, Date.now()));
+    if (checkResult.obstacle !== undefined && checkResult.obstacle.message !== before?.obstacle?.message)
+      log(`${host}: ${checkResult.obstacle.message}`);
+    this.#selfChecks.set(host, afterSelfCheck(before, checkResult, Date.now()));
   }
 
   /**
@@ -324,28 +324,28 @@ class CertificateManager {
    */
   async #cleanUp(wanted: ReadonlySet<string>, all: OrderContext): Promise<void> {
     const { mirror, held } = this.#ordering;
-    const fate = (one: Parameters<typeof cleanupActionOf>[0]) =>
+    const cleanupAction = (one: Parameters<typeof cleanupActionOf>[0]) =>
       this.#jobs.has(one.host) ? undefined : cleanupActionOf(one, wanted.has(one.host), all);
-    const ordered = mirror.all("ordered").find((one) => fate(one) !== undefined);
-    if (ordered !== undefined && fate(ordered) === "remove")
+    const ordered = mirror.all("ordered").find((one) => cleanupAction(one) !== undefined);
+    if (ordered !== undefined && cleanupAction(ordered) === "remove")
       await mirror.remove("ordered", ordered.host, held);
     else if (ordered !== undefined) {
-      const unwantedSinceMs = fate(ordered) === "mark" ? all.nowMs : undefined;
+      const unwantedSinceMs = cleanupAction(ordered) === "mark" ? all.nowMs : undefined;
       await mirror.updateOrdered(ordered.host, (one) => ({ ...one, unwantedSinceMs }), held);
     }
     // Failures are kept for a while after the host is removed. Otherwise, removing and adding the host would
     // reset its backoff.
-    const over = mirror.all("attempt").find(({ host, failed }) => {
+    const finishedAttempt = mirror.all("attempt").find(({ host, failed }) => {
       if (this.#jobs.has(host)) return false;
       if (!wanted.has(host))
         return all.nowMs >= Math.max((failed?.atMs ?? 0) + dayMs, failed?.retryAtMs ?? 0);
       const has = mirror.get("ordered", host);
       return has?.authority === all.authority && all.nowMs < has.renewAtMs;
     });
-    if (over !== undefined)
-      this.#start(over.host, "dns", async () => {
-        await removeRecord(over, this.#ordering);
-        await mirror.remove("attempt", over.host, held);
+    if (finishedAttempt !== undefined)
+      this.#start(finishedAttempt.host, "dns", async () => {
+        await removeRecord(finishedAttempt, this.#ordering);
+        await mirror.remove("attempt", finishedAttempt.host, held);
       });
   }
 

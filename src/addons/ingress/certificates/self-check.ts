@@ -20,7 +20,7 @@ import { codeOf, type Dns, type LookupResult } from "./dns.ts";
 
 /**
  * The result of probing one address:
- * - `ours`: this fleet responded
+ * - `fleetAddresses`: this fleet responded
  * - `stranger`: another server responded
  * - `refused`: the connection was refused
  * - `silent`: there was no response
@@ -74,20 +74,20 @@ export function isProbeable(address: string, isPublic: boolean): boolean {
 }
 
 export async function selfCheck(host: string, options: SelfCheckOptions): Promise<SelfCheck> {
-  const at = async ({ records, failure }: LookupResult): Promise<SelfCheck> => {
+  const checkAddresses = async ({ records, failure }: LookupResult): Promise<SelfCheck> => {
     const probes = records
       .slice(0, addressesMax)
       .map(async (one) => [one, await probeAddress(one, host, options)] as const);
     return evaluateProbes(host, new Map(await Promise.all(probes)), { ...options, failure });
   };
   const cached = await options.dns.addresses(host);
-  const first = await at(cached);
+  const first = await checkAddresses(cached);
   if (first.obstacle === undefined) return first;
   const [server] = await options.dns.zoneServers(host);
   const fresh = await server?.addresses(host);
   const hasChanged =
     fresh !== undefined && fresh.records.length > 0 && String(fresh.records) !== String(cached.records);
-  return hasChanged ? at(fresh) : first;
+  return hasChanged ? checkAddresses(fresh) : first;
 }
 
 async function probeAddress(address: string, host: string, options: SelfCheckOptions): Promise<ProbeResult> {
@@ -141,14 +141,15 @@ export function evaluateProbes(
     failure,
   }: Pick<SelfCheckOptions, "machines" | "isPublic"> & { readonly failure?: string | undefined },
 ): SelfCheck {
-  const fit = machines
+  const reachableAddresses = machines
     .flatMap(({ addresses, isUp }) => (isUp ? addresses : []))
     .filter((one) => isProbeable(one, isPublic));
-  const ours = fit.length > 0 ? formatAddresses(fit) : "the public addresses of the nodes";
+  const fleetAddresses =
+    reachableAddresses.length > 0 ? formatAddresses(reachableAddresses) : "the public addresses of the nodes";
   if (results.size === 0) {
     const obstacle =
       failure === undefined
-        ? { message: `${host} has no address in DNS`, next: `add A or AAAA records for ${ours}` }
+        ? { message: `${host} has no address in DNS`, next: `add A or AAAA records for ${fleetAddresses}` }
         : {
             message: `the DNS lookup of ${host} failed (${failure})`,
             next: "check the DNS zone and the nodes' resolver",
@@ -174,30 +175,30 @@ export function evaluateProbes(
   const { address, answer: result } = wrong;
   const isSix = isIP(address) === 6;
   const place = isSix ? `[${address}]:80` : `${address}:80`;
-  const point = `${pointsHere ? "remove that" : "point the"} ${isSix ? "AAAA" : "A"} record${pointsHere ? "" : ` at ${ours}`}`;
-  const open = `HTTP-01 validation needs port 80 to be reachable from the Internet: open it, or ${point}`;
+  const dnsHint = `${pointsHere ? "remove that" : "point the"} ${isSix ? "AAAA" : "A"} record${pointsHere ? "" : ` at ${fleetAddresses}`}`;
+  const openPortHint = `HTTP-01 validation needs port 80 to be reachable from the Internet: open it, or ${dnsHint}`;
   const [what, next] = {
     stranger: [
       `${address} responds for ${host}, but is not part of this fleet`,
-      `${point}${pointsHere ? "" : inFront}`,
+      `${dnsHint}${pointsHere ? "" : forwardingHint}`,
     ],
-    refused: [`${place} refuses connections`, open],
+    refused: [`${place} refuses connections`, openPortHint],
     unfit: [
       `the certificate authority cannot reach the address ${address}`,
-      `${point}, or upload a certificate`,
+      `${dnsHint}, or upload a certificate`,
     ],
-  }[result as string] ?? [`${place} does not respond`, open];
-  const six = isSix && pointsHere ? ", and the certificate authority tries IPv6 first" : "";
+  }[result as string] ?? [`${place} does not respond`, openPortHint];
+  const ipv6Note = isSix && pointsHere ? ", and the certificate authority tries IPv6 first" : "";
   return {
     hasAddress: true,
     obstacle: {
-      message: `${what}${six} (DNS returns ${formatAddresses([...results.keys()])})`,
+      message: `${what}${ipv6Note} (DNS returns ${formatAddresses([...results.keys()])})`,
       next: String(next),
     },
   };
 }
 
-const inFront = `. A CDN, tunnel or router in front of the fleet must forward ${challengePath}`;
+const forwardingHint = `. A CDN, tunnel or router in front of the fleet must forward ${challengePath}`;
 
 /**
  * Returns a warning if the address may belong to a dead node. A node behind NAT does not know its public

@@ -123,10 +123,11 @@ function assignBackends(
   const taken = new Set<string>();
   for (const backend of wanted.backends) {
     const { name, poolGroup, key, site, isPlain } = backend;
-    const now = routed(key) ?? "";
+    const currentBackend = routed(key) ?? "";
     const isOpen = site.kind === "web" && accessRestrictionsOf(site).length === 0;
-    const isSpare = spares.includes(now) && !taken.has(now);
-    const standIn = now.startsWith(`${poolGroup}-`) || (isSpare && isOpen) ? now : undefined;
+    const isSpare = spares.includes(currentBackend) && !taken.has(currentBackend);
+    const standIn =
+      currentBackend.startsWith(`${poolGroup}-`) || (isSpare && isOpen) ? currentBackend : undefined;
     const workerBackend = worker.backends.has(name)
       ? name
       : isPlain && !isSpare

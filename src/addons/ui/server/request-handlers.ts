@@ -11,19 +11,19 @@ import { countSchema, namedEntries, parsed, authorize, type PageAccess } from ".
 
 type Handler<Result> = (access: PageAccess, body: string, signal: AbortSignal) => Promise<Result>;
 
-function handlerOf<Given extends Named, Result>(
+function handlerOf<Input extends Named, Result>(
   need: "look" | "change",
-  schema: v.GenericSchema<unknown, Given>,
-  handle: (client: PageAccess["client"], key: Named, given: Given, signal: AbortSignal) => Promise<Result>,
+  schema: v.GenericSchema<unknown, Input>,
+  handle: (client: PageAccess["client"], key: Named, input: Input, signal: AbortSignal) => Promise<Result>,
 ): Handler<Result> {
   return (access, body, signal) => {
-    const given = parsed(schema, body);
-    return handle(access.client, authorize(access, need, given), given, signal);
+    const input = parsed(schema, body);
+    return handle(access.client, authorize(access, need, input), input, signal);
   };
 }
 
 const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Name]["answer"]> } = {
-  history: handlerOf("look", v.object(namedEntries), (client, key, _given, signal) =>
+  history: handlerOf("look", v.object(namedEntries), (client, key, _input, signal) =>
     Array.fromAsync(client.events(key, { follow: false, sinceIndex: 0, signal })),
   ),
   past: handlerOf("look", v.object(namedEntries), (client, key) => client.pastUsage(key)),

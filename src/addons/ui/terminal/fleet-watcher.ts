@@ -51,10 +51,10 @@ export class FleetWatcher {
    * Watches the fleet, and calls `onChange` soon after each change and about once per second. Rejects on a
    * permanent error, or if `onChange` throws.
    */
-  async run(kinds: readonly WatchKind[], given: AbortSignal, onChange: () => void): Promise<void> {
+  async run(kinds: readonly WatchKind[], callerSignal: AbortSignal, onChange: () => void): Promise<void> {
     const { client, namespace } = this.#options;
-    const over = new AbortController();
-    const signal = AbortSignal.any([given, over.signal]);
+    const stopped = new AbortController();
+    const signal = AbortSignal.any([callerSignal, stopped.signal]);
     let timer: Timer | undefined;
     let pauseMs = debounceMs;
     const changed = (): void => {
@@ -64,7 +64,7 @@ export class FleetWatcher {
         try {
           onChange();
         } catch (error) {
-          over.abort(error);
+          stopped.abort(error);
         }
         pauseMs = Math.min(2_000, Math.max(debounceMs, pauseFactor * (performance.now() - beganMs)));
       }, pauseMs);
@@ -100,9 +100,9 @@ export class FleetWatcher {
         this.#lastEventMs = Date.now();
         changed();
       }
-      over.signal.throwIfAborted();
+      stopped.signal.throwIfAborted();
     } finally {
-      over.abort();
+      stopped.abort();
       clearTimeout(timer);
       clearInterval(ticks);
     }

@@ -26,7 +26,7 @@ export async function showLines(options: LinesOptions): Promise<void> {
   const watching = new FleetWatcher(options);
   const reporter = new ChangeReporter();
   const failed = Promise.withResolvers<never>();
-  const over = new AbortController();
+  const stopped = new AbortController();
   let isWriting = false;
   const printChanges = (): void => {
     const lines = isWriting ? [] : reporter.changes(watching.fleet());
@@ -38,10 +38,10 @@ export async function showLines(options: LinesOptions): Promise<void> {
       .then(() => (isWriting = false), failed.reject);
   };
   try {
-    const signal = AbortSignal.any([options.signal, over.signal]);
+    const signal = AbortSignal.any([options.signal, stopped.signal]);
     await Promise.race([watching.run(["deployment", "node", "event"], signal, printChanges), failed.promise]);
   } finally {
-    over.abort();
+    stopped.abort();
   }
 }
 
@@ -123,10 +123,10 @@ function factsOf({ viewModel, stories, aimed: withTarget }: Fleet): ReadonlyMap<
 function nameFact(row: NameRow): Fact {
   const { name, deployment, certificate } = row;
   const endMs = certificate?.served?.notAfterMs;
-  const secured =
+  const certificateText =
     endMs === undefined ? "; its certificate is pending" : `; its certificate expires on ${formatDay(endMs)}`;
   const where = formatTarget(row);
-  const text = `${name} routes ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : secured}.`;
+  const text = `${name} routes ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : certificateText}.`;
   return { key: text, text, removalText: `${name} is no longer a host of ${deployment}.` };
 }
 
@@ -146,12 +146,14 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
     return { key: text, text, removalText };
   }
   const leaderSentence = leaderText.charAt(0).toUpperCase() + leaderText.slice(1);
-  const wrong = problems.filter(({ needs }) => needs !== "time");
-  const reasons = wrong.map(({ what, next }) => (next === "" ? what : `${what}. Next: ${aimed(next)}`));
+  const seriousProblems = problems.filter(({ needs }) => needs !== "time");
+  const reasons = seriousProblems.map(({ what, next }) =>
+    next === "" ? what : `${what}. Next: ${aimed(next)}`,
+  );
   // A crash loop cycles through `restarted`, `not-ready` and `backoff`. They count as one kind, so that the
   // loop is printed only once.
   const kinds = new Set(
-    wrong.map(({ kind, id = "" }) =>
+    seriousProblems.map(({ kind, id = "" }) =>
       kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,
     ),
   );

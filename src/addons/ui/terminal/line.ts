@@ -141,7 +141,7 @@ export function table(rows: readonly (readonly Line[])[], cellMax = 32): readonl
 }
 
 /** Places two blocks side by side. The second begins at `column`. */
-export function beside(left: readonly Line[], right: readonly Line[], column: number): readonly Line[] {
+export function sideBySide(left: readonly Line[], right: readonly Line[], column: number): readonly Line[] {
   return Array.from({ length: Math.max(left.length, right.length) }, (_, row) => [
     ...fit(left[row] ?? [], column - 3),
     gap(3),

@@ -40,8 +40,8 @@ const csi = "\u001b[";
  * Switches to the alternate screen, disables line wrapping and enables bracketed paste. Also resets mouse
  * reporting, styles and the character set, which a shell in a replica may have changed.
  */
-const entering = `${csi}?1049h${csi}?7l${csi}?2004h${csi}?1000;1002;1003l${csi}r${csi}m\u001b(B`;
-const leaving = `${csi}?2026l${csi}m${csi}?2004l${csi}?7h${csi}?25h${csi}?1049l`;
+const enterSequence = `${csi}?1049h${csi}?7l${csi}?2004h${csi}?1000;1002;1003l${csi}r${csi}m\u001b(B`;
+const leaveSequence = `${csi}?2026l${csi}m${csi}?2004l${csi}?7h${csi}?25h${csi}?1049l`;
 
 const escapeMs = 50;
 /**
@@ -55,7 +55,7 @@ const receiptMs = 10_000;
  * Timeout for each of two waits on exit: for the terminal's outstanding confirmations, which the next program
  * would otherwise read as keys, and for the last write.
  */
-const leavingMs = 1_000;
+const exitTimeoutMs = 1_000;
 
 export class Tty {
   readonly #device: Device;
@@ -146,7 +146,7 @@ export class Tty {
   #show(): void {
     this.#leaveRawMode ??= this.#device.raw();
     this.#isShown = true;
-    this.#write(entering);
+    this.#write(enterSequence);
     this.redraw();
   }
 
@@ -158,7 +158,7 @@ export class Tty {
     if (this.#unconfirmed > 0 && this.#unconfirmed <= unconfirmedMax)
       await withTimeout(new Promise((resolve) => (this.#confirmed = resolve)));
     this.#confirmed = undefined;
-    this.#write(leaving);
+    this.#write(leaveSequence);
     await withTimeout(this.#writing);
   }
 
@@ -234,6 +234,6 @@ function typedAhead(input: Exclude<Input, { kind: "receipt" }>): string {
 
 async function withTimeout(waiting: Promise<void> | undefined): Promise<void> {
   let timer: Timer | undefined;
-  await Promise.race([waiting, new Promise((resolve) => (timer = setTimeout(resolve, leavingMs)))]);
+  await Promise.race([waiting, new Promise((resolve) => (timer = setTimeout(resolve, exitTimeoutMs)))]);
   clearTimeout(timer);
 }

@@ -8,7 +8,7 @@
 import { withHostFlag } from "../../../client/connection/host-flag-hints.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
-import { forHolderOf } from "../../../client/connection/connector.ts";
+import { tokenConnector } from "../../../client/connection/connector.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { tokenHeader, unknownTokenProblem } from "../../../model/permissions/token.ts";
 import { suggestedCommands } from "../command-prefixes.ts";
@@ -63,7 +63,7 @@ class TokenHolder implements PageSession {
     this.#socketPath = socketPath;
     this.#credential = { [tokenHeader]: token };
     this.#all = all;
-    const connector = forHolderOf(socketPath, token);
+    const connector = tokenConnector(socketPath, token);
     this.reach = {
       client: new MusterClient({
         ...connector,

@@ -5,7 +5,7 @@ import { counted } from "../../../format/counting.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
-import { formatAutoscaled, keepingNumber } from "../../../model/deployment/autoscaling.ts";
+import { formatAutoscaled, withCurrentReplicaCount } from "../../../model/deployment/autoscaling.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DeploymentRow } from "../state/deployment-row.ts";
 import { callServer, problemOf } from "./connection.ts";
@@ -86,7 +86,7 @@ function ConfirmDialog({ change, row, onDone, onClose }: ConfirmDialogProps) {
         : callServer("restart", row.key));
       const done =
         change.kind === "scale"
-          ? `Scaling ${row.label} to ${counted(keepingNumber(undefined, { replicas, scale }).replicas, "replica")}.`
+          ? `Scaling ${row.label} to ${counted(withCurrentReplicaCount(undefined, { replicas, scale }).replicas, "replica")}.`
           : `Restarting ${row.label}.`;
       onDone([done, ...notes.map(sanitize)].join(" "));
       onClose();

@@ -52,10 +52,10 @@ const serverGone: Problem = isAtIngress
 export const hasToken = (): boolean => token() !== "";
 
 /**
- * Stores and verifies `given`, which is a fleet token or a link that contains one. Resolves like `signIn`.
+ * Stores and verifies `input`, which is a fleet token or a link that contains one. Resolves like `signIn`.
  */
-export async function submitToken(given: string): Promise<Problem | undefined> {
-  const bare = given.trim().replace(/^.*#(token=)?|^token=/, "");
+export async function submitToken(input: string): Promise<Problem | undefined> {
+  const bare = input.trim().replace(/^.*#(token=)?|^token=/, "");
   // Replace characters that are invalid in a header. The server then reports the token as malformed.
   storage.setItem(tokenStorageKey, bare.replaceAll(/[^\w.-]/g, "-").slice(0, 200));
   return sessionProblem();
@@ -92,9 +92,9 @@ export function problemOf(error: unknown): Problem {
 
 export function callServer<Name extends keyof PageRequests>(
   name: Name,
-  given: PageRequests[Name]["given"],
+  input: PageRequests[Name]["given"],
 ): Promise<PageRequests[Name]["answer"]> {
-  return request(`/ask/${name}`, given);
+  return request(`/ask/${name}`, input);
 }
 
 async function request<Result>(path: string, body?: object): Promise<Result> {

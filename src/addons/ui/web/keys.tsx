@@ -7,7 +7,7 @@ import { useEffect, useState } from "preact/hooks";
 import { Dialog } from "./dialog.tsx";
 import { fleetHref } from "./route.ts";
 
-const meanings = [
+const shortcuts = [
   ["j k", "next row, previous row"],
   ["Enter", "open the row"],
   ["/", "find"],
@@ -23,17 +23,17 @@ const meanings = [
  * The localStorage key that turns off single-key shortcuts. Users of speech input need this, because dictated
  * words would trigger the shortcuts.
  */
-const offMark = "muster.keys-off";
+const disabledStorageKey = "muster.keys-off";
 
 export function Keys() {
   const [isShown, setShown] = useState(false);
-  const [isOn, setOn] = useState(localStorage.getItem(offMark) === null);
+  const [isOn, setOn] = useState(localStorage.getItem(disabledStorageKey) === null);
   useEffect(() => {
     if (!isOn) {
-      localStorage.setItem(offMark, "true");
+      localStorage.setItem(disabledStorageKey, "true");
       return undefined;
     }
-    localStorage.removeItem(offMark);
+    localStorage.removeItem(disabledStorageKey);
     addEventListener("keydown", onKey);
     return () => removeEventListener("keydown", onKey);
   }, [isOn]);
@@ -45,7 +45,7 @@ export function Keys() {
       {isShown && (
         <Dialog title="Keys" onClose={() => setShown(false)}>
           <dl>
-            {meanings.map(([keys, meaning]) => (
+            {shortcuts.map(([keys, meaning]) => (
               <Fragment key={keys}>
                 <dt>
                   <kbd>{keys}</kbd>

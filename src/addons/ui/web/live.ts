@@ -18,11 +18,11 @@ export interface Loss {
 }
 
 /**
- * Minimum interval between redraws. For a large fleet, the interval grows to `restPerWork` times the duration
+ * Minimum interval between redraws. For a large fleet, the interval grows to `pauseFactor` times the duration
  * of the last view model update, which limits CPU usage.
  */
 const drawEveryMs = 150;
-const restPerWork = 40;
+const pauseFactor = 40;
 
 /**
  * Returns the fleet's state. `live` is undefined until the first snapshot, and keeps its value during a
@@ -51,7 +51,7 @@ export function useLive(): { readonly live: Live | undefined; readonly loss: Los
       },
       onLines(lines) {
         for (const line of lines) state.apply(line);
-        timer ??= setTimeout(draw, Math.min(2_000, Math.max(drawEveryMs, workMs * restPerWork)));
+        timer ??= setTimeout(draw, Math.min(2_000, Math.max(drawEveryMs, workMs * pauseFactor)));
       },
       onLost: (problem) => setLoss((before) => ({ problem, sinceMs: before?.sinceMs ?? Date.now() })),
     });

@@ -19,9 +19,9 @@ function withFullStop(text: string): string {
  * First words that are safe to capitalize. Any other first word may be the name of a user, node or
  * deployment, whose case must not change.
  */
-const surelyNoName = /^(a|an|the|this|that|there|it|its|no|not|nobody|nothing|none|too|only|cannot) /;
+const commonFirstWord = /^(a|an|the|this|that|there|it|its|no|not|nobody|nothing|none|too|only|cannot) /;
 
 export function formatProblemSentences({ message, next }: Problem): string {
-  const what = surelyNoName.test(message) ? sentence(message) : withFullStop(sanitize(message));
+  const what = commonFirstWord.test(message) ? sentence(message) : withFullStop(sanitize(message));
   return next === undefined ? what : `${what} ${sentence(next)}`;
 }

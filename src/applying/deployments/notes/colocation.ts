@@ -14,11 +14,11 @@ import type { ExistingSpecs } from "../existing-specs.ts";
  */
 export function colocationNotes(
   specs: readonly DeploymentSpec[],
-  there: ExistingSpecs,
-  going: readonly Key[],
+  existing: ExistingSpecs,
+  toPrune: readonly Key[],
 ): ReadonlyMap<string, readonly Note[]> {
-  const applied = new Set([...specs, ...going].map(deploymentName));
-  const others = [...there.values()].filter((spec) => !applied.has(deploymentName(spec)));
+  const applied = new Set([...specs, ...toPrune].map(deploymentName));
+  const others = [...existing.values()].filter((spec) => !applied.has(deploymentName(spec)));
   const running = [...specs, ...others].filter(
     ({ replicas, template }) => replicas > 0 && template.oneOff === undefined,
   );

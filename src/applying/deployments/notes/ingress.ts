@@ -90,7 +90,7 @@ function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey[
   const after = settled(owners, [...before.filter((spec) => !replaced.has(deploymentName(spec))), ...specs]);
   // Without the stored owners, it is unknown which of two existing claims came first, so neither gets a
   // warning.
-  const doubtful = new Set(
+  const unknownOrder = new Set(
     stored === undefined
       ? before.flatMap(claimsOfSpec).map((one) => `${one.deployment} ${one.site.host}`)
       : [],
@@ -99,7 +99,7 @@ function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey[
     claimsOfSpec(spec).flatMap((claim): readonly Note[] => {
       const { site, deployment } = claim;
       const { takenBy, ...why } = blockOf(after, claim);
-      if (takenBy === undefined || doubtful.has(`${deployment} ${site.host}`)) return [];
+      if (takenBy === undefined || unknownOrder.has(`${deployment} ${site.host}`)) return [];
       const place = site.kind === "tls" ? `:${site.listen}` : site.path.replace(/^\/$/, "");
       return [{ kind: "host-taken", host: site.host, name: `${site.host}${place}`, takenBy, ...why }];
     });

@@ -6,7 +6,7 @@ import { absentPlaces, placeOf, type HostPort } from "../../../model/network/hos
 import type { NetworkView } from "../../../model/network/network-views.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
-import { ofFirewalls } from "../../../model/problems/diagnosis.ts";
+import { firewallProblems } from "../../../model/problems/diagnosis.ts";
 import { fleetNetworkView, isPublished } from "../../../client/queries/diagnosis-context.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Note } from "../../note.ts";
@@ -19,19 +19,22 @@ export async function networkFor(
   specs: readonly Publisher[],
 ): Promise<NetworkView | undefined> {
   if (!specs.some(isPublished)) return undefined;
-  return fleetNetworkView(client, { isNeeded: specs.some((spec) => placesOf(spec).length > 0) });
+  return fleetNetworkView(client, { isNeeded: specs.some((spec) => addressBoundPortsOf(spec).length > 0) });
 }
 
 export function portNotes(spec: Publisher, network: NetworkView | undefined): readonly Note[] {
   if (network === undefined) return [];
-  const walls = ofFirewalls(portsOf(spec.template), spec.template, network.nodes, new Set());
+  const walls = firewallProblems(portsOf(spec.template), spec.template, network.nodes, new Set());
   return [
-    ...absentPlaces(placesOf(spec), network.nodes).map((place): Note => ({ kind: "port-nowhere", place })),
+    ...absentPlaces(addressBoundPortsOf(spec), network.nodes).map((place): Note => ({
+      kind: "port-nowhere",
+      place,
+    })),
     ...walls.map((problem): Note => ({ kind: "firewall", problem })),
   ];
 }
 
-function placesOf({ template }: Publisher): readonly HostPort[] {
+function addressBoundPortsOf({ template }: Publisher): readonly HostPort[] {
   return portsOf(template)
     .map(placeOf)
     .filter(({ address }) => address !== undefined);

@@ -2,7 +2,7 @@ import { apply } from "../../../applying/apply.ts";
 import type { AreRunning } from "../../../applying/kind.ts";
 import { waitForAll, type Missed } from "../../../applying/waiting.ts";
 import { parseDuration } from "../../../manifest/values/quantity.ts";
-import { connect, givenNamespace, type Program } from "../../root.ts";
+import { connect, explicitNamespace, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { flag } from "../../terminal/flags.ts";
 import {
@@ -46,7 +46,7 @@ export function registerApply(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const declared = await readChosen(
         { ...flags, command: "apply", names },
-        givenNamespace(command, flags, context),
+        explicitNamespace(command, flags, context),
         context,
       );
       if (options.manifest === true) return writeManifests(context, flags, declared.declarations);

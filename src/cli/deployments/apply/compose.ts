@@ -8,7 +8,7 @@ import { pidsLimitNote } from "../../../manifest/compose/services/deploy/deploy.
 import type { CliContext } from "../../terminal/console.ts";
 import { showManifests } from "./manifest.ts";
 import { envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
-import { givenNamespace, show, type Program } from "../../root.ts";
+import { explicitNamespace, show, type Program } from "../../root.ts";
 
 const linesOf = (parts: readonly string[]): string => parts.map((word) => `${word}\n`).join("");
 
@@ -30,7 +30,7 @@ export function registerCompose(program: Program, context: CliContext): void {
     .option("--images", "print the images of the services")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const { declarations } = await readFiles(flags, givenNamespace(command, flags, context), context);
+      const { declarations } = await readFiles(flags, explicitNamespace(command, flags, context), context);
       const specs = deploymentsIn(declarations);
       if (options.quiet === true) return;
       if (options.services === true)

@@ -11,12 +11,12 @@ import { usageFailure } from "../../terminal/failure.ts";
 import { flag } from "../../terminal/flags.ts";
 import { selectDeclarations } from "../../../applying/selection.ts";
 
-const several = (path: string, previous: readonly string[]): readonly string[] => [...previous, path];
+const appendValue = (path: string, previous: readonly string[]): readonly string[] => [...previous, path];
 
 export const fileOption = [
   "-f, --file <path>",
   "a manifest or Compose file, a directory of manifests (read recursively), or - for standard input; may be repeated",
-  several,
+  appendValue,
   [],
 ] as const;
 
@@ -33,14 +33,14 @@ export const onlyOption = [
 export const envFileOption = [
   "--env-file <path>",
   "read variables for Compose files from this file instead of .env; may be repeated",
-  several,
+  appendValue,
   [],
 ] as const;
 
 export const profileOption = [
   "--profile <name>",
   "enable the Compose services of this profile, or * for all; may be repeated",
-  several,
+  appendValue,
   [],
 ] as const;
 

@@ -7,7 +7,7 @@ import { manifestText } from "../../../manifest/manifest-text.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { applicationOption, envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
-import { connect, givenNamespace, show, type Program } from "../../root.ts";
+import { connect, explicitNamespace, show, type Program } from "../../root.ts";
 
 export function registerManifest(program: Program, context: CliContext): void {
   program
@@ -19,7 +19,7 @@ export function registerManifest(program: Program, context: CliContext): void {
     .option("--seal", "include the content of secret files, encrypted by the agent for this fleet")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const { declarations } = await readFiles(flags, givenNamespace(command, flags, context), context);
+      const { declarations } = await readFiles(flags, explicitNamespace(command, flags, context), context);
       if (options.seal !== true) return writeManifests(context, flags, declarations);
       const client = connect(flags, context);
       const sealed: Declaration[] = [];

@@ -8,7 +8,7 @@ import { formatSymptom, formatProblem } from "../../../format/deployment-status.
 import type { CliContext } from "../../terminal/console.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 
-const together = new Intl.ListFormat("en-GB");
+const listFormat = new Intl.ListFormat("en-GB");
 
 export function formatNote(key: Key, note: Note): string {
   switch (note.kind) {
@@ -33,7 +33,7 @@ export function formatNote(key: Key, note: Note): string {
       return `${what}; ${next}`;
     }
     case "gathered":
-      return `${together.format(note.names)} share the ${note.volumes.length === 1 ? "volume" : "volumes"} ${together.format(note.volumes)}: all ${note.replicas} replicas run on one machine, and fail together if it goes down`;
+      return `${listFormat.format(note.names)} share the ${note.volumes.length === 1 ? "volume" : "volumes"} ${listFormat.format(note.volumes)}: all ${note.replicas} replicas run on one machine, and fail together if it goes down`;
     case "replicas-gathered":
       return note.replicas === "everywhere"
         ? `it runs only ${onMachineWith(note.volumes)}, instead of everywhere`

@@ -3,7 +3,7 @@ import type { Change } from "../../../applying/kind.ts";
 import { kindOf } from "../../../applying/kinds.ts";
 import { plan } from "../../../applying/plan.ts";
 import type { Difference } from "../../../manifest/differences.ts";
-import { connect, givenNamespace, show, type Program } from "../../root.ts";
+import { connect, explicitNamespace, show, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { exitCodes, SeveralFailures } from "../../terminal/failure.ts";
 import {
@@ -42,7 +42,7 @@ export function registerPlan(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const declared = await readChosen(
         { ...flags, command: "plan", names },
-        givenNamespace(command, flags, context),
+        explicitNamespace(command, flags, context),
         context,
       );
       const { changes, left, refusals } = await plan(connect(flags, context), declared, options);

@@ -83,7 +83,7 @@ class OneOffRunner {
   }
 
   async runToCompletion(timeoutMs: number): Promise<number> {
-    let isOver = true;
+    let shouldCleanUp = true;
     try {
       await this.#begin(timeoutMs);
       const replica = await (this.#session === undefined ? this.#followLog() : this.#follow(this.#session));
@@ -96,13 +96,13 @@ class OneOffRunner {
       if (this.#cancelled.signal.aborted) return exitCodes.interrupted;
       // If only the CLI's connection to the fleet was lost, the container may still be running normally, so
       // it is neither killed nor deleted.
-      isOver = !(error instanceof CommandFailure && error.problem.code === "unreachable");
+      shouldCleanUp = !(error instanceof CommandFailure && error.problem.code === "unreachable");
       // Kill the container's process, because its output has no reader or is already incomplete.
-      if (isOver) this.#session?.signal?.(signalNumbers.SIGKILL);
+      if (shouldCleanUp) this.#session?.signal?.(signalNumbers.SIGKILL);
       throw error;
     } finally {
       this.#session?.kill();
-      if (isOver) await this.#delete();
+      if (shouldCleanUp) await this.#delete();
     }
   }
 
@@ -181,7 +181,7 @@ class OneOffRunner {
     let joined: Promise<unknown> | undefined = join(first, true);
     const options = { timeoutMs: Infinity, signal: this.#cancelled.signal };
     return poll(this.#aim, options, async () => {
-      const end = joined === undefined ? undefined : await within(joined, this.#cancelled.signal);
+      const end = joined === undefined ? undefined : await waitOneInterval(joined, this.#cancelled.signal);
       if (end !== undefined) joined = undefined;
       if (end?.value !== undefined) {
         if (!(end.value instanceof ProblemError)) throw end.value;
@@ -248,7 +248,7 @@ function lossFailure(name: string, loss: "input" | "output", exitCode: number): 
 }
 
 /** Waits for `work`. Returns undefined after one polling interval, or if the caller has cancelled. */
-async function within<T>(
+async function waitOneInterval<T>(
   work: Promise<T>,
   cancelled: AbortSignal,
 ): Promise<{ readonly value: T } | undefined> {

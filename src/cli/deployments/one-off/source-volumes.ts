@@ -22,8 +22,8 @@ export async function waitForSourceVolumes(
   if (from === undefined || !keepsData(template)) return;
   const key = { namespace, name: from };
   const name = deploymentName(key);
-  const aim = { name, lacks: "has not started", next: `muster inspect ${name} shows why` };
-  await poll(aim, options, async () => {
+  const waitSubject = { name, lacks: "has not started", next: `muster inspect ${name} shows why` };
+  await poll(waitSubject, options, async () => {
     const view = await client.inspect(key);
     const containers = view.replicas.find(({ replica }) => replica === slot)?.containers ?? [];
     const problems = problemsOf(view, { nowMs: Date.now() });

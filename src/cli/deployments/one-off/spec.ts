@@ -44,7 +44,9 @@ export async function oneOffOf(
       "omit --restart, or declare a job and set its tries field",
     );
   const run =
-    "from" in line ? await derived(line, client(), signal) : { spec: await plain(line, signal), pins: [] };
+    "from" in line
+      ? await specFromDeployment(line, client(), signal)
+      : { spec: await specFromFlags(line, signal), pins: [] };
   if (run.spec.replicas !== 1 || run.spec.place?.everywhere === true)
     throw usageFailure("a one-off has one replica", "omit --replicas and --everywhere");
   return run;
@@ -54,11 +56,11 @@ function isNamed({ typed }: Pick<RunLine, "typed">): boolean {
   return deploymentFields.name.flags.some((flag) => typed(flag).length > 0);
 }
 
-function freshName(stem: string): string {
+function randomRunName(stem: string): string {
   return `${stem.slice(0, 52).replace(/-+$/, "")}-run-${crypto.randomUUID().slice(0, 6)}`;
 }
 
-async function plain(line: RunLine, signal: AbortSignal): Promise<DeploymentSpec> {
+async function specFromFlags(line: RunLine, signal: AbortSignal): Promise<DeploymentSpec> {
   const spec = await specOfRun(line, signal);
   const own = allVolumeMountsOf(spec.template).find(({ shared }) => shared !== true);
   if (own !== undefined && !isNamed(line))
@@ -66,11 +68,15 @@ async function plain(line: RunLine, signal: AbortSignal): Promise<DeploymentSpec
       `the volume ${own.volume} would belong only to this run, and would be left behind under a random name`,
       "use --from NAME to mount the volumes of a deployment, or --name so that the next run with that name reuses the volume",
     );
-  const name = isNamed(line) ? spec.name : freshName(spec.name);
+  const name = isNamed(line) ? spec.name : randomRunName(spec.name);
   return { ...spec, name, template: { ...spec.template, restart: "never", oneOff: {} } };
 }
 
-async function derived(line: FromLine, client: MusterClient, signal: AbortSignal): Promise<OneOffRun> {
+async function specFromDeployment(
+  line: FromLine,
+  client: MusterClient,
+  signal: AbortSignal,
+): Promise<OneOffRun> {
   const { key, replica } = replicaTarget(line.from, line.namespace);
   const view = await client.inspect(key);
   const { initContainers: _init, containers, restartLimit: _limit, ...shared } = view.spec.template;
@@ -124,18 +130,21 @@ async function derived(line: FromLine, client: MusterClient, signal: AbortSignal
     initContainers: [],
     containers: [container],
   } as const;
-  const isTied =
+  const needsSourceNode =
     replica !== undefined || boundPathsOf(template).length + allVolumeMountsOf(template).length > 0;
-  const place = placeOf(view, { hasHome: keepsData(template), node: isTied ? holder?.node : undefined });
+  const place = placeOf(view, {
+    hasHome: keepsData(template),
+    node: needsSourceNode ? holder?.node : undefined,
+  });
   const privacy = view.spec.private === true ? { private: true as const } : {};
   const {
     containers: _containers,
     initContainers: _none,
     ...top
   } = writtenSpec({ ...key, replicas: 1, template, place, ...privacy });
-  const name = isNamed(line) ? flags["name"] : freshName(key.name);
+  const name = isNamed(line) ? flags["name"] : randomRunName(key.name);
   const spec = checked(
-    { ...overlaid({ ...top, ...writtenContainer(container) }, flags), name },
+    { ...mergeFlags({ ...top, ...writtenContainer(container) }, flags), name },
     key.namespace,
   );
   // Keep the source container's name, because the agent finds the source's secret files by container name.
@@ -164,7 +173,7 @@ function placeOf(
 }
 
 /** Merges the flags into `base`. A flag replaces a string or a command line, and adds to a list or a map. */
-function overlaid(base: WrittenFields, flags: WrittenFields): WrittenFields {
+function mergeFlags(base: WrittenFields, flags: WrittenFields): WrittenFields {
   const given = allRows.flatMap(({ name, flags: [flag] }) => {
     const value = flags[name];
     if (value === undefined) return [];

@@ -58,7 +58,7 @@ export async function manifestOf(line: RunLine, signal: AbortSignal): Promise<Wr
     name: fields["name"] ?? nameOfImage(image),
     image,
     command: command.length === 0 ? undefined : command,
-    env: withNamed(await variablesOf(line, signal), typed),
+    env: withEnvFrom(await variablesOf(line, signal), typed),
     files: [...(await filesOf(typed, signal)), ...typed(ownFlags.fileFrom).map(flag(parseFileFrom))],
     // The default of `--restart` is meant for services and does not apply to jobs.
     restart: fields["job"] !== undefined && restart === ownFlags.restart.default ? undefined : restart,
@@ -134,7 +134,7 @@ export function nameOfImage(image: string): string {
  * Adds the `--env-from` variables, which override plain variables of the same name. The result is then a map,
  * because the manifest's list form (`NAME=value`) cannot reference a config or secret.
  */
-function withNamed(lines: readonly string[], typed: Typed): Written {
+function withEnvFrom(lines: readonly string[], typed: Typed): Written {
   const named = typed(ownFlags.envFrom).map(flag(parseVariableFrom));
   if (named.length === 0) return lines;
   const texts = lines.map(
@@ -145,12 +145,12 @@ function withNamed(lines: readonly string[], typed: Typed): Written {
 
 async function variablesOf({ typed, note }: RunLine, signal: AbortSignal): Promise<readonly string[]> {
   const ofFiles = await Promise.all(typed(ownFlags.envFile).map((path) => variablesIn(path, signal)));
-  const doubtful = ofFiles
+  const suspiciousNames = ofFiles
     .flat()
     .flatMap(([name, value]) => (/^(["']).*\1$|\s#|\s$/.test(value) ? name : []));
-  if (doubtful.length > 0)
+  if (suspiciousNames.length > 0)
     await note(
-      `--env-file: quotes, a comment or a trailing space are part of the value, as with docker run: ${doubtful.join(", ")}`,
+      `--env-file: quotes, a comment or a trailing space are part of the value, as with docker run: ${suspiciousNames.join(", ")}`,
     );
   const variables = [...ofFiles, ...typed(ownFlags.env).map(flag(parseVariable))].flat();
   return linesOf(

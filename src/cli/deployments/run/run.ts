@@ -15,9 +15,9 @@ import { oneOffOf } from "../one-off/spec.ts";
 
 export function registerRun(program: Program, context: CliContext): void {
   runCommand(program).action(async (image, args, options, command) => {
-    const given = command.optsWithGlobals();
+    const flags = command.optsWithGlobals();
     const note = async (text: string): Promise<void> => {
-      if (given.json !== true) await context.console.writeError(`note: ${text}\n`);
+      if (flags.json !== true) await context.console.writeError(`note: ${text}\n`);
     };
     const { from, container, rm, timeout } = options;
     if (container !== undefined && from === undefined) throw usageFailure("--container requires --from");
@@ -29,13 +29,13 @@ export function registerRun(program: Program, context: CliContext): void {
         from === undefined
           ? { image: imageOf(image), command: args }
           : { from, container, command: positionals };
-      const line = { ...origin, namespace: given.namespace, typed: explicitlyTypedIn(command), note };
+      const line = { ...origin, namespace: flags.namespace, typed: explicitlyTypedIn(command), note };
       // There is no timeout by default, because a pull can take long and the user sees its progress.
       const timeoutMs = command.getOptionValueSource("timeout") === "default" ? Infinity : timeout;
       try {
-        const run = await oneOffOf(line, () => connect(given, context), context.console.interrupted);
-        if (options.manifest === true) await show(context, given, shortManifest(run.spec), manifestText);
-        else context.exitCode = await runOneOff(connect(given, context), context, { ...run, timeoutMs });
+        const run = await oneOffOf(line, () => connect(flags, context), context.console.interrupted);
+        if (options.manifest === true) await show(context, flags, shortManifest(run.spec), manifestText);
+        else context.exitCode = await runOneOff(connect(flags, context), context, { ...run, timeoutMs });
       } catch (error) {
         throw error instanceof Error && "code" in error && error.code === "EPIPE"
           ? error
@@ -46,16 +46,16 @@ export function registerRun(program: Program, context: CliContext): void {
     const line = {
       image: imageOf(image),
       command: args,
-      namespace: given.namespace,
+      namespace: flags.namespace,
       typed: typedIn(command),
       note,
     };
     const written = await specOfRun(line, context.console.interrupted);
     if (options.manifest === true) {
-      await show(context, given, shortManifest(written), manifestText);
+      await show(context, flags, shortManifest(written), manifestText);
       return;
     }
-    const client = connect(given, context);
+    const client = connect(flags, context);
     const { spec } = await withImagePort(client, written);
     const response = await client.declare(spec, { createOnly: true });
     const notes = [
@@ -65,7 +65,7 @@ export function registerRun(program: Program, context: CliContext): void {
     ];
     const outlastsJobs = command.getOptionValueSource("timeout") === "default";
     const write = { kind: "deployment", key: spec, response, notes, job: spec.job } as const;
-    await showWrites(context, client, [write], { ...given, outlastsJobs });
+    await showWrites(context, client, [write], { ...flags, outlastsJobs });
   });
 }
 

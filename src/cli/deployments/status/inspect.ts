@@ -51,11 +51,11 @@ export function registerInspect(program: Program, context: CliContext): void {
       }
       const names = flags.json === true ? String : await nodeNames(client);
       const text = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view);
-      const around = await circumstancesOf(client, [view]);
+      const circumstances = await circumstancesOf(client, [view]);
       await show(
         context,
         flags,
-        withProblems(view, around),
+        withProblems(view, circumstances),
         (shown) => formatDeployment(shown, names) + text,
       );
     });

@@ -21,11 +21,11 @@ export function registerPs(program: Program, context: CliContext): void {
       const namespace = options.allNamespaces === true ? undefined : flags.namespace;
       const client = connect(flags, context);
       const views = (await client.deployments(namespace)).map(withPlaceholders);
-      const around = await circumstancesOf(client, views);
+      const circumstances = await circumstancesOf(client, views);
       await show(
         context,
         flags,
-        views.map((view) => withProblems(view, around)),
+        views.map((view) => withProblems(view, circumstances)),
         formatDeployments,
       );
       if (views.length === 0 && namespace !== undefined && flags.json !== true)
@@ -116,10 +116,13 @@ function scaleCell({ scale }: DeploymentView): string {
  * declared image.
  */
 function runningImages({ replicas, rollout, spec, templateHash }: DeploymentView): readonly string[] {
-  const held = new Set(replicas.filter(({ phase }) => phase !== "broken").map((one) => one.templateHash));
+  const runningHashes = new Set(
+    replicas.filter(({ phase }) => phase !== "broken").map((one) => one.templateHash),
+  );
   const former = (rollout?.former ?? [])
-    .filter((one) => held.has(one.templateHash))
+    .filter((one) => runningHashes.has(one.templateHash))
     .map(({ images }) => images);
-  const declared = held.has(templateHash) || former.length === 0 ? [formatImages(spec.template)] : [];
+  const declared =
+    runningHashes.has(templateHash) || former.length === 0 ? [formatImages(spec.template)] : [];
   return [...new Set([...former, ...declared])];
 }

@@ -65,13 +65,13 @@ function defineSetting(
   return { ...flag, isList, validate };
 }
 
-function one<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagDefinition) {
+function scalarSetting<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagDefinition) {
   return v.exactOptional(
     v.pipe(parsedText(what, parse), v.metadata({ words: defineSetting(parse, false, flag) })),
   );
 }
 
-function several<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagDefinition) {
+function listSetting<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagDefinition) {
   return v.exactOptional(
     v.pipe(
       listOf(`a list of ${what}`, parsedText(what, parse)),
@@ -98,116 +98,116 @@ function parseUsersDirectory(text: string): Outcome<string, string> {
  * output are derived from it. Every setting is optional.
  */
 const entries = {
-  name: one("a name", parseNodeName, {
+  name: scalarSetting("a name", parseNodeName, {
     flag: "--name <name>",
     help: "name of this node (default: the hostname)",
   }),
-  zone: one("a zone", parseNodeName, {
+  zone: scalarSetting("a zone", parseNodeName, {
     flag: "--zone <zone>",
     help: "zone of this machine, such as a rack or data center",
   }),
-  listen: one("an address such as 10.0.0.1:7440", parseBind, {
+  listen: scalarSetting("an address such as 10.0.0.1:7440", parseBind, {
     flag: "--listen <address>",
     help: `address to bind (default: [::]:${defaultPort})`,
   }),
-  advertise: one("an address such as 10.0.0.1:7440", parseAddress, {
+  advertise: scalarSetting("an address such as 10.0.0.1:7440", parseAddress, {
     flag: "--advertise <address>",
     help: "address that other nodes use to reach this one, if it differs from the bound address",
   }),
-  join: several("addresses", parseAddress, {
+  join: listSetting("addresses", parseAddress, {
     flag: "--join <addresses>",
     help: "comma-separated addresses of fleet members to join; may be repeated",
   }),
-  invite: one("a token", ok, {
+  invite: scalarSetting("a token", ok, {
     flag: "--invite <token>",
     help: "invite token for joining (prefer --invite-file or $MUSTER_INVITE, which ps does not show)",
     conflicts: "inviteFile",
   }),
-  inviteFile: one("a path", ok, {
+  inviteFile: scalarSetting("a path", ok, {
     flag: "--invite-file <path>",
     help: "file that contains the invite token",
   }),
-  labels: several("key=value", checkedBy(parseLabel), {
+  labels: listSetting("key=value", checkedBy(parseLabel), {
     flag: "--label <key=value>",
     help: "label of this node; may be repeated",
   }),
-  refuseImages: several("an image or a pattern such as docker.io/*", parseImagePattern, {
+  refuseImages: listSetting("an image or a pattern such as docker.io/*", parseImagePattern, {
     flag: "--refuse-image <pattern>",
     help: "never run matching images on this machine, such as docker.io/* or *:latest; may be repeated",
   }),
-  refuseNamespaces: several("a namespace", parseName, {
+  refuseNamespaces: listSetting("a namespace", parseName, {
     flag: "--refuse-namespace <name>",
     help: "never run replicas of this namespace on this machine; may be repeated",
   }),
-  refuseAccess: several("privileged, paths or api", parseAccessWord, {
+  refuseAccess: listSetting("privileged, paths or api", parseAccessWord, {
     flag: "--refuse-access <kind>",
     help: "deny replicas this access on this machine: privileged (extra privileges), paths (host paths) or api (a socket to the agent); may be repeated",
   }),
-  cpu: one("an amount of CPU such as 2", parseCpu, {
+  cpu: scalarSetting("an amount of CPU such as 2", parseCpu, {
     flag: "--cpu <amount>",
     help: "CPU to offer to replicas, overriding the detected amount",
   }),
-  memory: one("an amount of memory such as 4Gi", parseMemory, {
+  memory: scalarSetting("an amount of memory such as 4Gi", parseMemory, {
     flag: "--memory <amount>",
     help: "memory to offer to replicas, overriding the detected amount",
   }),
-  plainHttpRegistries: several("HOST:PORT", parseRegistry, {
+  plainHttpRegistries: listSetting("HOST:PORT", parseRegistry, {
     flag: "--plain-http-registry <host:port>",
     help: "registry to access over HTTP without TLS; may be repeated",
   }),
-  registryMirrors: several("REGISTRY=HOST:PORT", checkedBy(parseMirror), {
+  registryMirrors: listSetting("REGISTRY=HOST:PORT", checkedBy(parseMirror), {
     flag: "--registry-mirror <registry=host:port>",
     help: "mirror to try first for a registry's images, such as docker.io=10.0.0.1:5000; may be repeated",
   }),
-  imageDiskHigh: one("a percentage", parsePercent),
-  imageDiskLow: one("a percentage", parsePercent),
-  cgroupParent: one("a cgroup such as /muster", ok, {
+  imageDiskHigh: scalarSetting("a percentage", parsePercent),
+  imageDiskLow: scalarSetting("a percentage", parsePercent),
+  cgroupParent: scalarSetting("a cgroup such as /muster", ok, {
     flag: "--cgroup-parent <path>",
     help: "parent cgroup of all containers (default: a systemd scope, or /muster/NODE)",
   }),
-  cniNetwork: one("a path", ok, {
+  cniNetwork: scalarSetting("a path", ok, {
     flag: "--cni-network <file>",
     help: "CNI configuration list that gives each replica an additional network interface",
   }),
-  encryption: one("auto, on or off", parseEncryption, {
+  encryption: scalarSetting("auto, on or off", parseEncryption, {
     flag: "--encryption <mode>",
     help: 'encrypt replica traffic between machines: "auto" if the kernel has WireGuard; "on" also falls back to wireguard-go (default: auto)',
     choices: encryptionUses,
   }),
-  replicaRange: one("a range such as 172.20.0.0/14", parseReplicaRange, {
+  replicaRange: scalarSetting("a range such as 172.20.0.0/14", parseReplicaRange, {
     flag: "--replica-range <range>",
     help: "IPv4 range for replicas; each machine takes 512 addresses (default: 10.208.0.0/12)",
   }),
-  serviceRange: one("a range such as 172.24.0.0/16", parseServiceRange, {
+  serviceRange: scalarSetting("a range such as 172.24.0.0/16", parseServiceRange, {
     flag: "--service-range <range>",
     help: "IPv4 range for the service addresses that deployment names resolve to (default: 10.223.0.0/16, or another free range)",
   }),
-  recoverAfter: one("a duration, or never", checkedBy(parseRecoverAfter), {
+  recoverAfter: scalarSetting("a duration, or never", checkedBy(parseRecoverAfter), {
     flag: "--recover-after <time>",
     help: "how long a majority of a deployment's voters must be dead before the remaining nodes recover it, or never (default: 5s)",
   }),
-  failureTimeoutFactor: one("a whole number from 1 to 10", parseFailureTimeoutFactor, {
+  failureTimeoutFactor: scalarSetting("a whole number from 1 to 10", parseFailureTimeoutFactor, {
     flag: "--failure-timeout-factor <number>",
     help: "multiply the failure detector's timeouts by 1 to 10, for overloaded machines; failover slows by the same factor (default: 1)",
   }),
-  apiPort: one("a port number", parsePortNumber, {
+  apiPort: scalarSetting("a port number", parsePortNumber, {
     flag: "--api-port <port>",
     help: "also serve the API on 127.0.0.1; clients need the token in the data directory's api-token file",
   }),
-  metricsListen: one("an address such as 127.0.0.1:9440", parseListen, {
+  metricsListen: scalarSetting("an address such as 127.0.0.1:9440", parseListen, {
     flag: "--metrics-listen <address>",
     help: "also serve /metrics and /targets on this address, without authentication",
   }),
-  peopleDir: one("a path, or off", parseUsersDirectory, {
+  peopleDir: scalarSetting("a path, or off", parseUsersDirectory, {
     flag: "--people-dir <dir>",
     help: `directory for the sockets of users with access, or off (default: ${usersDirectoryDefault})`,
   }),
-  logLevel: one("a level", parseLogLevel, {
+  logLevel: scalarSetting("a level", parseLogLevel, {
     flag: "--log-level <level>",
     help: "minimum log level (default: info)",
     choices: logLevels,
   }),
-  logFormat: one("a format", parseLogFormat, {
+  logFormat: scalarSetting("a format", parseLogFormat, {
     flag: "--log-format <format>",
     help: "json for log collectors, text for humans (default: json)",
     choices: logFormats,
@@ -323,8 +323,8 @@ export function environmentConfig(
  */
 function unknownVariable(variable: string, known: readonly string[]): string {
   const bare = (name: string): string => name.slice("MUSTER_".length);
-  const meant = nearest(bare(variable), [...known, ...otherVariables].map(bare));
-  return meant === undefined
+  const suggestion = nearest(bare(variable), [...known, ...otherVariables].map(bare));
+  return suggestion === undefined
     ? "is not a known setting"
-    : `is not a known setting; did you mean MUSTER_${meant}?`;
+    : `is not a known setting; did you mean MUSTER_${suggestion}?`;
 }

@@ -77,13 +77,13 @@ export function registerUp(program: Program, context: CliContext): void {
     if (option !== undefined) command.addOption(option);
   }
   command.action(async (options, command) => {
-    const given = command.optsWithGlobals();
-    const settings = await settingsOf(given, Object.fromEntries(texts), context);
+    const globalFlags = command.optsWithGlobals();
+    const settings = await settingsOf(globalFlags, Object.fromEntries(texts), context);
     if (options.showConfig === true) {
-      await show(context, given, shownSettings(settings), formatSettings);
+      await show(context, globalFlags, shownSettings(settings), formatSettings);
       return;
     }
-    await start(given, settings, options.detach === true, context);
+    await start(globalFlags, settings, options.detach === true, context);
   });
 }
 
@@ -109,12 +109,12 @@ function optionOf(name: SettingName, texts: Map<string, string | readonly string
 }
 
 async function start(
-  given: UpFlags,
+  globalFlags: UpFlags,
   settings: Settings,
   isDetached: boolean,
   context: CliContext,
 ): Promise<void> {
-  const socketPath = socketOf(given, context);
+  const socketPath = socketOf(globalFlags, context);
   checkSocketPath(socketPath);
   if (await isListening(socketPath)) throw await socketInUseError(socketPath);
   if (process.getuid?.() !== 0)
@@ -123,8 +123,8 @@ async function start(
       message: "the agent needs root to create namespaces, mounts and cgroups",
       next: "start it as root, for example with sudo",
     });
-  const dataDirectory = dataDirectoryOf(given, context);
-  const restored = await restoredFleet(given, settings, dataDirectory, context);
+  const dataDirectory = dataDirectoryOf(globalFlags, context);
+  const restored = await restoredFleet(globalFlags, settings, dataDirectory, context);
   claimDataDirectory(dataDirectory);
   const isMember = hasIdentity(dataDirectory);
   const { config, origins } = settings;
@@ -138,8 +138,8 @@ async function start(
     );
   if (isDetached) {
     const invite = origins.get("invite") === "flag" ? config.invite : undefined;
-    await startDetached(context, { ...given, ...omitUndefined({ invite }) }, socketPath);
-  } else await serve(context, given, socketPath, { config, isMember, restored });
+    await startDetached(context, { ...globalFlags, ...omitUndefined({ invite }) }, socketPath);
+  } else await serve(context, globalFlags, socketPath, { config, isMember, restored });
 }
 
 /** Returns the backup to restore, if any. The backup is validated before anything on this machine changes. */
@@ -189,7 +189,7 @@ async function socketInUseError(socketPath: string): Promise<ProblemError> {
 
 /** Merges the settings in ascending precedence: defaults, file, environment, flags. */
 export async function settingsOf(
-  given: { readonly config?: string },
+  globalFlags: { readonly config?: string },
   flags: FlagTexts,
   context: CliContext,
 ): Promise<Settings> {
@@ -197,7 +197,7 @@ export async function settingsOf(
   if (!environment.ok) throw new ProblemError(environment.error);
   const flagged = flagsConfig(flags);
   if (!flagged.ok) throw new ProblemError(flagged.error);
-  const file = given.config ?? (context.env["MUSTER_CONFIG"] || undefined);
+  const file = globalFlags.config ?? (context.env["MUSTER_CONFIG"] || undefined);
   return mergeLayers([
     defaultLayer(),
     ...(file === undefined && !existsSync(defaultConfigPath)
@@ -227,7 +227,7 @@ interface Start {
 /** Runs the agent until it is stopped. Its containers keep running afterwards. */
 async function serve(
   context: CliContext,
-  given: UpFlags,
+  globalFlags: UpFlags,
   socketPath: string,
   { config, isMember, restored }: Start,
 ): Promise<void> {
@@ -247,7 +247,7 @@ async function serve(
       ...(usersDir === noUsersDirectory ? {} : { users: { directory: usersDir, logger } }),
     });
   };
-  const dataDirectory = dataDirectoryOf(given, context);
+  const dataDirectory = dataDirectoryOf(globalFlags, context);
   const started = await withInvite(startConfig(config, isMember, restored), context.console.interrupted);
   const node = await startNode(nodeOptions(started, dataDirectory), restored);
   const api = await openApi(node).catch(async (error: unknown) => {
@@ -257,7 +257,7 @@ async function serve(
   try {
     await show(
       context,
-      given,
+      globalFlags,
       node.api.fleet.status(),
       (status) =>
         `${status.name} (${shortId(status.id)}) is ready; the API is on ${socketPath}\n${joinedLine(status)}`,

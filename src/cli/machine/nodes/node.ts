@@ -122,8 +122,8 @@ async function changeLabelsAndTaints(
   given: AgentFlags & { readonly json?: true },
   context: CliContext,
 ): Promise<void> {
-  const marked = await connect(given, context).changeLabelsAndTaints(wanted, change);
-  await show(context, given, marked, ({ name, labels, taints }) => {
+  const updated = await connect(given, context).changeLabelsAndTaints(wanted, change);
+  await show(context, given, updated, ({ name, labels, taints }) => {
     const kept =
       taints.length === 0 ? "" : `, and keeps away replicas that do not tolerate ${taints.join(", ")}`;
     return `${name} has ${formatLabels(labels) || "no labels"}${kept}\n`;
@@ -136,13 +136,13 @@ async function waitUntilDrained(
   { node, name }: NodeAvailability,
   options: WaitOptions,
 ): Promise<HeldThere> {
-  const aim = {
+  const waitSubject = {
     name,
     lacks: "still has replicas",
     next: `add a machine or free up capacity, and run the command again; muster node uncordon ${name} cancels the drain`,
   };
   const watch = new DrainWatch(performance.now());
-  return poll(aim, options, async () => {
+  return poll(waitSubject, options, async () => {
     const [deployments, nodes] = await Promise.all([client.deployments(undefined), client.nodes()]);
     const promises = deployments.every(isKnown) ? [] : (await client.promises("fleet")).promises;
     const held = heldOn(node, deployments, promises);

@@ -20,16 +20,16 @@ export function registerTop(program: Program, context: CliContext): void {
     .option("--once", "print one reading and exit (the default when the output is not a terminal)")
     .option("--interval <duration>", "refresh interval", flag(parseDuration), intervalMsDefault)
     .action(async (options, command) => {
-      const given = command.optsWithGlobals();
+      const flags = command.optsWithGlobals();
       const { terminal } = context.console;
-      const isLive = terminal !== undefined && options.once !== true && given.json !== true;
-      const rates = readRates(connect(given, context), context, {
+      const isLive = terminal !== undefined && options.once !== true && flags.json !== true;
+      const rates = readRates(connect(flags, context), context, {
         scope: "fleet",
         follow: isLive,
         intervalMs: options.interval,
       });
       for await (const reading of rates) {
-        if (given.json === true) {
+        if (flags.json === true) {
           const { nodes, containers, unreachable } = reading;
           const value = { nodes, replicas: byReplica(containers), unreachable };
           await context.console.write(`${JSON.stringify(value, undefined, 2)}\n`);

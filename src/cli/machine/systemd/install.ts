@@ -34,9 +34,9 @@ export function registerInstall(program: Program, context: CliContext): void {
     .option("--no-start", "write the unit, but do not enable or start it")
     .option("--unit <path>", "path of the unit file", unitPathDefault)
     .action(async (flags, options, command) => {
-      const given = command.optsWithGlobals();
-      const dataDirectory = dataDirectoryOf(given, context);
-      const socket = resolve(socketOf(given, context));
+      const parsedFlags = command.optsWithGlobals();
+      const dataDirectory = dataDirectoryOf(parsedFlags, context);
+      const socket = resolve(socketOf(parsedFlags, context));
       const isElsewhere = socket !== join(dataDirectory, "muster.sock");
       const args = isElsewhere ? ["--socket", socket, ...flags] : flags;
       const control = [...args, dataDirectory].find((word) => /\p{Cc}/u.test(word));
@@ -47,11 +47,11 @@ export function registerInstall(program: Program, context: CliContext): void {
       await checkFlags(flags, context);
       const unit = `${unitMark}\n${systemdUnit({ command: selfCommand(), dataDirectory, flags: args })}`;
       if (options.dryRun === true) {
-        await context.console.write(given.json === true ? `${JSON.stringify({ unit })}\n` : unit);
+        await context.console.write(parsedFlags.json === true ? `${JSON.stringify({ unit })}\n` : unit);
         return;
       }
       const result = await install(unit, options.unit, options.start);
-      await show(context, given, result, ({ started, note, changed }) =>
+      await show(context, parsedFlags, result, ({ started, note, changed }) =>
         [
           `${options.unit}: ${changed ? "written" : "unchanged"}`,
           started ? "the agent is enabled and started; check it with muster status" : (note ?? "not started"),
@@ -66,11 +66,11 @@ export function registerUninstall(program: Program, context: CliContext): void {
     .command("uninstall")
     .option("--unit <path>", "path of the unit file", unitPathDefault)
     .action(async (options, command) => {
-      const given = command.optsWithGlobals();
+      const parsedFlags = command.optsWithGlobals();
       const result = await uninstall(options.unit);
-      await show(context, given, result, ({ changed, note }) =>
+      await show(context, parsedFlags, result, ({ changed, note }) =>
         changed
-          ? `${options.unit}: removed; containers keep running, and the next agent on ${dataDirectoryOf(given, context)} adopts them\n`
+          ? `${options.unit}: removed; containers keep running, and the next agent on ${dataDirectoryOf(parsedFlags, context)} adopts them\n`
           : `${note ?? ""}\n`,
       );
     });
@@ -105,15 +105,15 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
   registerUp(program, quiet);
   try {
     await program.parseAsync(["up", ...flags, "--show-config"], { from: "user" });
-    const given = program.commands[0]?.opts() ?? {};
+    const parsedFlags = program.commands[0]?.opts() ?? {};
     if ((program.opts().host ?? program.opts().context) !== undefined)
       throw usageFailure("a service can only run the agent of this machine", "remove --host and --context");
-    if (given["invite"] !== undefined)
+    if (parsedFlags["invite"] !== undefined)
       throw usageFailure(
         "an invite is a secret, and every user on this machine can read a unit file",
         "write the token to a file that only root can read, and pass that with --invite-file",
       );
-    for (const [flag, path] of Object.entries(given))
+    for (const [flag, path] of Object.entries(parsedFlags))
       if (pathFlags.has(flag) && typeof path === "string" && !isAbsolute(path))
         throw usageFailure(`a service cannot resolve the relative path ${path}`, "use an absolute path");
   } catch (error) {
@@ -189,10 +189,10 @@ async function unitAt(path: string): Promise<string | undefined> {
 /** Replaces the file atomically. */
 async function replaceFile(path: string, text: string): Promise<void> {
   await mkdir(dirname(path), { recursive: true });
-  const aside = `${path}.${process.pid}.new`;
-  await writeFile(aside, text, { mode: 0o644 });
-  await chmod(aside, 0o644);
-  await rename(aside, path);
+  const temporaryPath = `${path}.${process.pid}.new`;
+  await writeFile(temporaryPath, text, { mode: 0o644 });
+  await chmod(temporaryPath, 0o644);
+  await rename(temporaryPath, path);
 }
 
 /** Detects systemd in the same way as sd_booted(3). */

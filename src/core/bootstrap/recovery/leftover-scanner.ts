@@ -241,7 +241,7 @@ export class LeftoverScanner {
         this.#context.emit({
           kind: "release",
           group,
-          reason: "another cohort of this deployment is the living one",
+          reason: "superseded by another cohort of this deployment",
         });
     }
     this.scheduleNextScan();

@@ -140,13 +140,13 @@ export class LineageMerger {
     here: LocalCohortState,
     next: (now: LocalCohortState, isTaken: boolean) => void,
   ): void {
-    const brought = versionIn(here);
-    if (brought === undefined && !here.isRunning) return next(here, true);
+    const sentVersion = versionIn(here);
+    if (sentVersion === undefined && !here.isRunning) return next(here, true);
     send({ kind: "hand-over", to: holding }, (now, { reply }) => {
       if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(holding);
       // The handover is incomplete if the local cohort accepted a newer spec while the request was in flight.
       const version = versionIn(now);
-      next(now, reply === "taken" && (version === undefined || version === (brought ?? 0)));
+      next(now, reply === "taken" && (version === undefined || version === (sentVersion ?? 0)));
     });
   }
 

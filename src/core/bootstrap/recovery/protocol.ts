@@ -33,10 +33,7 @@ export interface Member extends KeptMember, Configuration {
   readonly isYielding: boolean;
   /** The applied state. Undefined before the member's first snapshot. */
   readonly applied: LineageState | undefined;
-  /**
-   * The state after all log entries, committed or not. Undefined if the member has no state, or if it has
-   * lost entries that it acknowledged.
-   */
+  /** The state after all log entries, committed or not. Undefined if there is none or it cannot be trusted. */
   readonly newest: LineageState | undefined;
 }
 

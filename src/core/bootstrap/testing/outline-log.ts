@@ -5,7 +5,7 @@
 import {
   branchOf,
   commonVersion,
-  hasMet,
+  withMerged,
   lineAfter,
   type BranchState,
 } from "../../../model/cohort/ancestry.ts";
@@ -100,7 +100,7 @@ export function afterMerge(log: OutlineLog, other: OutlineLog): OutlineLog {
   const common = commonVersion(branchOf(log), from);
   const noted = {
     ...log,
-    relations: hasMet(log.relations, from),
+    relations: withMerged(log.relations, from),
     taken: [...log.taken, other.spec.replicas],
   };
   if (from.specVersion <= common || log.specVersion > common) return noted;

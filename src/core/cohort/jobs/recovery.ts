@@ -5,7 +5,7 @@
 import type { Branch } from "../../../model/cohort/ancestry.ts";
 import type { Run } from "../../../model/jobs/job.ts";
 import { noRuns, type JobState, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
-import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
 import { bounded, isPlaceholder, isOpen, revise } from "./runs.ts";
@@ -46,7 +46,7 @@ export function jobRecovered({ job, spec, promises }: CohortState, atMs: number)
  * may have run, so the schedule continues from the present.
  */
 export function jobRestored(last: Run, templateHash: string, atMs: number): JobState {
-  const isServed = last.templateHash !== undefined && hashAlone(last.templateHash) === templateHash;
+  const isServed = last.templateHash !== undefined && baseHash(last.templateHash) === templateHash;
   const run = lost(isServed ? { ...last, templateHash } : last, "the fleet was restored from a backup", atMs);
   return {
     ...noRuns,

@@ -64,13 +64,13 @@ function betterSteward(
 ): Succession | undefined {
   const own = fleet.alive.get(self);
   if (own === undefined) return undefined;
-  const roomy = voters
+  const withCapacity = voters
     .flatMap((id) => fleet.alive.get(id) ?? [])
     .filter((one) => one.id !== self && one.isClosed !== true && one.isLeaving !== true)
     .filter((one) => freeShare(one) >= successorFreeShare)
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
   const isFull = isNearlyFull(own);
-  const able = isFull ? roomy : roomy.filter((one) => isWeak(own.capacity, one.capacity));
+  const able = isFull ? withCapacity : withCapacity.filter((one) => isWeak(own.capacity, one.capacity));
   // Spread the deployments that one machine leads over several successors.
   const next = able[Math.floor((staggerOf(deployment) * able.length) / 4) % able.length];
   if (next === undefined) return undefined;

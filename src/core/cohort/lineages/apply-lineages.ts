@@ -10,7 +10,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { changesBeside } from "../../../model/deployment/spec-changes.ts";
+import { otherFieldChanges } from "../../../model/deployment/spec-changes.ts";
 import { isSameVersion } from "../../../model/deployment/spec-version.ts";
 import { formatImages, keepsData } from "../../../model/deployment/template.ts";
 import type { UserChange } from "../log/commands.ts";
@@ -21,7 +21,7 @@ import { beginDeletion, changeSpec, firstRollout } from "../log/spec-change.ts";
 import { isOccupying, isRunning, isServing, type PromiseRecord } from "../state.ts";
 import { addPins, settlePins } from "../versions/pins.ts";
 import { boundedVersions, type FormerVersion } from "../versions/versions.ts";
-import { commonVersion, hasMet, type HeldInstance } from "../../../model/cohort/ancestry.ts";
+import { commonVersion, withMerged, type HeldInstance } from "../../../model/cohort/ancestry.ts";
 import { dropUpdate } from "../versions/held-update.ts";
 import { isAutoscaled, formatScale } from "../../../model/deployment/autoscaling.ts";
 
@@ -36,7 +36,7 @@ export interface OtherDeclaration {
   readonly job?: JobState;
 }
 
-export function applyMet(
+export function applyLineageMerge(
   draft: Draft,
   { node, from, declared, held, comparesSettings }: Change<"met">,
 ): void {
@@ -52,7 +52,7 @@ export function applyMet(
     // record's version number.
     if (isForgotten) draft.specVersion = from.specVersion;
     const where = isForgotten ? "last, as its guardians know" : "where this cohort was not heard";
-    const settings = comparesSettings === true ? changesBeside(draft.spec, declared.spec) : [];
+    const settings = comparesSettings === true ? otherFieldChanges(draft.spec, declared.spec) : [];
     adoptDeclaration(draft, declared, { isOnlyThere, where, node, settings });
   }
   if (declared !== undefined) addPins(draft, declared.templateHash, declared.pins);
@@ -60,7 +60,7 @@ export function applyMet(
     group: from.group,
     specVersion: declared === undefined ? taken : Math.max(taken, from.specVersion),
   };
-  if (from.group !== draft.base.group) draft.relations = hasMet(draft.relations, known);
+  if (from.group !== draft.base.group) draft.relations = withMerged(draft.relations, known);
   mergeJob(draft, from, declared?.job);
   // A job's replicas are not adopted, because each is an attempt of a run in the other lineage.
   if (draft.spec.job === undefined) for (const one of held) adoptReplica(draft, node, one);
@@ -71,7 +71,7 @@ export function applyMet(
  * know a competing cohort, or a later state that most voters have lost. Returns false if the epoch is already
  * that high.
  */
-export function applyHeld(draft: Draft, { epoch }: Change<"hold">): boolean {
+export function applyEpochRaise(draft: Draft, { epoch }: Change<"hold">): boolean {
   if (epoch <= draft.epoch) return false;
   const { line = [], met = [] } = draft.relations ?? {};
   draft.epoch = epoch;

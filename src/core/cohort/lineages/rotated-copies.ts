@@ -7,8 +7,8 @@
 import { commonVersion } from "../../../model/cohort/ancestry.ts";
 import { newerCopiesFor } from "../../../model/storage/config.ts";
 import { pinFor } from "../../../model/images/pin.ts";
-import { changesBeside } from "../../../model/deployment/spec-changes.ts";
-import { hashAlone, isSameVersion, numberInHash } from "../../../model/deployment/spec-version.ts";
+import { otherFieldChanges } from "../../../model/deployment/spec-changes.ts";
+import { baseHash, isSameVersion, numberInHash } from "../../../model/deployment/spec-version.ts";
 import type { UserChange } from "../log/commands.ts";
 import type { CohortState } from "../state.ts";
 
@@ -30,10 +30,10 @@ export function withoutRotation(met: Met, state: CohortState): Met {
   const ownPins = state.pins.get(templateHash) ?? [];
   const isSame =
     isSameVersion(
-      { ...spec, templateHash: hashAlone(templateHash) },
-      { ...other.spec, templateHash: hashAlone(other.templateHash) },
+      { ...spec, templateHash: baseHash(templateHash) },
+      { ...other.spec, templateHash: baseHash(other.templateHash) },
     ) &&
-    changesBeside(spec, other.spec).length === 0 &&
+    otherFieldChanges(spec, other.spec).length === 0 &&
     pins.every(({ image, digest }) => (pinFor(ownPins, image)?.digest ?? digest) === digest);
   // Substitute only if this lineage has replaced its replicas since the split, or is about to for newer
   // configs. Otherwise the other hash comes from a user's restart, which would be lost silently.

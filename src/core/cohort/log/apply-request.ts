@@ -9,19 +9,19 @@ import type { Pin } from "../../../model/images/pin.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, replicasMax, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { changesBeside } from "../../../model/deployment/spec-changes.ts";
-import { hashAlone, isSameVersion, restartedHash } from "../../../model/deployment/spec-version.ts";
+import { otherFieldChanges } from "../../../model/deployment/spec-changes.ts";
+import { baseHash, isSameVersion, restartedHash } from "../../../model/deployment/spec-version.ts";
 import { endFailure, formerVersion, pause, resume } from "../versions/apply-rollout.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
 import { restrictedChangeProblem, restrictFallback } from "./restricted-change.ts";
 import { note, type Draft } from "./draft.ts";
 import { applyRunChange } from "../jobs/apply-job.ts";
-import { applyHeld, applyMet } from "../lineages/apply-lineages.ts";
+import { applyEpochRaise, applyLineageMerge } from "../lineages/apply-lineages.ts";
 import { beginDeletion, changeSpec, type SpecChange } from "./spec-change.ts";
 import { isOccupying, isServing, type RequestOutcome, type WriteReceipt } from "../state.ts";
 import { formatImages } from "../../../model/deployment/template.ts";
 import { addPins, pinnedVersion } from "../versions/pins.ts";
-import { beginAfter, isWaiting, versionsAmong } from "../dependencies.ts";
+import { waitForVersions, isWaiting, versionsOfDependencies } from "../dependencies.ts";
 import {
   dropUpdate,
   holdUpdate,
@@ -29,7 +29,11 @@ import {
   waitingUpdate,
   type HeldUpdate,
 } from "../versions/held-update.ts";
-import { isAutoscaled, formatAutoscaled, keepingNumber } from "../../../model/deployment/autoscaling.ts";
+import {
+  isAutoscaled,
+  formatAutoscaled,
+  withCurrentReplicaCount,
+} from "../../../model/deployment/autoscaling.ts";
 import { applyMove } from "../scheduling/data-moves.ts";
 import { storeKeyOf } from "../../../model/storage/store.ts";
 import { changeStore } from "../store/change.ts";
@@ -77,10 +81,10 @@ function restrictedResponseTo(draft: Draft, change: UserChange): RequestOutcome 
 function responseTo(draft: Draft, change: UserChange): RequestOutcome {
   if (change.kind === "delete") return applyDelete(draft);
   if (change.kind === "met") {
-    applyMet(draft, change);
+    applyLineageMerge(draft, change);
     return receipt(draft, true);
   }
-  if (change.kind === "hold") return receipt(draft, applyHeld(draft, change));
+  if (change.kind === "hold") return receipt(draft, applyEpochRaise(draft, change));
   const name = deploymentName(draft.spec);
   if (draft.status !== "active")
     return refused({
@@ -202,7 +206,7 @@ function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale
 function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "declare" }>): RequestOutcome {
   const { runsAgain, isConfined } = change;
   // Applying the running template again changes nothing, even if a restart has changed its hash.
-  const isSame = change.templateHash === hashAlone(draft.templateHash);
+  const isSame = change.templateHash === baseHash(draft.templateHash);
   // Keep the config contents that are embedded in the current template. Newer contents arrive in a separate
   // `configs` log entry.
   const spec = isSame
@@ -211,7 +215,7 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
   const before = waitingUpdate(draft);
   // The held update's hash was derived from `specVersion + 1`, so skip that number to keep the hashes
   // distinct.
-  if (before !== undefined && before.templateHash !== hashAlone(before.templateHash)) draft.specVersion += 1;
+  if (before !== undefined && before.templateHash !== baseHash(before.templateHash)) draft.specVersion += 1;
   const again = runsAgain === true ? restartedHash(draft.templateHash, draft.specVersion + 1) : undefined;
   const isTaken = isHashTaken(draft, spec.template, change.templateHash);
   const fresh = isTaken ? restartedHash(change.templateHash, draft.specVersion + 1) : change.templateHash;
@@ -219,16 +223,16 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
   const version = pinnedVersion(draft, { template: spec.template, templateHash }, change.pins);
   const isUpdate = version.templateHash !== draft.templateHash;
   dropUpdate(draft, isUpdate ? undefined : "the version that runs is declared again");
-  const versions = versionsAmong(change.afterVersions, spec.after);
+  const versions = versionsOfDependencies(change.afterVersions, spec.after);
   if (isUpdate && !isWaiting(draft) && Object.keys(versions).length > 0) {
     draft.awaitedVersions = versions;
     holdUpdate(draft, { spec, ...version, ...omitUndefined({ isConfined }) });
-    const desired = keepingNumber(draft.spec, keptSpread(draft.spec, spec)).replicas;
+    const desired = withCurrentReplicaCount(draft.spec, keepEverywhereCount(draft.spec, spec)).replicas;
     return ok({ ...receiptOf(draft, true), templateHash: version.templateHash, desired });
   }
   const wasWaiting = isWaiting(draft);
   const response = applyPinned(draft, spec, templateHash, change);
-  if (wasWaiting) beginAfter(draft, versions);
+  if (wasWaiting) waitForVersions(draft, versions);
   return before === undefined ? response : receipt(draft, true);
 }
 
@@ -301,7 +305,7 @@ function guaranteeProblem(
  * Keeps the current replica count of a deployment that runs on every node. Its declared count only turns it
  * on or off.
  */
-function keptSpread(before: DeploymentSpec, spec: DeploymentSpec): DeploymentSpec {
+function keepEverywhereCount(before: DeploymentSpec, spec: DeploymentSpec): DeploymentSpec {
   const isKept =
     isEverywhere(before.place) && isEverywhere(spec.place) && before.replicas * spec.replicas > 0;
   return isKept ? { ...spec, replicas: before.replicas } : spec;
@@ -313,23 +317,23 @@ function applySpec(
   templateHash: string,
   { description, ...change }: SpecChange & { readonly description?: string } = {},
 ): RequestOutcome {
-  const spec = keepingNumber(draft.spec, keptSpread(draft.spec, declared));
+  const spec = withCurrentReplicaCount(draft.spec, keepEverywhereCount(draft.spec, declared));
   const before = draft.spec.replicas;
   const isSameTemplate = templateHash === draft.templateHash;
-  const isRestart = !isSameTemplate && hashAlone(templateHash) === hashAlone(draft.templateHash);
+  const isRestart = !isSameTemplate && baseHash(templateHash) === baseHash(draft.templateHash);
   const isSameRun = isSameTemplate && spec.replicas === before;
-  const beside = changesBeside(draft.spec, spec)
+  const otherChanges = otherFieldChanges(draft.spec, spec)
     .map((description) => `, ${description}`)
     .join("");
-  if (isSameRun && beside === "") return receipt(draft, false);
+  if (isSameRun && otherChanges === "") return receipt(draft, false);
   changeSpec(draft, spec, templateHash, change);
   const replicas = spec.replicas === before ? `${before} replicas` : `${before} -> ${spec.replicas} replicas`;
   const how = description ?? (isRestart ? "restart of " : "");
   note(
     draft,
     isSameTemplate
-      ? { kind: isSameRun ? "declared" : "scaled", cause: `${replicas}${beside}` }
-      : { kind: "declared", cause: `${how}${replicas} of ${formatImages(spec.template)}${beside}` },
+      ? { kind: isSameRun ? "declared" : "scaled", cause: `${replicas}${otherChanges}` }
+      : { kind: "declared", cause: `${how}${replicas} of ${formatImages(spec.template)}${otherChanges}` },
   );
   return receipt(draft, true);
 }
@@ -364,9 +368,9 @@ function undo(
  */
 function forgetData(draft: Draft, node: NodeId): RequestOutcome {
   const held = new Set([...draft.promises.values()].filter(isOccupying).map(({ replica }) => replica));
-  const given = [...draft.homes].filter(([replica, home]) => home === node && !held.has(replica));
-  if (given.length === 0) return receipt(draft, false);
-  const slots = new Set(given.map(([replica]) => replica));
+  const abandoned = [...draft.homes].filter(([replica, home]) => home === node && !held.has(replica));
+  if (abandoned.length === 0) return receipt(draft, false);
+  const slots = new Set(abandoned.map(([replica]) => replica));
   draft.homes = new Map([...draft.homes].filter(([replica]) => !slots.has(replica)));
   const replicas = slots.size === 1 ? "replica" : "replicas";
   note(draft, {

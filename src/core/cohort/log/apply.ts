@@ -22,7 +22,7 @@ import { applyFailed, applySettled } from "../versions/apply-rollout.ts";
 import type { CohortCommand, StewardChange } from "./commands.ts";
 import { applyDue, settleJob } from "../jobs/apply-job.ts";
 import { closeDraft, note, openDraft, type Draft } from "./draft.ts";
-import { applyFitted } from "../scheduling/everywhere.ts";
+import { applyEverywhereSlots } from "../scheduling/everywhere.ts";
 import { applyReached } from "../dependencies.ts";
 import { applyKept, applyReplace, applyReplaced } from "../versions/replacements.ts";
 import type { CohortState } from "../state.ts";
@@ -106,7 +106,7 @@ function applySteward(draft: Draft, change: StewardChange): void {
     case "sized":
       return applySized(draft, change);
     case "fitted":
-      return applyFitted(draft, change);
+      return applyEverywhereSlots(draft, change);
     case "released":
       return applyReleased(draft, change);
     case "unplaceable":

@@ -10,7 +10,7 @@ import {
 } from "../../../model/permissions/confinement.ts";
 import { machineAccessOf } from "../../../model/permissions/machine-access.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import { baseHash } from "../../../model/deployment/spec-version.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { UserChange } from "./commands.ts";
 import type { Draft } from "./draft.ts";
@@ -56,9 +56,9 @@ export function restrictFallback(draft: Draft): void {
  */
 function lingeringProblem(draft: Draft): Problem | undefined {
   const held = [...draft.promises.values()].filter(isOccupying);
-  const hashes = new Set(held.map(({ templateHash }) => hashAlone(templateHash)));
+  const hashes = new Set(held.map(({ templateHash }) => baseHash(templateHash)));
   return draft.rollout?.former
-    .filter(({ templateHash }) => hashes.has(hashAlone(templateHash)))
+    .filter(({ templateHash }) => hashes.has(baseHash(templateHash)))
     .map((one) => versionProblem(draft, one))
     .find((problem) => problem !== undefined);
 }

@@ -22,15 +22,15 @@ export interface DataMove {
  * Applies a data move and returns whether anything changed. Slots whose data is not on `from` are ignored.
  */
 export function applyMove(draft: Draft, { stage, from, to, slots, cause }: DataMove): boolean {
-  const there = [...draft.promises.values()].filter((one) => one.node === from && isServing(one));
+  const onSource = [...draft.promises.values()].filter((one) => one.node === from && isServing(one));
   const moving = slots.filter((slot) =>
-    draft.homes.has(slot) ? draft.homes.get(slot) === from : there.some(({ replica }) => replica === slot),
+    draft.homes.has(slot) ? draft.homes.get(slot) === from : onSource.some(({ replica }) => replica === slot),
   );
   if (moving.length === 0) return false;
   note(draft, { kind: stage, node: stage === "stayed" ? from : to, cause });
   if (stage !== "moved") return true;
   draft.homes = new Map([...draft.homes, ...moving.map((slot) => [slot, to] as const)]);
-  for (const promise of there.filter(({ replica }) => moving.includes(replica))) {
+  for (const promise of onSource.filter(({ replica }) => moving.includes(replica))) {
     // A completed replica does not run again because of a move.
     if (promise.phase === "completed") draft.promises.set(promise.id, { ...promise, isLeftBehind: true });
     else {

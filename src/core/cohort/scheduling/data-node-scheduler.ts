@@ -72,8 +72,8 @@ export class DataNodeScheduler {
     const awards: BoundSlot[] = [];
     const reasons: Reasons[] = [];
     let againAt: Instant | undefined;
-    const there = bound.filter(({ node }) => !step.isLost(node));
-    for (const [node, slots] of Map.groupBy(there, (slot) => slot.node)) {
+    const reachable = bound.filter(({ node }) => !step.isLost(node));
+    for (const [node, slots] of Map.groupBy(reachable, (slot) => slot.node)) {
       const refused = this.#poll(step, node, () => call(node, slots.length));
       if (refused !== undefined) {
         const replicas = slots.map(({ replica }) => replica);

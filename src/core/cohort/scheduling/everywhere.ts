@@ -9,7 +9,7 @@ import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { StewardChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Candidate } from "../messages.ts";
-import { closedBeside, wantedSlots } from "../slots.ts";
+import { closedExcept, wantedSlots } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 
@@ -81,7 +81,7 @@ function slotFor({ homes, promises }: CohortState, node: NodeId, used: ReadonlyS
   return slot;
 }
 
-export function applyFitted(
+export function applyEverywhereSlots(
   draft: Draft,
   { slots }: Extract<StewardChange, { readonly kind: "fitted" }>,
 ): void {
@@ -90,7 +90,7 @@ export function applyFitted(
     return;
   const before = new Set(wantedSlots(draft));
   draft.spec = { ...spec, replicas: slots.length };
-  draft.closed = closedBeside(slots);
+  draft.closed = closedExcept(slots);
   draft.replacements = new Map();
   const opened = slots.filter((slot) => !before.has(slot)).length;
   draft.emptyOtherwise = Math.min(slotsWithout(draft, isOccupying), draft.emptyOtherwise + opened);

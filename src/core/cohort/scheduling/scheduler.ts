@@ -161,7 +161,7 @@ export class Scheduler {
         return callId;
       },
     });
-    if (free.length === 0) this.#reset();
+    if (free.length === 0) this.#rest();
     else if (!step.isInFlight("award")) this.#search(step, free);
     this.#logReasons(step, missing, joined(home.reasons, update));
     // No deadline is needed while an award is in flight, because its commit or drop triggers the next step.
@@ -213,7 +213,7 @@ export class Scheduler {
     this.#follow(step, missing);
   }
 
-  #reset(): void {
+  #rest(): void {
     this.#round = undefined;
     this.#retry = undefined;
     this.#refused = undefined;

@@ -15,7 +15,7 @@ import {
   type ConfigCopy,
 } from "../../../model/storage/config.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
-import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import { baseHash } from "../../../model/deployment/spec-version.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { hasUnknownEnd, isServing, type PromiseRecord } from "../state.ts";
 
@@ -104,7 +104,7 @@ export function templateToReturnTo(
   former: { readonly template: ReplicaTemplate; readonly templateHash: string },
   cause: string,
 ): ReplicaTemplate {
-  const isBlamed = hashAlone(former.templateHash) === hashAlone(templateHash);
+  const isBlamed = baseHash(former.templateHash) === baseHash(templateHash);
   const reloaded = reloadedCopies(former.template);
   const copies = (former.template.configs ?? []).map((old): ConfigCopy => {
     const own = copyOf(held.configs, old.name);

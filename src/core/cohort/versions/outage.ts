@@ -4,7 +4,7 @@
  */
 import { haveSameDigests } from "../../../model/images/pin.ts";
 import { stopsFirstWarning, updateStopsFirst } from "../../../model/deployment/stop-first.ts";
-import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import { baseHash } from "../../../model/deployment/spec-version.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 import { haveSameContents } from "./config-copies.ts";
@@ -46,7 +46,7 @@ export function outageLimitMs({ state, isLost }: StewardStep, { phase }: Promise
     return undefined;
   if (promises.values().some((one) => isRunning(one) && !isLost(one.node))) return undefined;
   const hasOnlyNewValues =
-    hashAlone(back.templateHash) === hashAlone(templateHash) &&
+    baseHash(back.templateHash) === baseHash(templateHash) &&
     haveSameDigests(state.pins.get(back.templateHash), state.pins.get(templateHash)) &&
     !haveSameContents(spec.template, back.template);
   const startMs = phase === "backoff" || hasOnlyNewValues ? slowestStartMs(history) : undefined;

@@ -1,7 +1,7 @@
 /** The leader's controller for start-first replacements. It decides when they begin and end. */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Pace } from "../leader/reconcile.ts";
-import { canUpdateBeside } from "../../../model/deployment/template.ts";
+import { canStartFirst } from "../../../model/deployment/template.ts";
 import { replacementSteps } from "./replacements.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
@@ -18,8 +18,8 @@ export class ReplacementController {
       state.spec.guarantee === undefined &&
       this.#noCapacityHash !== state.templateHash &&
       old !== undefined &&
-      canUpdateBeside(old, order) &&
-      canUpdateBeside(state.spec.template, order)
+      canStartFirst(old, order) &&
+      canStartFirst(state.spec.template, order)
     );
   }
 

@@ -4,7 +4,7 @@
  * or it would replace them.
  */
 import { haveSameDigests, type Pin } from "../../../model/images/pin.ts";
-import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { UserChange } from "../log/commands.ts";
 import { isServing, type CohortState } from "../state.ts";
@@ -26,7 +26,7 @@ export function runningHash(
     ({ templateHash, template, outcome }) =>
       outcome !== "failed" &&
       serving.has(templateHash) &&
-      hashAlone(templateHash) === hashAlone(wanted.templateHash) &&
+      baseHash(templateHash) === baseHash(wanted.templateHash) &&
       haveSameContents(wanted.template, template) &&
       haveSameDigests(wanted.pins, pins.get(templateHash)),
   )?.templateHash;
@@ -37,7 +37,7 @@ export function declaredHash(
   state: CohortState,
   { spec, templateHash, pins, runsAgain }: Extract<UserChange, { readonly kind: "declare" }>,
 ): string {
-  if (runsAgain === true || templateHash === hashAlone(state.templateHash)) return templateHash;
+  if (runsAgain === true || templateHash === baseHash(state.templateHash)) return templateHash;
   const { template } = withKeptCopies(state, spec);
   return runningHash(state, { template, templateHash, pins }) ?? templateHash;
 }

@@ -1,7 +1,7 @@
 /** Computes the template and hash that `rollout undo` restores. */
 import { withCopies } from "../../../model/storage/config.ts";
 import { haveSameDigests } from "../../../model/images/pin.ts";
-import { hashAlone, restartedHash } from "../../../model/deployment/spec-version.ts";
+import { baseHash, restartedHash } from "../../../model/deployment/spec-version.ts";
 import type { Draft } from "../log/draft.ts";
 import { haveSameContents, templateToReturnTo } from "./config-copies.ts";
 import { runningHash } from "./running-version.ts";
@@ -19,7 +19,7 @@ export function undoTarget(
 ): Pick<FormerVersion, "template" | "templateHash"> {
   const pins = draft.pins.get(former.templateHash);
   const isSameRelease =
-    hashAlone(former.templateHash) === hashAlone(draft.templateHash) &&
+    baseHash(former.templateHash) === baseHash(draft.templateHash) &&
     haveSameDigests(pins, draft.pins.get(draft.templateHash));
   if (!keepsCopies || isSameRelease)
     return { template: templateToReturnTo(draft, former, "was undone"), templateHash: former.templateHash };

@@ -156,7 +156,7 @@ export class ScriptedGroup {
 
   #start(id: MemberId, stored: StoredState, state: string): void {
     // Election timeouts follow the alphabet: a times out after 10 ticks, b after 12, and so on.
-    const patience = 2 * (id.charCodeAt(0) - "a".charCodeAt(0));
+    const extraElectionTicks = 2 * (id.charCodeAt(0) - "a".charCodeAt(0));
     const options: RaftOptions = {
       id,
       electionTicks,
@@ -171,7 +171,7 @@ export class ScriptedGroup {
       checkQuorum: true,
       stepDownOnRemoval: true,
       yieldsToBetter: true,
-      rng: { next: () => 0, int: (bound) => Math.min(patience, bound - 1) },
+      rng: { next: () => 0, int: (bound) => Math.min(extraElectionTicks, bound - 1) },
     };
     this.#members.set(id, { id, node: new RawNode(options, stored), stored, state });
   }

@@ -41,7 +41,7 @@ const watchMs = 300;
  * Length of the alternating busy and idle periods. An idle period has no client requests, only node and link
  * failures.
  */
-const lullMs = 5_000;
+const idlePeriodMs = 5_000;
 /** Small limits and short timeouts: elections, snapshots and full windows are frequent. */
 const groupOptions = {
   ...defaultConsensusOptions,
@@ -82,10 +82,12 @@ export class SimulatedGroup {
     this.#changeRate = [0, 3, 30][rng.int(3)] ?? 0;
     this.#crashRate = [8, 40][rng.int(2)] ?? 0;
     this.#diskSteps = [2, 20][rng.int(2)] ?? 1;
-    const founders = ids.slice(0, rng.int(2) === 0 ? 3 : 5);
-    const lead = rng.int(2) === 0 ? founders[rng.int(founders.length)] : undefined;
+    const initialVoters = ids.slice(0, rng.int(2) === 0 ? 3 : 5);
+    const lead = rng.int(2) === 0 ? initialVoters[rng.int(initialVoters.length)] : undefined;
     for (const id of ids) {
-      const stored = founders.includes(id) ? bootstrapState(founders, encode([]), lead) : joiningState();
+      const stored = initialVoters.includes(id)
+        ? bootstrapState(initialVoters, encode([]), lead)
+        : joiningState();
       const member: Member = {
         id,
         machine: undefined,
@@ -149,13 +151,13 @@ export class SimulatedGroup {
     // Crash the removed members, because one that never learned of its removal would request votes forever.
     for (const member of this.#live()) if (!members.includes(member)) this.#crash(member);
     if (members.length === 1) return;
-    const isResting = (): boolean =>
+    const isQuiesced = (): boolean =>
       this.#inTransit.length === 0 && members.every(({ machine }) => machine?.isQuiesced === true);
-    this.#runUntil("the group quiesces", 10_000, isResting);
+    this.#runUntil("the group quiesces", 10_000, isQuiesced);
     const before = this.#sent;
     const until = this.#now + 10_000;
-    this.#runUntil("the group stays quiesced", 10_020, () => this.#now >= until || !isResting());
-    assert(isResting() && this.#sent === before, "a quiesced group sends nothing");
+    this.#runUntil("the group stays quiesced", 10_020, () => this.#now >= until || !isQuiesced());
+    assert(isQuiesced() && this.#sent === before, "a quiesced group sends nothing");
 
     const leader = defined(this.#leader(), "a quiesced leader");
     const actions = [
@@ -178,9 +180,9 @@ export class SimulatedGroup {
     this.#runUntil("the group has a leader again", 5_000, () => others.some(leads) || leads(leader));
   }
 
-  #runUntil(what: string, limitMs: number, isSo: () => boolean): void {
+  #runUntil(what: string, limitMs: number, condition: () => boolean): void {
     const limit = this.#now + limitMs;
-    while (!isSo()) {
+    while (!condition()) {
       assert(this.#now < limit, `${what} within ${limitMs} ms: ${this.#describe()}`);
       this.#now += stepMs;
       this.#advance();
@@ -253,24 +255,24 @@ export class SimulatedGroup {
   }
 
   #injectFault(): void {
-    const isLull = Math.floor(this.#now / lullMs) % 2 === 1;
-    if (isLull && this.#rng.int(10) > 0) return;
+    const isIdlePeriod = Math.floor(this.#now / idlePeriodMs) % 2 === 1;
+    if (isIdlePeriod && this.#rng.int(10) > 0) return;
     const member = defined(this.#pick([...this.#members.values()]), "a member");
     const { machine } = member;
     const leader = this.#leader();
-    if (!isLull && leader !== undefined && this.#rng.int(12) === 0) this.#propose(leader);
+    if (!isIdlePeriod && leader !== undefined && this.#rng.int(12) === 0) this.#propose(leader);
     const rng = this.#rng.int(1000);
     if (member.pausedUntil > this.#now) return;
     if (machine === undefined) {
       if (rng < 60 + 4 * this.#crashRate) this.#start(member);
       return;
     }
-    const ofMachines: readonly (readonly [number, () => void])[] = [
+    const machineFaults: readonly (readonly [number, () => void])[] = [
       [this.#crashRate, () => this.#crash(member)],
       [12, () => this.#redrawPartition(member)],
       [5, () => this.#pause(member)],
     ];
-    const ofUsers: readonly (readonly [number, () => void])[] = [
+    const clientActions: readonly (readonly [number, () => void])[] = [
       [100, () => this.#propose(member)],
       [
         this.#changeRate,
@@ -285,7 +287,7 @@ export class SimulatedGroup {
       [5, () => this.#step(member, { kind: "unreachable", peer: this.#pick(ids) ?? "" })],
     ];
     let mark = 0;
-    for (const [rate, inject] of isLull ? ofMachines : [...ofMachines, ...ofUsers]) {
+    for (const [rate, inject] of isIdlePeriod ? machineFaults : [...machineFaults, ...clientActions]) {
       mark += rate;
       if (rng >= mark) continue;
       inject();
@@ -357,9 +359,9 @@ export class SimulatedGroup {
 
   #step(member: Member, input: ConsensusInput): void {
     if (member.machine === undefined) return;
-    const wasResting = member.machine.isQuiesced;
+    const wasQuiesced = member.machine.isQuiesced;
     const effects = member.machine.step(input, this.#now);
-    if (!wasResting && member.machine.isQuiesced && member.machine.status().role === "leader")
+    if (!wasQuiesced && member.machine.isQuiesced && member.machine.status().role === "leader")
       this.counts.rests++;
     this.#checker.observe(member.machine.status());
     this.#mix(effects.length * 31 + member.machine.status().term);

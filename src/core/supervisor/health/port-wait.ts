@@ -13,9 +13,9 @@ import type { Part, ProbeRun } from "../containers/part.ts";
  * The port is probed often during the wait. After the timeout, it is probed only to clear the status message.
  */
 const awaitedPeriodMs = 200;
-const silentPeriodMs = 10_000;
+const afterTimeoutPeriodMs = 10_000;
 const timeoutMs = 1_000;
-const namedMax = 3;
+const listedPortsMax = 3;
 
 /** Returns the TCP ports to wait for. One open port is enough. Empty if the container need not wait. */
 function awaitedPorts({ entry: { terms } }: Instance, { template }: Part): readonly number[] {
@@ -31,7 +31,7 @@ function probeAfter(failures: number, ports: readonly number[], periodMs: number
 }
 
 function formatPorts(ports: readonly number[]): string {
-  return `port ${ports.slice(0, namedMax).join(" or ")}${ports.length > namedMax ? " or another" : ""}`;
+  return `port ${ports.slice(0, listedPortsMax).join(" or ")}${ports.length > listedPortsMax ? " or another" : ""}`;
 }
 
 /**
@@ -56,12 +56,12 @@ export function portProbed(instance: Instance, part: Part, run: ProbeRun, now: I
   }
   const { portWaitMs = 0 } = instance.entry.terms;
   const ports = awaitedPorts(instance, part);
-  const isOver = part.state.kind === "running" && now - part.state.since >= portWaitMs;
-  if (isOver && entryOf(instance, part).isPortSilent !== true) {
+  const hasTimedOut = part.state.kind === "running" && now - part.state.since >= portWaitMs;
+  if (hasTimedOut && entryOf(instance, part).isPortSilent !== true) {
     updateContainerEntry(instance, part, { isPortSilent: true });
     updateStatus(instance, part, ports);
   }
-  run.probe = probeAfter(run.failures, ports, isOver ? silentPeriodMs : awaitedPeriodMs);
+  run.probe = probeAfter(run.failures, ports, hasTimedOut ? afterTimeoutPeriodMs : awaitedPeriodMs);
 }
 
 function updateStatus(instance: Instance, part: Part, ports: readonly number[]): void {

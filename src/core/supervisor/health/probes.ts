@@ -40,8 +40,9 @@ export function resumeProbing(instance: Instance, part: Part, now: Instant): voi
   // A stop that was in progress before the agent restarted is not resumed. If the container is still
   // unhealthy, the liveness probe fails again.
   updateContainerEntry(instance, part, { hasStartedUp });
-  const isUnanswered = startup === undefined && readiness === undefined && (!ready || isPortSilent === true);
-  if (isUnanswered && beginPortWait(instance, part, now)) return;
+  const mayNeedPortWait =
+    startup === undefined && readiness === undefined && (!ready || isPortSilent === true);
+  if (mayNeedPortWait && beginPortWait(instance, part, now)) return;
   if (ready || !hasStartedUp || readiness !== undefined) return;
   updateContainerEntry(instance, part, { ready: true });
   setPartMessage(instance, part, undefined);

@@ -52,7 +52,7 @@ export function adoptAll(
         setEndpoint(instance, endpoint);
       }
       for (const part of instance.parts) {
-        const own = newestFirst((containersOf.get(entry.terms.id) ?? []).filter(isOf(instance, part)));
+        const own = newestFirst((containersOf.get(entry.terms.id) ?? []).filter(belongsTo(instance, part)));
         for (const id of adopt(instance, part, own, now)) kept.add(id);
       }
       return instance;
@@ -108,7 +108,7 @@ function attemptOf({ labels }: ObservedContainer): number {
  * Returns a predicate for the containers of `part`. Both the name label and the id must match, so the attempt
  * label can be trusted.
  */
-function isOf(instance: Instance, part: Part): (container: ObservedContainer) => boolean {
+function belongsTo(instance: Instance, part: Part): (container: ObservedContainer) => boolean {
   return ({ id, labels }) => {
     const owner = ownerOf(labels);
     if (owner?.container !== part.name) return false;
@@ -140,7 +140,7 @@ function adopt(
     return replaced === undefined ? [newest.id] : [newest.id, replaced.id];
   }
   if (newest.phase === "created") part.state = { kind: "created", attempt };
-  else adoptBegun(instance, part, newest, now);
+  else adoptStarted(instance, part, newest, now);
   return [newest.id];
 }
 
@@ -149,7 +149,7 @@ function cannotStart({ phase, isUnbegun }: ObservedContainer, { endpoint }: Inst
   return phase === "created" ? endpoint !== "ready" : isUnbegun === true;
 }
 
-function adoptBegun(instance: Instance, part: Part, container: ObservedContainer, now: Instant): void {
+function adoptStarted(instance: Instance, part: Part, container: ObservedContainer, now: Instant): void {
   const entry = entryOf(instance, part);
   const attempt = attemptOf(container);
   // An exited container must have run, so start from `running`. The exit is applied below.

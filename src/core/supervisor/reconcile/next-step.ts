@@ -36,8 +36,8 @@ export function partMove(
 ): Move {
   const isReleased = instance.entry.desired === "released";
   if (part.inFlight !== undefined) {
-    const isUseless = isReleased && part.inFlight.step === "ensure-image";
-    return isUseless && !part.isAborting ? { kind: "abort" } : idle;
+    const isObsolete = isReleased && part.inFlight.step === "ensure-image";
+    return isObsolete && !part.isAborting ? { kind: "abort" } : idle;
   }
   if (part.retryAt !== undefined && now < part.retryAt) return { kind: "wait", until: part.retryAt };
   if (isReleased) return releaseMove(instance, part, now);
@@ -92,9 +92,9 @@ export function mayRun({ inFlight, state }: Part): boolean {
 }
 
 function endingMove(instance: Instance, { ending, template, isInit }: Part, now: Instant): Move {
-  const isPatient = instance.entry.terms.template.stopTimeoutMs > 0;
+  const hasStopTimeout = instance.entry.terms.template.stopTimeoutMs > 0;
   if (ending === undefined || ending.sent === "nothing") {
-    if (!isPatient) return step("kill");
+    if (!hasStopTimeout) return step("kill");
     return step(template.preStop !== undefined && !isInit ? "pre-stop" : "stop");
   }
   if (ending.sent === "hook") return step("stop");

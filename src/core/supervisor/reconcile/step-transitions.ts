@@ -49,7 +49,7 @@ export function partStepBegun(instance: Instance, part: Part, inFlight: StepInFl
   part.inFlight = inFlight;
   part.isAborting = false;
   if (step === "pre-stop" || step === "stop" || step === "kill") {
-    sent(instance, part, step, now);
+    recordStopAction(instance, part, step, now);
     return;
   }
   if (instance.entry.desired === "running") {
@@ -65,7 +65,12 @@ export function partStepBegun(instance: Instance, part: Part, inFlight: StepInFl
 }
 
 /** Records a stop action. The hook's duration counts towards the stop timeout. */
-function sent(instance: Instance, part: Part, step: "pre-stop" | "stop" | "kill", now: Instant): void {
+function recordStopAction(
+  instance: Instance,
+  part: Part,
+  step: "pre-stop" | "stop" | "kill",
+  now: Instant,
+): void {
   const { ending } = part;
   part.ending = {
     sent: step === "pre-stop" ? "hook" : step,
@@ -114,12 +119,12 @@ export function partStepDone(
     case "stop": {
       // The stop signal gets a minimum grace period, however long the hook took.
       const { stopTimeoutMs } = instance.entry.terms.template;
-      const least = now + Math.min(stopTimeoutMs, options.stopGraceMs);
-      waitForEnd(part, Math.max(least, part.ending?.killAt ?? now));
+      const earliestKillAt = now + Math.min(stopTimeoutMs, options.stopGraceMs);
+      waitForExit(part, Math.max(earliestKillAt, part.ending?.killAt ?? now));
       return;
     }
     case "kill":
-      waitForEnd(part, now + options.killGraceMs);
+      waitForExit(part, now + options.killGraceMs);
       return;
     case "remove":
       removed(instance, part);
@@ -144,7 +149,7 @@ function removed(instance: Instance, part: Part): void {
   part.ending = undefined;
 }
 
-function waitForEnd(part: Part, until: Instant): void {
+function waitForExit(part: Part, until: Instant): void {
   if (part.ending !== undefined) part.ending = { ...part.ending, until };
 }
 
@@ -260,5 +265,5 @@ function signalFailed(
     containerEnded(instance, part, undefined, now);
     return;
   }
-  waitForEnd(part, now);
+  waitForExit(part, now);
 }

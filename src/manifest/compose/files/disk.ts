@@ -27,7 +27,7 @@ export const outsideMessage = "is outside the directory that is being applied";
  * Returns a `ComposeHost` for the real file system. If `within` is set, paths outside that directory cannot
  * be read.
  */
-export function surroundingsOf(env: ComposeHost["env"], folder = ".", within?: string): ComposeHost {
+export function diskHost(env: ComposeHost["env"], folder = ".", within?: string): ComposeHost {
   const isHidden = (path: string): boolean => within !== undefined && !isBelow(path, within);
   return {
     env,

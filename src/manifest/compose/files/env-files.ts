@@ -38,26 +38,26 @@ export function envOfFiles(
   {
     lookup,
     earlier,
-    surroundings,
+    host,
     report,
   }: {
     /** Variables that take precedence over the files. */
     readonly lookup: Lookup;
     /** Variables from previously read files. */
     readonly earlier?: Lookup;
-    readonly surroundings: ComposeHost;
+    readonly host: ComposeHost;
     readonly report: Report;
   },
 ): ReadonlyMap<string, string> {
   const all = new Map<string, string>();
   for (const { path, isRequired, isRaw, at } of files) {
-    const name = shownPath(path, surroundings.folder);
-    const read = surroundings.read(path);
+    const name = shownPath(path, host.folder);
+    const read = host.read(path);
     if (!read.ok) {
       if (isRequired || !read.error.isMissing)
         report.refuse(
           at ?? { file: name },
-          `${at === undefined ? "" : `${name} `}${read.error.message}${read.error.isMissing ? missingFileHint(path, surroundings) : ""}`,
+          `${at === undefined ? "" : `${name} `}${read.error.message}${read.error.isMissing ? missingFileHint(path, host) : ""}`,
         );
       continue;
     }

@@ -1,9 +1,9 @@
 /** Type checks for Compose values. Each reports an error and returns an empty result if the type is wrong. */
 import { describe } from "../../validation/check.ts";
 import { nearest } from "../../validation/nearest.ts";
-import { extensionMeantBy } from "./extension-keys.ts";
+import { suggestExtensionKey } from "./extension-keys.ts";
 import { keysOf, namedValues } from "./merge.ts";
-import { meantBy } from "../services/key-suggestions.ts";
+import { suggestKey } from "../services/key-suggestions.ts";
 import type { Report } from "./report.ts";
 import { isExtension, formatKind, writtenText, type MapTree, type TextTree, type Tree } from "./tree.ts";
 
@@ -65,9 +65,9 @@ export function withKnownKeys(map: MapTree, known: readonly string[], report: Re
   for (const [name, { key }] of map.entries) {
     if (known.includes(name) || isExtension(name)) continue;
     // Suggest one of Muster's `x-` keys only inside a service, the only map whose known keys include `x-api`.
-    const own = known.includes("x-api") ? extensionMeantBy(name) : undefined;
-    const meant = meantBy(name, known) ?? own ?? nearest(name, known);
-    const next = meant === undefined ? "custom keys must begin with x-" : `did you mean ${meant}?`;
+    const own = known.includes("x-api") ? suggestExtensionKey(name) : undefined;
+    const suggestion = suggestKey(name, known) ?? own ?? nearest(name, known);
+    const next = suggestion === undefined ? "custom keys must begin with x-" : `did you mean ${suggestion}?`;
     report.refuse(key, `unknown Compose key ${describe(name)}; ${next}`);
   }
   return map;
@@ -83,10 +83,10 @@ export function expectNamed(
     report.refuse(tree.at, "expected a map, or a list of NAME=value, found a string");
     return [];
   }
-  const slip = tree.kind === "list" ? tree.items.find(({ kind }) => kind === "map") : undefined;
-  if (slip !== undefined) {
+  const mapItem = tree.kind === "list" ? tree.items.find(({ kind }) => kind === "map") : undefined;
+  if (mapItem !== undefined) {
     report.refuse(
-      slip.at,
+      mapItem.at,
       "this mixes list and map syntax: write - NAME=value, or NAME: value without the -",
     );
     return [];

@@ -37,7 +37,7 @@ export function withShortKeys(service: Tree, report: Report): Tree {
  * Returns the Muster extension key that `key` is probably a misspelling of. Examples of such misspellings are
  * `x-host`, `x-Hosts`, `x_hosts`, `x-schedule` and `x-mutser-job`.
  */
-export function extensionMeantBy(key: string): string | undefined {
+export function suggestExtensionKey(key: string): string | undefined {
   const [, first = "", rest] = /^(?:x[-_.])?([^-_.]+)(?:[-_.](.+))?$/.exec(key.toLowerCase()) ?? [];
   const isPrefixed = rest !== undefined && nearest(first, ["muster"]) !== undefined;
   if (rest !== undefined && !isPrefixed) return undefined;
@@ -60,13 +60,13 @@ export function noteIgnoredExtensions(file: MapTree, report: Report): void {
 function noteInService(service: Tree, report: Report): void {
   for (const [key, { key: at }] of entriesOf(service)) {
     if (!isExtension(key) || ownKeys.includes(key)) continue;
-    const meant = extensionMeantBy(key);
-    if (meant !== undefined) report.note(at, `${describe(key)} is ignored; did you mean ${meant}?`);
+    const suggestion = suggestExtensionKey(key);
+    if (suggestion !== undefined) report.note(at, `${describe(key)} is ignored; did you mean ${suggestion}?`);
     else if (/^x-muster(?![a-z])/i.test(key))
       report.note(at, `${describe(key)} is ignored: Muster's keys are ${longKeys.join(", ")}`);
   }
   for (const [key, { key: at }] of entriesOf(memberOf(service, "deploy")))
-    if (isExtension(key) && extensionMeantBy(key) !== undefined) report.note(at, misplaced(key));
+    if (isExtension(key) && suggestExtensionKey(key) !== undefined) report.note(at, misplaced(key));
 }
 
 function entriesOf(tree: Tree | undefined): MapTree["entries"] {

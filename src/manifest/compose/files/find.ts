@@ -14,22 +14,23 @@ export const overrideNames = [
  * Returns the files in `COMPOSE_FILE`, or else those with default names in the working directory or its
  * nearest ancestor that has one.
  */
-export function findFiles(surroundings: ComposeHost, { searchesParents = true } = {}): readonly string[] {
-  const { env, folder } = surroundings;
+export function findFiles(host: ComposeHost, { searchesParents = true } = {}): readonly string[] {
+  const { env, folder } = host;
   // Errors in `.env` are reported later, when the project is read.
-  const beside = envOfFiles([{ path: resolve(folder, ".env"), isRequired: false }], {
+  const dotEnv = envOfFiles([{ path: resolve(folder, ".env"), isRequired: false }], {
     lookup: (name) => env[name],
-    surroundings,
+    host,
     report: new Report(),
   });
-  const word = (name: string): string => env[name] ?? beside.get(name) ?? "";
-  const named = word("COMPOSE_FILE");
-  if (named !== "") return named.split(word("COMPOSE_PATH_SEPARATOR") || ":").filter((name) => name !== "");
+  const variable = (name: string): string => env[name] ?? dotEnv.get(name) ?? "";
+  const named = variable("COMPOSE_FILE");
+  if (named !== "")
+    return named.split(variable("COMPOSE_PATH_SEPARATOR") || ":").filter((name) => name !== "");
   for (let at = folder; ; at = dirname(at)) {
     const firstOf = (some: readonly string[]): readonly string[] =>
       some
         .map((name) => join(at, name))
-        .filter((path) => surroundings.stat(path)?.isFile === true)
+        .filter((path) => host.stat(path)?.isFile === true)
         .slice(0, 1);
     const found = firstOf(composeNames);
     if (found.length > 0) return [...found, ...firstOf(overrideNames)].map((path) => relative(folder, path));

@@ -148,7 +148,7 @@ export class Loader {
       named.length === 0
         ? [{ path: resolve(home, ".env"), isRequired: false, at: item.at }]
         : named.map((text) => ({ path: resolve(folder, text.value), isRequired: true, at: text.at })),
-      { lookup, surroundings: this.#surroundings, report: this.#report },
+      { lookup, host: this.#surroundings, report: this.#report },
     );
     const source = { folder: home, lookup: (name: string) => lookup(name) ?? own.get(name) };
     const documents = paths.flatMap((text) => this.documentsOf(resolve(folder, text.value), source, text.at));

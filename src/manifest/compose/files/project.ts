@@ -44,14 +44,14 @@ const servicesMax = 1_000;
 export function readProject(
   files: readonly ComposeFile[],
   options: ProjectOptions,
-  surroundings: ComposeHost,
+  host: ComposeHost,
   report: Report,
 ): Project | undefined {
   const [first] = files;
   // A pipe such as `<(command)` has no project directory.
   const isPipe = first === undefined || first.name === "-" || /^\/(dev|proc)\//.test(first.name);
-  const folder = isPipe ? surroundings.folder : dirname(resolve(surroundings.folder, first.name));
-  const lookup = variablesOf(folder, options, surroundings, report);
+  const folder = isPipe ? host.folder : dirname(resolve(host.folder, first.name));
+  const lookup = variablesOf(folder, options, host, report);
   const budget = budgetOfProject();
   let name = "";
   // The files may use `${COMPOSE_PROJECT_NAME}`, but the name is known only after they are parsed. This
@@ -59,7 +59,7 @@ export function readProject(
   const withName: Lookup = (variable) => (variable === "COMPOSE_PROJECT_NAME" ? name : lookup(variable));
   const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup: withName }, budget, report));
   name = projectName(documents, folder, lookup, report);
-  const merged = new Loader(surroundings, budget, report).load(documents);
+  const merged = new Loader(host, budget, report).load(documents);
   if (merged === undefined) return undefined;
   const tree = withoutResets(merged);
   if (tree.kind !== "map") return undefined;
@@ -85,7 +85,7 @@ export function readProject(
     ...(lookup("COMPOSE_PROFILES") ?? "").split(",").map((profile) => profile.trim()),
   ]);
   const on = [...services.entries]
-    .filter(([, { value }]) => isOn(value, profiles, report))
+    .filter(([, { value }]) => isEnabled(value, profiles, report))
     .map(([service, { key, value }]): [string, Entry] => [
       service,
       { key, value: withShortKeys(value, report) },
@@ -99,19 +99,19 @@ export function readProject(
 function variablesOf(
   folder: string,
   { envFiles = [] }: ProjectOptions,
-  surroundings: ComposeHost,
+  host: ComposeHost,
   report: Report,
 ): Lookup {
-  const { env } = surroundings;
+  const { env } = host;
   const shell: Lookup = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
   const isOff = /^(1|true)$/i.test(shell("COMPOSE_DISABLE_ENV_FILE") ?? "");
   const others = (shell("COMPOSE_ENV_FILES") ?? "").split(",").filter((path) => path !== "");
   const named = (envFiles.length === 0 ? others : envFiles).map((path) => ({
-    path: resolve(surroundings.folder, path),
+    path: resolve(host.folder, path),
     isRequired: true,
   }));
-  const beside = isOff ? [] : [{ path: resolve(folder, ".env"), isRequired: false }];
-  const files = envOfFiles(named.length === 0 ? beside : named, { lookup: shell, surroundings, report });
+  const dotEnv = isOff ? [] : [{ path: resolve(folder, ".env"), isRequired: false }];
+  const files = envOfFiles(named.length === 0 ? dotEnv : named, { lookup: shell, host, report });
   return (name) => shell(name) ?? files.get(name);
 }
 
@@ -144,7 +144,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
 }
 
 /** Returns whether one of the service's profiles is active. A service without profiles is always enabled. */
-function isOn(service: Tree, on: ReadonlySet<string>, report: Report): boolean {
+function isEnabled(service: Tree, on: ReadonlySet<string>, report: Report): boolean {
   const profiles = expectTexts(memberOf(service, "profiles"), "profiles", report);
   return profiles.length === 0 || on.has("*") || profiles.some(({ value }) => on.has(value));
 }

@@ -36,7 +36,7 @@ export function aliasesOf(
   const aliases = new Map<string, DraftValue[]>();
   for (const other of others) {
     const { service, name, from, kind } = other;
-    const owner = owners.get(name) ?? otherMeaning(other, others);
+    const owner = owners.get(name) ?? conflictingService(other, others);
     if (owner !== undefined) {
       const why = names.get(owner) === name ? "another service" : `already an alias of ${owner}`;
       const message = `${name} is ${why}: reach ${names.get(service) ?? service} by its own name`;
@@ -44,8 +44,9 @@ export function aliasesOf(
       else report.refuse(from.at, message);
       continue;
     }
-    const made = aliases.get(service) ?? [];
-    if (!made.some(({ value }) => value === name)) aliases.set(service, [...made, { value: name, from }]);
+    const existing = aliases.get(service) ?? [];
+    if (!existing.some(({ value }) => value === name))
+      aliases.set(service, [...existing, { value: name, from }]);
   }
   return aliases;
 }
@@ -54,7 +55,10 @@ export function aliasesOf(
  * For an alias from `links`, returns another service that has the same alias. Docker allows that, but in
  * Muster it is a conflict, because all services see every alias.
  */
-function otherMeaning({ service, name, kind }: OtherName, others: readonly OtherName[]): string | undefined {
+function conflictingService(
+  { service, name, kind }: OtherName,
+  others: readonly OtherName[],
+): string | undefined {
   if (kind !== "link") return undefined;
   return others.find((other) => other.name === name && other.service !== service)?.service;
 }

@@ -22,7 +22,7 @@ export function setNetwork(service: MapTree, project: Project, draft: Draft, rep
   const networks = memberOf(service, "networks");
   draft.setList("ports", portsIn(service, report));
   if (mode === undefined || /^(?:|bridge|default)$/.test(mode.value)) {
-    const enclosed = enclosingNetwork(networks, memberOf(project.tree, "networks"), report);
+    const enclosed = internalFlagOf(networks, memberOf(project.tree, "networks"), report);
     if (enclosed !== undefined) draft.set("network", "internal", enclosed);
     return;
   }
@@ -41,7 +41,7 @@ export function setNetwork(service: MapTree, project: Project, draft: Draft, rep
  * If all of the service's networks are `internal`, returns that flag of the first one, as the position for
  * messages. Otherwise returns undefined, because one other network gives outbound access.
  */
-function enclosingNetwork(networks: Tree | undefined, declared: Tree | undefined, report: Report) {
+function internalFlagOf(networks: Tree | undefined, declared: Tree | undefined, report: Report) {
   const named = [...expectKeys(networks, "networks", report).keys()];
   const flags = (named.length === 0 ? ["default"] : named).map((name) =>
     memberOf(memberOf(declared, name), "internal"),

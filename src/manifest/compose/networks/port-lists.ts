@@ -25,7 +25,7 @@ export function portsOf(tree: Tree | undefined, report: Report): readonly DraftV
   for (const item of expectList(tree, "ports", report)) {
     const parts = item.kind === "map" ? longPort(item, report) : shortPort(item, report);
     if (parts === undefined) continue;
-    for (const value of writtenPorts(parts, item, report))
+    for (const value of expandPorts(parts, item, report))
       ports.set(JSON.stringify(value), { value, from: item });
   }
   return [...ports.values()];
@@ -50,24 +50,25 @@ function shortPort(item: Tree, report: Report): PortParts | undefined {
 
 function longPort(item: Tree, report: Report): PortParts | undefined {
   const map = expectMap(item, portKeys, report);
-  const word = (key: string): TextTree | undefined => expectText(memberOf(map, key), "a string", report);
-  const target = word("target");
+  const stringField = (key: string): TextTree | undefined =>
+    expectText(memberOf(map, key), "a string", report);
+  const target = stringField("target");
   if (target === undefined) report.refuse(item.at, "target is missing: the port that the program listens on");
   if (target === undefined) return undefined;
-  const mode = word("mode");
+  const mode = stringField("mode");
   if (mode !== undefined && !/^(|host|ingress)$/.test(mode.value))
     report.note(mode.at, "expected host or ingress; the port is published on every node, as with ingress");
   return {
-    host: word("host_ip")?.value ?? "",
-    published: word("published")?.value ?? "",
+    host: stringField("host_ip")?.value ?? "",
+    published: stringField("published")?.value ?? "",
     target: target.value,
-    protocol: word("protocol")?.value ?? "tcp",
+    protocol: stringField("protocol")?.value ?? "tcp",
     isDirect: mode?.value === "host",
   };
 }
 
 /** Expands a port range into one entry per port. */
-function writtenPorts(
+function expandPorts(
   parts: PortParts,
   item: Tree,
   report: Report,
@@ -93,7 +94,7 @@ function writtenPorts(
   return targets.map((container, index) => ({
     container,
     published: published?.[index] ?? "auto",
-    ...placeOfHost(parts.host.replace(/^\[(.*)\]$/, "$1")),
+    ...bindFieldsOf(parts.host.replace(/^\[(.*)\]$/, "$1")),
     // `direct` publishes the port only on the replica's own node. An `auto` port always behaves that way, so
     // it needs no flag.
     ...(parts.isDirect === true && published !== undefined ? { direct: "true" } : {}),
@@ -101,7 +102,7 @@ function writtenPorts(
   }));
 }
 
-function placeOfHost(host: string): { readonly [key: string]: Written } {
+function bindFieldsOf(host: string): { readonly [key: string]: Written } {
   if (host === "" || host === "0.0.0.0" || host === "::") return {};
   return host === "127.0.0.1" || host === "::1" || host === "localhost"
     ? { local: "true" }

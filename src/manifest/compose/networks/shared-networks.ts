@@ -32,19 +32,22 @@ export function reachOfServices(
   report: Report,
 ): ReadonlyMap<string, ServiceReach> {
   const members = membersOf(project, report);
-  const outsiders = outsidersOf(project, members, { namespace, report });
+  const externalNamespaceOf = externalNamespaces(project, members, { namespace, report });
   return new Map(
     members.map((member) => {
       const { service, networks, from } = member;
       const others = members.filter((other) => other !== member);
-      const near = others.filter((other) => !other.networks.isDisjointFrom(networks));
-      const isApart = near.length < others.length;
-      const callers = isApart
-        ? near.map((other) => `${namespace}/${names.get(other.service) ?? other.service}`)
+      const connected = others.filter((other) => !other.networks.isDisjointFrom(networks));
+      const isIsolated = connected.length < others.length;
+      const callers = isIsolated
+        ? connected.map((other) => `${namespace}/${names.get(other.service) ?? other.service}`)
         : [];
-      const shared = [...networks].flatMap((network) => outsiders.get(network) ?? []);
+      const shared = [...networks].flatMap((network) => externalNamespaceOf.get(network) ?? []);
       const allow = [...callers, ...shared.map((outside) => `${outside}/*`)];
-      return [service, { allow: allow.map((value) => ({ value, from })), apart: isApart ? from : undefined }];
+      return [
+        service,
+        { allow: allow.map((value) => ({ value, from })), apart: isIsolated ? from : undefined },
+      ];
     }),
   );
 }
@@ -74,9 +77,9 @@ function networkOf(
   const declared = memberOf(memberOf(project.tree, "networks"), key);
   const external = memberOf(declared, "external");
   const isExternal = external?.kind === "map" || expectFlag(external, report) === true;
-  const given = textOf(memberOf(declared, "name")) ?? textOf(memberOf(external, "name")) ?? "";
+  const explicitName = textOf(memberOf(declared, "name")) ?? textOf(memberOf(external, "name")) ?? "";
   return {
-    name: given || (isExternal ? key : `${project.name}_${key}`),
+    name: explicitName || (isExternal ? key : `${project.name}_${key}`),
     external: isExternal ? external : undefined,
   };
 }
@@ -85,18 +88,18 @@ function networkOf(
  * Maps each external network to the Muster namespace that stands in for it. Docker names a project's default
  * network `PROJECT_default`, so that name maps to the namespace `PROJECT`.
  */
-function outsidersOf(
+function externalNamespaces(
   project: Project,
   members: readonly Member[],
   { namespace, report }: { readonly namespace: string; readonly report: Report },
 ): ReadonlyMap<string, string> {
-  const outsiders = new Map<string, string>();
+  const externalNamespaceOf = new Map<string, string>();
   for (const [key, { value }] of expectKeys(memberOf(project.tree, "networks"), "networks", report)) {
     const { name, external } = networkOf(key, project, report);
-    const on = members.filter(({ networks }) => networks.has(name));
+    const attached = members.filter(({ networks }) => networks.has(name));
     const outside = labelOf(name.replace(/_default$/, ""));
-    if (on.length === 0 || outside === "") continue;
-    const apart = on.filter((member) =>
+    if (attached.length === 0 || outside === "") continue;
+    const apart = attached.filter((member) =>
       members.some((other) => other.networks.isDisjointFrom(member.networks)),
     );
     if (external === undefined) {
@@ -106,7 +109,7 @@ function outsidersOf(
           `naming a network does not share it: a project that joins ${name} can reach these services only if it is applied with -n ${namespace}`,
         );
     } else if (outside !== namespace) {
-      outsiders.set(name, outside);
+      externalNamespaceOf.set(name, outside);
       report.note(
         external.at,
         `the external network ${name} maps to the namespace ${outside}: projects applied with -n ${outside} reach these services as SERVICE.${namespace}; their services are SERVICE.${outside}, and are reachable once they allow ${namespace}/*, or if both are applied with the same -n`,
@@ -119,5 +122,5 @@ function outsidersOf(
         `other projects on the network ${name} cannot reach ${apart.map(({ service }) => service).join(", ")}: a service that is isolated from part of its namespace accepts only services from this file`,
       );
   }
-  return outsiders;
+  return externalNamespaceOf;
 }

@@ -6,7 +6,7 @@ import type { Project } from "../files/project.ts";
 import { Report } from "../files/report.ts";
 import { memberOf, textOf, type MapTree, type Origin, type Tree } from "../files/tree.ts";
 
-export interface Need {
+export interface Dependency {
   readonly service: string;
   /** The state that the dependency must reach. */
   readonly milestone: Milestone;
@@ -14,19 +14,25 @@ export interface Need {
 }
 
 /** Returns the service's dependencies within the project, without duplicates. */
-export function needsOf(name: string, service: MapTree, project: Project, report: Report): readonly Need[] {
-  const needs = new Map<string, Need>();
+export function dependenciesOf(
+  name: string,
+  service: MapTree,
+  project: Project,
+  report: Report,
+): readonly Dependency[] {
+  const needs = new Map<string, Dependency>();
   for (const need of [
     ...conditionsOf(memberOf(service, "depends_on"), project, report),
     ...linksOf(memberOf(service, "links"), report),
   ])
     // A `depends_on` entry takes precedence over a link.
-    if (isThere(need, name, project, report) && !needs.has(need.service)) needs.set(need.service, need);
+    if (checkDependencyExists(need, name, project, report) && !needs.has(need.service))
+      needs.set(need.service, need);
   return [...needs.values()];
 }
 
-function conditionsOf(tree: Tree | undefined, project: Project, report: Report): readonly Need[] {
-  return [...expectKeys(tree, "services", report)].map(([service, { key, value }]): Need => {
+function conditionsOf(tree: Tree | undefined, project: Project, report: Report): readonly Dependency[] {
+  return [...expectKeys(tree, "services", report)].map(([service, { key, value }]): Dependency => {
     if (value.kind === "text")
       report.refuse(value.at, `expected a map, such as ${service}: { condition: service_started }`);
     const map =
@@ -58,26 +64,26 @@ function conditionsOf(tree: Tree | undefined, project: Project, report: Report):
  * discarded here, because they are reported when that service is translated.
  */
 function checkHealth(name: string, service: MapTree, condition: Tree, report: Report): void {
-  const unheard = new Report();
-  const readiness = readinessOf(service, unheard);
+  const discarded = new Report();
+  const readiness = readinessOf(service, discarded);
   if (readiness?.value === "image")
     report.note(
       condition.at,
       `${name} has no healthcheck in this file: the image's check is used, and without one the service is healthy as soon as it runs`,
     );
-  else if (readiness === undefined && unheard.faults.length === 0)
+  else if (readiness === undefined && discarded.faults.length === 0)
     report.refuse(condition.at, `the healthcheck of ${name} is disabled: add one, or use service_started`);
 }
 
-function linksOf(tree: Tree | undefined, report: Report): readonly Need[] {
-  return expectTexts(tree, "services", report).map((text): Need => {
+function linksOf(tree: Tree | undefined, report: Report): readonly Dependency[] {
+  return expectTexts(tree, "services", report).map((text): Dependency => {
     const [service = ""] = text.value.split(":");
     return { service, milestone: "running", from: text };
   });
 }
 
-function isThere(
-  { service, from }: Need,
+function checkDependencyExists(
+  { service, from }: Dependency,
   name: string,
   { services, known, tree }: Project,
   report: Report,

@@ -11,16 +11,16 @@ import { memberOf, type Lookup, type MapTree, type Tree } from "../files/tree.ts
 type Variable = DraftValue & { readonly value: string };
 
 export function variablesOf(service: MapTree, context: ServiceContext): ReadonlyMap<string, DraftValue> {
-  const { surroundings, report } = context;
+  const { surroundings: host, report } = context;
   const own = new Map<string, Variable>();
-  const handedOn = new Set<string>();
+  const unsetNames = new Set<string>();
   for (const [name, text, from] of expectNamed(memberOf(service, "environment"), report)) {
     // A variable without a value is passed through from the client's environment, if it is set there.
     const value = text?.value ?? (from.kind === "nothing" ? from.at.source.lookup(name) : undefined);
     if (from.kind === "nothing" && /\s/.test(name.trim()))
       report.refuse(from.at, "expected NAME=value or a name alone, but this entry has a space and no =");
     if (value === undefined && from.kind === "nothing") report.unset(from.at, name);
-    if (value === undefined) handedOn.add(name);
+    if (value === undefined) unsetNames.add(name);
     else own.set(name, { value, from });
   }
   const variables = new Map<string, Variable>();
@@ -28,14 +28,14 @@ export function variablesOf(service: MapTree, context: ServiceContext): Readonly
   for (const item of expectList(listed, "files", report, { orText: true })) {
     const file = envFileOf(item, context);
     if (file === undefined) continue;
-    if (!file.isRequired && surroundings.stat(file.path) === undefined)
-      report.missingEnvFile(item.at, shownPath(file.path, surroundings.folder));
+    if (!file.isRequired && host.stat(file.path) === undefined)
+      report.missingEnvFile(item.at, shownPath(file.path, host.folder));
     const lookup: Lookup = (name) => item.at.source.lookup(name) ?? own.get(name)?.value;
     const earlier: Lookup = (name) => variables.get(name)?.value;
-    for (const [name, value] of envOfFiles([file], { lookup, earlier, surroundings, report }))
+    for (const [name, value] of envOfFiles([file], { lookup, earlier, host, report }))
       variables.set(name, { value, from: item });
   }
-  for (const name of handedOn) variables.delete(name);
+  for (const name of unsetNames) variables.delete(name);
   const all = new Map([...variables, ...own]);
   for (const { value, from } of all.values()) noteTemplate(value, from.at, report);
   return all;

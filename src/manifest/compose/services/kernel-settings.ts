@@ -1,6 +1,6 @@
 /** Translates `shm_size`, `extra_hosts`, `ulimits` and `devices`. */
 import { describe } from "../../validation/check.ts";
-import { writtenSize } from "../amounts.ts";
+import { toManifestSize } from "../amounts.ts";
 import type { Draft, DraftValue } from "./draft.ts";
 import { expectList, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import { linesOf } from "../files/merge.ts";
@@ -9,7 +9,7 @@ import { memberOf, textOf, type MapTree, type Tree } from "../files/tree.ts";
 
 export function setKernel(service: MapTree, draft: Draft, report: Report): void {
   const memory = expectText(memberOf(service, "shm_size"), "a size", report);
-  const size = memory === undefined ? undefined : writtenSize(memory.value);
+  const size = memory === undefined ? undefined : toManifestSize(memory.value);
   // A size of 0 selects the default.
   if (memory !== undefined && size?.ok === true && size.value !== "0")
     draft.set("sharedMemory", size.value, memory);

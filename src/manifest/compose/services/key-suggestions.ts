@@ -22,7 +22,7 @@ const keySuggestions: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Returns the key in `known` that `word` probably means. */
-export function meantBy(word: string, known: readonly string[]): string | undefined {
-  const meant = Object.hasOwn(keySuggestions, word) ? keySuggestions[word] : undefined;
-  return meant?.find((key) => known.includes(key));
+export function suggestKey(word: string, known: readonly string[]): string | undefined {
+  const candidates = Object.hasOwn(keySuggestions, word) ? keySuggestions[word] : undefined;
+  return candidates?.find((key) => known.includes(key));
 }

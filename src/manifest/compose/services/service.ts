@@ -1,8 +1,8 @@
 /** Translates one Compose service into a deployment manifest. */
-import { ofRegistry } from "../../../model/images/own-image.ts";
+import { asRegistryImage } from "../../../model/images/own-image.ts";
 import { describe } from "../../validation/check.ts";
 import { notedKeys, refusedKeys } from "../../validation/not-supported.ts";
-import { writtenDuration } from "../amounts.ts";
+import { toManifestDuration } from "../amounts.ts";
 import { imageOf } from "./image.ts";
 import { labelsOf, restartOf, setDeploy, setRestart } from "./deploy/deploy.ts";
 import { Draft } from "./draft.ts";
@@ -40,7 +40,7 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   draft.set("name", name, service);
   const image = imageOf(name, service, project.name, report);
   // A missing image is already reported, so a placeholder avoids a second error.
-  draft.set("image", ofRegistry(image?.value ?? "none"), image ?? service);
+  draft.set("image", asRegistryImage(image?.value ?? "none"), image ?? service);
   setProgram(service, draft, report);
   setPlainKeys(service, draft, report);
   setStopTimeout(service, draft, report);
@@ -86,7 +86,7 @@ function isDefaultValue(value: Tree, key: string): boolean {
 
 function setStopTimeout(service: MapTree, draft: Draft, report: Report): void {
   const grace = expectText(memberOf(service, "stop_grace_period"), "a duration", report);
-  const duration = grace === undefined ? undefined : writtenDuration(grace.value);
+  const duration = grace === undefined ? undefined : toManifestDuration(grace.value);
   if (grace !== undefined && duration?.ok === true) draft.set("stopTimeout", duration.value, grace);
   else if (grace !== undefined && duration?.ok === false)
     report.refuse(grace.at, `${describe(grace.value)} ${duration.error}`);

@@ -56,7 +56,7 @@ export function headersOf(middlewares: readonly Part[]): {
       middlewares
         .toReversed()
         .flatMap((one) =>
-          valid(one, [...secure(one), ...custom(one, "headers.customresponseheaders.")], false),
+          valid(one, [...securityHeaders(one), ...custom(one, "headers.customresponseheaders.")], false),
         ),
     ),
     differences,
@@ -71,14 +71,14 @@ function custom({ labels }: Part, start: string): readonly Line[] {
     .map(([, { key, value }]) => [key.slice(start.length), value]);
 }
 
-function secure({ labels }: Part): readonly Line[] {
-  const given = (option: string): string => labels.get(`headers.${option}`)?.value ?? "";
+function securityHeaders({ labels }: Part): readonly Line[] {
+  const optionValue = (option: string): string => labels.get(`headers.${option}`)?.value ?? "";
   const lines = Object.entries(options).flatMap(([option, [header, fixed]]): readonly Line[] =>
-    (fixed === undefined ? given(option) !== "" : isTrue(given(option)))
-      ? [[header, fixed ?? given(option)]]
+    (fixed === undefined ? optionValue(option) !== "" : isTrue(optionValue(option)))
+      ? [[header, fixed ?? optionValue(option)]]
       : [],
   );
-  if (!/^0*[1-9]\d*$/.test(given("stsseconds"))) return lines;
-  const more = `${isTrue(given("stsincludesubdomains")) ? "; includeSubDomains" : ""}${isTrue(given("stspreload")) ? "; preload" : ""}`;
-  return [...lines, ["Strict-Transport-Security", `max-age=${given("stsseconds")}${more}`]];
+  if (!/^0*[1-9]\d*$/.test(optionValue("stsseconds"))) return lines;
+  const more = `${isTrue(optionValue("stsincludesubdomains")) ? "; includeSubDomains" : ""}${isTrue(optionValue("stspreload")) ? "; preload" : ""}`;
+  return [...lines, ["Strict-Transport-Security", `max-age=${optionValue("stsseconds")}${more}`]];
 }

@@ -52,7 +52,7 @@ export interface Difference {
  * Ignorable labels: they tell Traefik how to reach the container, set a default certificate, or select the
  * public Traefik instance.
  */
-const idle =
+const ignorableLabel =
   /^traefik\.(?:(?:docker|swarm)\.(?:network|lbswarm|allownonrunning)=|tls\.stores\.|constraint-label=.*public)/i;
 const ofPart = /^traefik\.(http|tcp|udp)\.(routers|services|middlewares)\.([\w@-]+)\.(.+)$/i;
 
@@ -78,7 +78,7 @@ export function traefikLabelsOf(service: MapTree, report: Report): TraefikLabels
   for (const tree of [memberOf(memberOf(service, "deploy"), "labels"), memberOf(service, "labels")])
     for (const [name, text, from] of expectNamed(tree, report)) {
       const [label, value] = [name.trim(), text?.value.trim() ?? ""];
-      if (!/^traefik\./i.test(label) || idle.test(`${label}=${value}`)) continue;
+      if (!/^traefik\./i.test(label) || ignorableLabel.test(`${label}=${value}`)) continue;
       const [, layer, sort, own, key] = ofPart.exec(label) ?? [];
       if (label.toLowerCase() === "traefik.enable") isEnabled = isEnabled !== false && isTrue(value);
       else if (layer === undefined || sort === undefined || own === undefined || key === undefined)

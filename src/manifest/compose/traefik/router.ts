@@ -43,10 +43,10 @@ export interface RouterContext {
   readonly traefik: Traefik;
 }
 
-const ofAll = String.raw`(?:rule|rulesyntax|entrypoints|middlewares|service|tls|tls\.certresolver)=|priority=-?\d*$|tls\.domains[[.]|tls\.options=default(?:@file)?$|observability\.`;
+const commonOptions = String.raw`(?:rule|rulesyntax|entrypoints|middlewares|service|tls|tls\.certresolver)=|priority=-?\d*$|tls\.domains[[.]|tls\.options=default(?:@file)?$|observability\.`;
 const routerOptions: Readonly<Record<"http" | "tcp", Options>> = {
-  http: { converted: new RegExp(`^(?:${ofAll})`) },
-  tcp: { converted: new RegExp(`^(?:${ofAll}|tls\\.passthrough=)`) },
+  http: { converted: new RegExp(`^(?:${commonOptions})`) },
+  tcp: { converted: new RegExp(`^(?:${commonOptions}|tls\\.passthrough=)`) },
 };
 /**
  * Options that control access. An unset variable in one of them may have removed a restriction, so the router
@@ -72,16 +72,16 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
   const text = value("rule") ?? "";
   const priority = Number(value("priority")) || text.length;
   const base = { service: context.service, part, priority };
-  const unreached = (obstacle: SkipReason): Router => ({
+  const unreachable = (reason: SkipReason): Router => ({
     ...base,
     matches: [],
     isGuarded: false,
     isPlainOnly: false,
     hasTls: false,
     differences: [],
-    items: refused(obstacle),
+    items: refused(reason),
   });
-  if (layer === "udp") return unreached(at("", "UDP cannot be routed by host name: publish the port"));
+  if (layer === "udp") return unreachable(at("", "UDP cannot be routed by host name: publish the port"));
 
   const named = itemsOf(value("entrypoints")?.toLowerCase());
   const all = context.traefik.entryPoints(named);
@@ -89,7 +89,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
     layer === "tcp" ? port !== undefined : port === 80 || port === httpsPort,
   );
   if (entries.length === 0)
-    return unreached(
+    return unreachable(
       at(
         "entrypoints",
         `its entrypoint ${all.map(({ name }) => name).join(", ")} is not known to be public${layer === "tcp" ? "" : " on port 80 or 443"}`,
@@ -102,7 +102,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
   );
   const hasTls = [...labels.keys()].some((key) => key.startsWith("tls")) && !isFalse(value("tls"));
   const isPlainOnly = layer === "http" && entries.every(({ port }) => port === 80);
-  const sendsOn =
+  const redirectsToHttps =
     middlewares.ok &&
     middlewares.value.some(
       (one) =>
@@ -110,17 +110,17 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
         isTrue(one.labels.get("headers.sslredirect")?.value),
     );
   const plain = entries.filter(({ port, redirects }) => port === 80 && !redirects);
-  if (isPlainOnly && (sendsOn || plain.length === 0)) return undefined;
+  if (isPlainOnly && (redirectsToHttps || plain.length === 0)) return undefined;
   // This router also only redirects to HTTPS: without `tls` and without entrypoints, it receives only plain
   // HTTP.
-  if (layer === "http" && sendsOn && !hasTls && named.length === 0) return undefined;
+  if (layer === "http" && redirectsToHttps && !hasTls && named.length === 0) return undefined;
 
   const rule = readRule(text, layer);
   const stray = context.labels.strays.find(({ key }) => !harmlessStray.test(key));
   const services = servicesOf(part, context);
   const serviceGuard = services.flatMap((one) => one.labels.get("middlewares") ?? [])[0];
   const guardedEntry = entries.find(({ isGuarded }) => isGuarded);
-  const doubt =
+  const unsafeReason =
     unknownIn(part, routerOptions[layer], vitalOptions) ??
     (serviceGuard && { from: serviceGuard.from, why: "its service has middlewares of its own" }) ??
     (stray && { from: stray.from, why: `the label ${stray.key} is unknown or duplicated` }) ??
@@ -128,7 +128,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
       at("entrypoints", `the entrypoint ${guardedEntry.name} has middlewares or TLS options of its own`));
   const differences: Difference[] = [];
   const items = (): Router["items"] => {
-    if (doubt !== undefined) return refused(doubt);
+    if (unsafeReason !== undefined) return refused(unsafeReason);
     if (rule.unknown !== undefined)
       return refused(at("rule", text === "" ? "it has no rule" : `its rule has ${rule.unknown}`));
     if (!middlewares.ok) return middlewares;
@@ -137,8 +137,8 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
         at("rule", "the ingress forwards TCP only with tls.passthrough; otherwise publish the port"),
       );
     const target = targetOf(part, services, context);
-    const isPlain = !hasTls && !sendsOn && plain.length > 0;
-    const variants = layer === "tcp" ? passedOn(entries) : [isPlain ? { redirect: "false" } : {}];
+    const isPlain = !hasTls && !redirectsToHttps && plain.length > 0;
+    const variants = layer === "tcp" ? passthroughFields(entries) : [isPlain ? { redirect: "false" } : {}];
     const found: Fields[] = [];
     for (const match of rule.matches) {
       const converted = convertMiddlewares(middlewares.value, match);
@@ -146,12 +146,12 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
       const { fields } = converted.value;
       const { redirectTo, users, addresses, headers, rateLimit } = fields;
       if (redirectTo === undefined && !target.ok) return target;
-      const leads = redirectTo === undefined && target.ok;
-      const rest = leads
+      const hasBackend = redirectTo === undefined && target.ok;
+      const rest = hasBackend
         ? { ...target.value.fields, ...fields }
         : { redirectTo, users, addresses, headers, rateLimit };
       differences.push(...converted.value.differences);
-      if (leads)
+      if (hasBackend)
         differences.push(...target.value.differences, { from: part.from, message: timeoutNotes[layer] });
       found.push(
         ...variants.map((variant) => ({ host: match.host, path: pathOf(match), ...variant, ...rest })),
@@ -164,7 +164,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
       fault.at[1] === "users" ? at("middlewares", `${message}; ${passwordHint}`) : at("rule", message),
     );
   };
-  const isGuarded = doubt !== undefined || !middlewares.ok || middlewares.value.some(isGuard);
+  const isGuarded = unsafeReason !== undefined || !middlewares.ok || middlewares.value.some(isGuard);
   return { ...base, matches: rule.matches, isGuarded, isPlainOnly, hasTls, items: items(), differences };
 }
 
@@ -177,7 +177,7 @@ function pathOf({ prefix }: Match): string | undefined {
   return prefix.endsWith("/") ? prefix.slice(0, -1) : `${prefix}*`;
 }
 
-function passedOn(entries: readonly EntryPoint[]): readonly Fields[] {
+function passthroughFields(entries: readonly EntryPoint[]): readonly Fields[] {
   const ports = new Set(
     entries.map(({ port }) => port).filter((port) => port !== 80 || entries.length === 1),
   );

@@ -66,10 +66,12 @@ export function hostsOfLabels(
       (part) => routerOf(part, { service, labels, ports, middlewares, traefik }) ?? [],
     );
   });
-  const rivalsOf = rivalIndex(read);
+  const overlapping = overlapIndex(read);
   const hosts = new Map<string, readonly DraftValue[]>();
   for (const [service, all] of Map.groupBy(read, (router) => router.service)) {
-    const own = withoutExposing(all.map((router) => skipped(router, rivalReason(router, rivalsOf(router)))));
+    const own = withoutExposing(
+      all.map((router) => skipped(router, overlapReason(router, overlapping(router)))),
+    );
     const items = joined(own);
     const json = JSON.stringify(items.map(({ value }) => value));
     const [fault] = readSites(JSON.parse(json), somePort).faults;
@@ -89,7 +91,7 @@ export function hostsOfLabels(
  * Returns a function that lists, in their original order, the routers whose hosts may overlap with those of a
  * given router.
  */
-function rivalIndex(all: readonly Router[]): (router: Router) => readonly Router[] {
+function overlapIndex(all: readonly Router[]): (router: Router) => readonly Router[] {
   const isWide = ({ matches }: Router): boolean => matches.some(({ host }) => host?.startsWith("*") ?? true);
   const places = new Map(all.map((router, index) => [router, index]));
   const wide = all.filter(isWide);
@@ -119,7 +121,7 @@ function skipped(router: Router, why: string | undefined): Router {
     : { ...router, items: refused({ from: router.part.from, why }) };
 }
 
-function meet(a: Router, b: Router, how: (ofA: Match, ofB: Match) => boolean): boolean {
+function anyMatchPair(a: Router, b: Router, how: (ofA: Match, ofB: Match) => boolean): boolean {
   return (
     a !== b &&
     a.part.layer === b.part.layer &&
@@ -142,9 +144,9 @@ const itemsOf = ({ items }: Router): readonly Fields[] => (items.ok ? items.valu
  * Returns the reason to skip `router` if Traefik would choose another router for a request that the ingress
  * would send to this one.
  */
-function rivalReason(router: Router, all: readonly Router[]): string | undefined {
+function overlapReason(router: Router, all: readonly Router[]): string | undefined {
   for (const other of all) {
-    if (!meet(router, other, (own, theirs) => common(own, theirs) !== undefined)) continue;
+    if (!anyMatchPair(router, other, (own, theirs) => common(own, theirs) !== undefined)) continue;
     const differs = (item: Fields): boolean =>
       itemsOf(other).some(
         (one) =>
@@ -158,7 +160,7 @@ function rivalReason(router: Router, all: readonly Router[]): string | undefined
       !covers(own, wide) &&
       (covers(wide, own) || !own.host?.startsWith("*"));
     const mayMatter = other.isGuarded && (router.isPlainOnly || !other.isPlainOnly);
-    if (mayMatter && other.priority >= router.priority && meet(router, other, isBelow))
+    if (mayMatter && other.priority >= router.priority && anyMatchPair(router, other, isBelow))
       return `Traefik prefers the router ${other.part.name}, which protects the same requests`;
   }
   return undefined;
@@ -191,7 +193,7 @@ function withoutExposing(routers: readonly Router[]): readonly Router[] {
         router.priority > other.priority;
       return (
         other.service === router.service &&
-        meet(router, other, (own, lost) => common(own, lost) !== undefined && !wins(own, lost))
+        anyMatchPair(router, other, (own, lost) => common(own, lost) !== undefined && !wins(own, lost))
       );
     });
     return skipped(

@@ -24,14 +24,14 @@ export const embeddedBytesMax = 128 * 1024;
 export function embeddedFiles(
   { source, target }: { readonly source: string; readonly target: string },
   bytesMax: number,
-  surroundings: ComposeHost,
+  host: ComposeHost,
 ): readonly EmbeddedFile[] | undefined {
-  const stat = surroundings.stat(source);
-  const names = stat?.isFile === true ? [""] : (surroundings.filesBelow(source) ?? []);
+  const stat = host.stat(source);
+  const names = stat?.isFile === true ? [""] : (host.filesBelow(source) ?? []);
   const texts: EmbeddedFile[] = [];
   let bytes = 0;
   for (const name of names) {
-    const text = textAt(posix.join(source, name), posix.join(target, name), surroundings);
+    const text = textAt(posix.join(source, name), posix.join(target, name), host);
     bytes += bytesOf(text);
     if (text === undefined || bytes > bytesMax) return undefined;
     texts.push(text);
@@ -43,9 +43,9 @@ export function bytesOf(text: EmbeddedFile | undefined): number {
   return Buffer.byteLength(JSON.stringify(text ?? ""));
 }
 
-function textAt(path: string, target: string, surroundings: ComposeHost): EmbeddedFile | undefined {
-  const stat = surroundings.stat(path);
-  const read = surroundings.read(path);
+function textAt(path: string, target: string, host: ComposeHost): EmbeddedFile | undefined {
+  const stat = host.stat(path);
+  const read = host.read(path);
   if (stat === undefined || !read.ok) return undefined;
   const { text, unreadable } = readText(read.value);
   if (unreadable !== undefined) return undefined;

@@ -39,11 +39,11 @@ export function inlineFileOf(volume: MapTree | undefined, report: Report): Inlin
 }
 
 /** Returns a file system view in which the inline file exists. An existing file takes precedence. */
-export function withFile(surroundings: ComposeHost, path: string, file: InlineFile): ComposeHost {
-  if (surroundings.stat(path) !== undefined) return surroundings;
+export function withFile(host: ComposeHost, path: string, file: InlineFile): ComposeHost {
+  if (host.stat(path) !== undefined) return host;
   return {
-    ...surroundings,
-    stat: (other) => (other === path ? { isFile: true, mode: file.mode } : surroundings.stat(other)),
-    read: (other) => (other === path ? ok(new TextEncoder().encode(file.content)) : surroundings.read(other)),
+    ...host,
+    stat: (other) => (other === path ? { isFile: true, mode: file.mode } : host.stat(other)),
+    read: (other) => (other === path ? ok(new TextEncoder().encode(file.content)) : host.read(other)),
   };
 }

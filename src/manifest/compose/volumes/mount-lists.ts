@@ -3,7 +3,7 @@
 import { posix } from "node:path";
 import { describe } from "../../validation/check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
-import { writtenSize } from "../amounts.ts";
+import { toManifestSize } from "../amounts.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
 import { inlineFileOf, inlineKeys, withFile, type InlineFile } from "./inline-files.ts";
 import { bytesOf, embeddedBytesMax, embeddedFiles, type EmbeddedFile } from "./embedded-files.ts";
@@ -74,12 +74,12 @@ export function mountsOf(
   const mounts: DraftValue[] = [];
   const files: DraftValue[] = [];
   const volumes = new Map<string, string>();
-  let carried = 0;
+  let embeddedBytes = 0;
   for (const [place, { parts, from }] of all) {
-    const texts = textsOf(parts, from, embeddedBytesMax - carried, context);
+    const texts = filesToEmbed(parts, from, embeddedBytesMax - embeddedBytes, context);
     let isFile = false;
     for (const text of texts ?? []) {
-      carried += bytesOf(text);
+      embeddedBytes += bytesOf(text);
       const own = posix.resolve("/", text.path);
       isFile ||= own === place;
       // Skip a file of an embedded directory if another mount has the same target.
@@ -108,15 +108,15 @@ export function mountsOf(
  * Returns the files to embed in the spec, or undefined if the source must be mounted instead. Only read-only
  * bind mounts with a relative path are embedded.
  */
-function textsOf(
+function filesToEmbed(
   { type, source, target, isReadOnly, brought }: MountParts,
   from: Tree,
   bytesMax: number,
-  { surroundings }: ServiceContext,
+  { surroundings: host }: ServiceContext,
 ): readonly EmbeddedFile[] | undefined {
   if (type !== "bind" || !isReadOnly || !isRelative(source)) return undefined;
-  const path = absolutePath(source, from, surroundings);
-  const seen = brought === undefined ? surroundings : withFile(surroundings, path, brought);
+  const path = absolutePath(source, from, host);
+  const seen = brought === undefined ? host : withFile(host, path, brought);
   return embeddedFiles({ source: path, target }, bytesMax, seen);
 }
 
@@ -230,7 +230,7 @@ function memoryMount(text: TextTree, report: Report): MountParts {
 
 function sizeOf(text: TextTree | undefined, report: Report): string | undefined {
   if (text === undefined) return undefined;
-  const size = writtenSize(text.value);
+  const size = toManifestSize(text.value);
   if (size.ok) return size.value;
   report.refuse(text.at, `${describe(text.value)} ${size.error}`);
   return undefined;
@@ -284,9 +284,9 @@ function boundPath(
   source: string,
   { mustExist, brought }: Pick<MountParts, "mustExist" | "brought">,
   from: Tree,
-  { surroundings, report, missing }: ServiceContext,
+  { surroundings: host, report, missing }: ServiceContext,
 ): string {
-  const path = absolutePath(source, from, surroundings);
+  const path = absolutePath(source, from, host);
   if (/^[a-z]:|\\/i.test(source))
     report.refuse(
       from.at,
@@ -298,13 +298,13 @@ function boundPath(
       from.at,
       `${describe(source)} refers to another user's home, which only a shell expands: write the full path`,
     );
-  if (surroundings.isOutside === true) {
+  if (host.isOutside === true) {
     checkFromOutside({ source, brought }, from, report);
     return path;
   }
-  const isThere = surroundings.stat(path) !== undefined;
-  if (/\/docker\.sock$/.test(path)) checkSocket(isThere, from, report);
-  else if (!isThere && mustExist !== true) {
+  const exists = host.stat(path) !== undefined;
+  if (/\/docker\.sock$/.test(path)) checkSocket(exists, from, report);
+  else if (!exists && mustExist !== true) {
     missing.set(path, brought === undefined ? { path } : { path, file: brought });
     if (brought === undefined && /[^/]\.(?!d$)[a-z]\w{1,9}$/i.test(path))
       report.note(
@@ -315,11 +315,11 @@ function boundPath(
   // Warn only about paths in the project or the home directory. Other nodes probably lack those, while system
   // paths exist on every node.
   if (isRelative(source) || source.startsWith("~")) {
-    const canTravel =
-      isRelative(source) && embeddedFiles({ source: path, target: "/" }, embeddedBytesMax, surroundings);
+    const canEmbed =
+      isRelative(source) && embeddedFiles({ source: path, target: "/" }, embeddedBytesMax, host);
     report.note(
       from.at,
-      `this local path is bind-mounted, so the service runs only on a node that has it${canTravel ? "; with :ro its text files are embedded in the spec, and it can run anywhere" : ""}`,
+      `this local path is bind-mounted, so the service runs only on a node that has it${canEmbed ? "; with :ro its text files are embedded in the spec, and it can run anywhere" : ""}`,
     );
   }
   return path;
@@ -353,8 +353,8 @@ function checkFromOutside(
  * Allows a mount of the Docker socket if the socket exists, so that tools that manage Docker's own containers
  * keep working.
  */
-function checkSocket(isThere: boolean, from: Tree, report: Report): void {
-  if (isThere) report.note(from.at, "the Docker socket shows only Docker's containers, not Muster's");
+function checkSocket(exists: boolean, from: Tree, report: Report): void {
+  if (exists) report.note(from.at, "the Docker socket shows only Docker's containers, not Muster's");
   else
     report.refuse(
       from.at,

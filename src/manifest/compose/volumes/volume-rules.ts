@@ -47,17 +47,17 @@ function noteIgnoredNames(
   report: Report,
 ): void {
   const declared = memberOf(project.tree, "volumes");
-  const kept = used.filter((key) => boundFolderOf(memberOf(declared, key)) === undefined);
+  const realVolumes = used.filter((key) => boundFolderOf(memberOf(declared, key)) === undefined);
   const nameOf = (key: string): Tree | undefined => memberOf(memberOf(declared, key), "name");
-  const dockers = (key: string): string => textOf(nameOf(key)) || `${project.name}_${key}`;
-  const byName = Map.groupBy(kept, dockers);
-  for (const key of kept) {
+  const dockerNameOf = (key: string): string => textOf(nameOf(key)) || `${project.name}_${key}`;
+  const byName = Map.groupBy(realVolumes, dockerNameOf);
+  for (const key of realVolumes) {
     const name = nameOf(key);
-    if (name === undefined || dockers(key) === `${project.name}_${key}`) continue;
-    const same = byName.get(dockers(key)) ?? [];
+    if (name === undefined || dockerNameOf(key) === `${project.name}_${key}`) continue;
+    const same = byName.get(dockerNameOf(key)) ?? [];
     report.note(
       name.at,
-      templateMessage(dockers(key)) ??
+      templateMessage(dockerNameOf(key)) ??
         (same.length > 1
           ? `${same.join(" and ")} are one volume in Docker but separate volumes in Muster: use one of them in all mounts`
           : `name is ignored: the volume is ${volumeNameOf(key)} in the namespace ${namespace}; to share it between projects, use the same key and the same -n`),
@@ -75,7 +75,7 @@ const candidatesMax = 50;
  */
 function checkUndeclared(volume: string, unused: readonly string[], from: Tree, report: Report): void {
   const shown = describe(volume);
-  const meant = nearest(volume, unused);
+  const suggestion = nearest(volume, unused);
   const template = templateMessage(volume);
   if (template !== undefined) report.refuse(from.at, template);
   else if (!/^[\w.-]+$/.test(volume))
@@ -83,7 +83,8 @@ function checkUndeclared(volume: string, unused: readonly string[], from: Tree, 
       from.at,
       `${shown} is not a valid volume name; a directory path must start with /, or with ./ to be relative to this file`,
     );
-  else if (meant !== undefined) report.refuse(from.at, `there is no volume ${shown}; did you mean ${meant}?`);
+  else if (suggestion !== undefined)
+    report.refuse(from.at, `there is no volume ${shown}; did you mean ${suggestion}?`);
   else
     report.note(
       from.at,

@@ -7,7 +7,7 @@ import { listOf, parsedText } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";
 import { optionalTrueForm, optionalTextMap, textSet, booleanForm } from "../forms.ts";
 
-export const confinementFields = {
+export const securityAndLimitFields = {
   resources: {
     form: resourcesForm,
     type: "map",

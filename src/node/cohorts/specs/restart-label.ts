@@ -2,7 +2,7 @@
  * The label that Muster 0.1.0 added to a template to restart a deployment. Stored specs may still have it, so
  * it is ignored when a spec is compared with a manifest.
  */
-import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { templateHashOf } from "../../../wire/encoding/digest.ts";
 
@@ -12,14 +12,14 @@ const restartLabel = "muster.restarted";
  * Returns the spec to declare. It keeps the current restart label if nothing else in the template changed, so
  * that reapplying a manifest does not undo the restart.
  */
-export function keepingRestart(
+export function preserveRestartLabel(
   declared: DeploymentSpec,
   held: { readonly spec: DeploymentSpec; readonly templateHash: string },
 ): DeploymentSpec {
   const label = held.spec.template.labels[restartLabel];
   if (label === undefined || declared.template.labels[restartLabel] !== undefined) return declared;
   const labelled = withLabel(declared, label);
-  return templateHashOf(labelled.template) === hashAlone(held.templateHash) ? labelled : declared;
+  return templateHashOf(labelled.template) === baseHash(held.templateHash) ? labelled : declared;
 }
 
 /** Returns the spec without the restart label, as the user declared it. */

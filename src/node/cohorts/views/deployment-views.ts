@@ -16,7 +16,7 @@ import { replicaAddress } from "../../../model/network/address.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
-import { keepingNumber } from "../../../model/deployment/autoscaling.ts";
+import { withCurrentReplicaCount } from "../../../model/deployment/autoscaling.ts";
 import { demandOf, limitsOf } from "../../../model/quota/quota.ts";
 import { constraintParts, misfit } from "../../../model/scheduling/constraints.ts";
 import type {
@@ -201,7 +201,7 @@ export function deploymentView(
     desired: desiredOf(state),
     ...omitUndefined({ steward }),
     voters: state.voters,
-    tolerates: Math.max(0, lossesOf(state.voters, fleet, freshness).spare),
+    tolerates: Math.max(0, voterMarginOf(state.voters, fleet, freshness).spare),
     epoch: state.epoch,
     replicas: shownPromises(state).map((promise) => replicaView(state, promise, fleet)),
     ...homesField(state, fleet),
@@ -226,7 +226,7 @@ function heldUpdateField(state: CohortState): Pick<DeploymentView, "heldUpdate">
   const { templateHash, declaredMs, reasons, spec } = update;
   const about = {
     images: formatImages(spec.template),
-    desired: keepingNumber(state.spec, spec).replicas,
+    desired: withCurrentReplicaCount(state.spec, spec).replicas,
     ...((spec.scale ?? spec.job) === undefined ? {} : { peak: demandOf({ ...spec, replicas: 1 }).replicas }),
     limits: limitsOf(spec.template),
     ...usesOf(spec.template),
@@ -320,9 +320,9 @@ export function cohortView(
   const holders = new Set<NodeId>();
   for (const promise of state.promises.values()) if (promise.stage !== "broken") holders.add(promise.node);
   const ids = [...new Set([...status.voters, ...status.learners, ...holders])].sort();
-  const { down, spare } = lossesOf(status.voters, fleet, freshness);
+  const { down, spare } = voterMarginOf(status.voters, fleet, freshness);
   const tolerates = Math.max(0, spare);
-  const note = spare > 0 ? undefined : noLossNote(state.spec, status.voters, down, spare, fleet);
+  const note = spare > 0 ? undefined : faultToleranceNote(state.spec, status.voters, down, spare, fleet);
   return {
     deployment: state.deployment,
     namespace: state.spec.namespace,
@@ -349,7 +349,7 @@ export function cohortView(
 }
 
 /** `spare` is the number of live voters beyond a quorum. It is negative if there is no quorum. */
-function lossesOf(
+function voterMarginOf(
   voters: readonly NodeId[],
   fleet: FleetView,
   { source }: Freshness,
@@ -382,7 +382,7 @@ function isUp(fleet: FleetView, id: NodeId): boolean {
   return status === "alive" || status === "suspect";
 }
 
-function noLossNote(
+function faultToleranceNote(
   { guarantee }: CohortState["spec"],
   voters: readonly NodeId[],
   down: readonly NodeId[],

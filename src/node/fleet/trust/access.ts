@@ -126,16 +126,17 @@ export class Access implements AccessApi {
     const nowMs = Math.floor(this.#ports.clock.wallMs());
     const problem = this.#limitProblem(name) ?? tokenProblem(given, before, nowMs);
     if (problem !== undefined) return refused(problem);
-    const made =
+    const newToken =
       given.token === true ? tokenPrefix + this.#ports.entropy.bytes(tokenBytes).toHex() : undefined;
-    const kept = made === undefined ? before?.token : { sha256: sha256Hex(made) };
-    const token = kept && given.ttlMs !== undefined ? { ...kept, expiresMs: nowMs + given.ttlMs } : kept;
+    const tokenHash = newToken === undefined ? before?.token : { sha256: sha256Hex(newToken) };
+    const token =
+      tokenHash && given.ttlMs !== undefined ? { ...tokenHash, expiresMs: nowMs + given.ttlMs } : tokenHash;
     const isSame = before !== undefined && isSamePermission(before, wanted) && token === before.token;
     const { sinceMs, by } = isSame ? before : { sinceMs: nowMs, by: options.by };
     const change = await this.#change(name, { ...right, sinceMs, by, ...(token && { token }) });
     const { grant } = change;
     if (grant !== undefined && isSamePermission(grant, wanted) && grant.token?.sha256 === token?.sha256)
-      return ok({ ...change, changed: !isSame, ...omitUndefined({ token: made }) });
+      return ok({ ...change, changed: !isSame, ...omitUndefined({ token: newToken }) });
     return refused({
       code: "conflict",
       message: `the access of ${name} was also changed on another machine, and the lesser permission wins: ${name} ${change.grant === undefined ? "has no access" : `is ${formatPermission(change.grant)}`}`,

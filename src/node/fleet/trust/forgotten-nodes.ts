@@ -14,7 +14,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
-import { changesIn } from "../../../wire/membership/key-chain.ts";
+import { rotationCountOf } from "../../../wire/membership/key-chain.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { nodeToForget } from "./node-to-forget.ts";
@@ -211,8 +211,8 @@ export class ForgottenNodes {
   #compare({ id, name, meta }: MemberRecord): void {
     const { keyring, peers, logger } = this.#ports;
     if (id === peers.self || meta.keys === undefined || meta.keys === keyring.mark) return;
-    if (changesIn(meta.keys) > changesIn(keyring.mark)) void this.#catchUp();
-    else if (changesIn(meta.keys) === changesIn(keyring.mark))
+    if (rotationCountOf(meta.keys) > rotationCountOf(keyring.mark)) void this.#catchUp();
+    else if (rotationCountOf(meta.keys) === rotationCountOf(keyring.mark))
       logger.error(
         "this node and another member have conflicting fleet keys, from separate key rotations: one of the two must join the fleet again",
         {
@@ -233,7 +233,7 @@ export class ForgottenNodes {
         .filter(
           ({ status, meta }) =>
             status === "alive" &&
-            changesIn(meta.keys) > changesIn(keyring.mark) &&
+            rotationCountOf(meta.keys) > rotationCountOf(keyring.mark) &&
             !diverged.has(meta.keys ?? ""),
         );
       const ahead = all[turn % all.length];
@@ -245,7 +245,10 @@ export class ForgottenNodes {
         if (mark !== keyring.mark) continue;
         // The keys were not adopted. Either the member has not activated its new keys yet, or its history of
         // key rotations has diverged from this node's.
-        if (changesIn(ahead.meta.keys) > changesIn(mark) && chain.changes.length > changesIn(mark)) {
+        if (
+          rotationCountOf(ahead.meta.keys) > rotationCountOf(mark) &&
+          chain.changes.length > rotationCountOf(mark)
+        ) {
           diverged.add(ahead.meta.keys ?? "");
           logger.error(
             "the fleet's keys have diverged from this node's keys: this node must join the fleet again",

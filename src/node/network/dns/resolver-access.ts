@@ -52,8 +52,8 @@ export class ResolverAccess {
     const reverse = reverseNameOf(resolver);
     if (!isReverseIn(reverse, networks)) return true;
     const address = addressOfReverse(reverse) ?? resolver;
-    const home = client.slice(0, client.indexOf("/"));
-    const neighbours = openNamespaces().includes(home) ? openNamespaces() : [home];
+    const clientNamespace = client.slice(0, client.indexOf("/"));
+    const neighbours = openNamespaces().includes(clientNamespace) ? openNamespaces() : [clientNamespace];
     if (ownerOf(address) === undefined) await Promise.all(neighbours.map((one) => this.#followAllOf(one)));
     const target = ownerOf(address);
     if (target === undefined) return false;

@@ -58,7 +58,7 @@ interface Ends {
 type TraceCall = Parameters<typeof query>[2];
 
 const pathsMax = 8;
-const whenDead = advise`${{ kind: "list-nodes" }} shows which nodes are up`;
+const deadNodeHint = advise`${{ kind: "list-nodes" }} shows which nodes are up`;
 /** RPC timeout for a node's checks: twice the 2 s that a probe of an unresponsive peer takes. */
 const timeoutMs = 4_000;
 /**
@@ -105,7 +105,7 @@ export class Traces {
 
   /** Resolves a name to a deployment in the namespace, or otherwise to a node. */
   async #find(text: string, namespace: string): Promise<Outcome<Ends, Problem>> {
-    const { parts, isSingle, name, inNamespace, rest } = partyOf(text, namespace);
+    const { parts, isSingle, name, inNamespace, rest } = parseEnd(text, namespace);
     if (name === "" || inNamespace === "" || rest.length > 0)
       return refused({
         code: "invalid-request",
@@ -134,7 +134,7 @@ export class Traces {
   ): Promise<readonly TraceStepView[]> {
     const from = sender.replica === undefined ? {} : { from: sender.replica.address };
     const to = this.#targetOf(receiver);
-    const ported = port === undefined ? {} : { port };
+    const portField = port === undefined ? {} : { port };
     const { namespace = "", name = "" } = deployment ?? {};
     const ofDeployment = deployment === undefined ? {} : { deployment: { namespace, name } };
     const leaving = { part: "leaving", ...from, to, ...ofDeployment, isNamed: !isSingle } as const;
@@ -143,21 +143,21 @@ export class Traces {
     if (last?.passes === false && this.#isDead(receiver.node))
       return [
         ...steps.slice(0, -1),
-        { ...last, detail: `${this.#nameOf(receiver.node)} is dead`, ...stepAdvice(whenDead) },
+        { ...last, detail: `${this.#nameOf(receiver.node)} is dead`, ...stepAdvice(deadNodeHint) },
       ];
     if (last?.passes === false)
       return last.at === "tunnel"
         ? [...steps.slice(0, -1), ...(await this.#diagnoseTunnel(receiver, last, sender, leaving))]
         : steps;
     if (receiver.replica !== undefined) {
-      const arriving = { part: "arriving", to: receiver.replica.address, ...ported } as const;
+      const arriving = { part: "arriving", to: receiver.replica.address, ...portField } as const;
       const found = await this.#query(receiver.node, arriving);
       // Replicas keep running without their agent, so an unresponsive agent is not a failure. The end-to-end
       // packet below decides the result.
       steps.push(...found.map((step) => (step.at === "agent" ? { ...step, passes: true } : step)));
     }
     if (steps.some(({ passes }) => !passes)) return steps;
-    return [...steps, ...(await this.#query(sender.node, { part: "whole", ...from, to, ...ported }))];
+    return [...steps, ...(await this.#query(sender.node, { part: "whole", ...from, to, ...portField }))];
   }
 
   /**
@@ -166,23 +166,24 @@ export class Traces {
    */
   async #diagnoseTunnel(
     receiver: End,
-    silence: TraceStepView,
+    noReplyStep: TraceStepView,
     sender: End,
     leaving: TraceCall,
   ): Promise<readonly TraceStepView[]> {
-    const [[there]] = await Promise.all([
+    const [[receiverStep]] = await Promise.all([
       this.#query(receiver.node, { part: "tunnel", from: sender.node }),
       this.#query(sender.node, leaving),
     ]);
-    if (there?.at !== "tunnel") {
+    if (receiverStep?.at !== "tunnel") {
       const unknown = `${this.#nameOf(receiver.node)} did not report whether packets arrive`;
-      return [{ ...silence, detail: `${silence.detail}; ${unknown}` }];
+      return [{ ...noReplyStep, detail: `${noReplyStep.detail}; ${unknown}` }];
     }
-    const { nodeName, advice } = there;
-    if (!there.passes) return [{ ...silence, detail: `${silence.detail}, and nothing arrives there` }];
-    const back = `its replies do not arrive at ${silence.nodeName}`;
+    const { nodeName, advice } = receiverStep;
+    if (!receiverStep.passes)
+      return [{ ...noReplyStep, detail: `${noReplyStep.detail}, and nothing arrives there` }];
+    const back = `its replies do not arrive at ${noReplyStep.nodeName}`;
     return [
-      { nodeName: silence.nodeName, at: "tunnel", passes: true, detail: `packets arrive at ${nodeName}` },
+      { nodeName: noReplyStep.nodeName, at: "tunnel", passes: true, detail: `packets arrive at ${nodeName}` },
       { nodeName, at: "tunnel", passes: false, detail: back, ...omitUndefined({ advice }) },
     ];
   }
@@ -193,7 +194,7 @@ export class Traces {
     const lost = (detail: string, advised: Advised): readonly TraceStepView[] => [
       { nodeName, at: "agent", passes: false, detail, ...stepAdvice(advised) },
     ];
-    if (this.#isDead(node)) return lost("the node is dead", whenDead);
+    if (this.#isDead(node)) return lost("the node is dead", deadNodeHint);
     try {
       return (await query(this.#ports.peers, node, request)).map((step) => ({ nodeName, ...step }));
     } catch (error) {
@@ -223,7 +224,7 @@ export class Traces {
   }
 }
 
-function partyOf(text: string, namespace: string) {
+function parseEnd(text: string, namespace: string) {
   const parts = text.split("/");
   const isSingle = parts.length > 1 && /^\d{1,9}$/.test(parts.at(-1) ?? "");
   const [name = "", inNamespace = namespace, ...rest] = (isSingle ? parts.slice(0, -1) : parts).toReversed();
@@ -232,7 +233,7 @@ function partyOf(text: string, namespace: string) {
 
 /** Returns the namespaces in which the two ends of a trace are looked up. */
 export function namespacesOfTrace({ from, to, namespace }: TraceRequest): readonly string[] {
-  return [from, to].map((text) => labelOf(partyOf(text, namespace).inNamespace));
+  return [from, to].map((text) => labelOf(parseEnd(text, namespace).inNamespace));
 }
 
 function query(

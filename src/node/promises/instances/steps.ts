@@ -167,8 +167,11 @@ export class InstanceSteps {
 
   async #create({ terms, endpointId, container, networkNamespace }: StepEffect): Promise<void> {
     const { fabric, runtime, volumes, seal } = this.#ports;
-    const given = defined(container, "the container of a step");
-    const run = { ...given, template: resolveContainer(given.template, terms.template.configs, seal) };
+    const unresolved = defined(container, "the container of a step");
+    const run = {
+      ...unresolved,
+      template: resolveContainer(unresolved.template, terms.template.configs, seal),
+    };
     const endpoint = (await fabric.list()).find(({ id }) => id === endpointId);
     const nameServer = await this.#ports.namesAt();
     const directories = new Map<string, string>();

@@ -119,19 +119,19 @@ function hostnameOf({ name, replica, template }: PromiseTerms, machineName: stri
  * Follows Docker: overriding the entrypoint drops the image's command, overriding the command keeps the
  * image's entrypoint, and an entrypoint of one empty string means none.
  */
-function argumentsOf(given: ContainerTemplate, { config }: Image): readonly string[] {
-  const entrypoint = given.entrypoint ?? config.entrypoint;
-  const command = given.command ?? (given.entrypoint === undefined ? config.command : []);
+function argumentsOf(template: ContainerTemplate, { config }: Image): readonly string[] {
+  const entrypoint = template.entrypoint ?? config.entrypoint;
+  const command = template.command ?? (template.entrypoint === undefined ? config.command : []);
   const isNone = entrypoint.length === 1 && entrypoint[0] === "";
   return isNone ? command : [...entrypoint, ...command];
 }
 
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-function environmentOf(given: ContainerTemplate, { config }: Image, hostname: string): readonly string[] {
+function environmentOf(template: ContainerTemplate, { config }: Image, hostname: string): readonly string[] {
   const lines = new Map<string, string>();
   for (const line of [defaultPath, `HOSTNAME=${hostname}`, ...config.env]) lines.set(nameOf(line), line);
-  for (const [key, value] of Object.entries(given.env)) {
+  for (const [key, value] of Object.entries(template.env)) {
     assert(typeof value === "string", "config variables must be resolved before this point");
     lines.set(key, `${key}=${value}`);
   }

@@ -56,7 +56,7 @@ export async function ensurePinned(
       const named = await findNamed(images, wanted);
       if (named !== undefined && (pin.origin === "unknown" || named.pin?.origin === "node")) return named;
       if (error.info.code !== "not-found") throw error;
-      if (pin.origin === "registry") throw dropped(pin, error);
+      if (pin.origin === "registry") throw pinnedImageGoneError(pin, error);
     }
   }
   return withPin(images, wanted, await images.ensure(reference, { signal, pull }));
@@ -106,7 +106,7 @@ async function pinOf(images: ImageStore, { image, pull }: Wanted, digest: string
  * Returns the error for a pinned image that the registry has deleted. The code `not-here` blames the node
  * instead of the spec, because another node may still have the image.
  */
-function dropped(pin: Pin, cause: ImageError): ImageError {
+function pinnedImageGoneError(pin: Pin, cause: ImageError): ImageError {
   return new ImageError(
     `the registry no longer has the ${pin.image} of this version (${shortDigest(pin.digest)}); ${commandName("restart")} --pull always takes what the tag means now`,
     { code: "not-here", reference: pinnedReference(pin) },

@@ -129,7 +129,7 @@ export class Admission {
     if (change.kind === "declare") return this.#sizeOf(change.spec);
     if (change.kind === "scale") return this.#sizeOf({ ...held.spec, replicas: change.replicas });
     const now = this.#sizeOf(held.spec);
-    const former = change.kind === "undo" ? undoneTo(held, change.to) : undefined;
+    const former = change.kind === "undo" ? undoTargetOf(held, change.to) : undefined;
     return { ...now, limits: former?.limits ?? now.limits, reserved: former?.reserved ?? now.reserved };
   }
 
@@ -145,15 +145,15 @@ export class Admission {
     change: AdmittedChange,
     { isConfined, isPlan }: AdmissionOptions,
   ): Promise<Problem | undefined> {
-    const had = held === undefined ? [] : portsOf(held.spec.template);
+    const currentPorts = held === undefined ? [] : portsOf(held.spec.template);
     const { ports, replicas } = portsAfter(held, change);
     const isAdded = (port: PortSpec): boolean =>
-      claimedPlaces([port]).some((one) => !isCovered(claimedPlaces(had), one));
+      claimedPlaces([port]).some((one) => !isCovered(claimedPlaces(currentPorts), one));
     const added = ports.filter(isAdded);
     // An editor must not expose a privileged port that an operator published only locally. The cohort does
     // not catch this, because it ignores `local` when it compares privileged ports.
     const widened = isConfined === true ? claimedPlaces(added).find(isPrivilegedPort) : undefined;
-    if (widened !== undefined && claimedPlaces(had).some((one) => portsConflict(one, widened)))
+    if (widened !== undefined && claimedPlaces(currentPorts).some((one) => portsConflict(one, widened)))
       return {
         code: "forbidden",
         message: `${deploymentName(key)} would publish host port ${formatHostPort(widened)} on more addresses, which only an operator may do`,
@@ -190,7 +190,7 @@ function portsAfter(
     return { ports: portsOf(change.spec.template), replicas: change.spec.replicas };
   if (held === undefined) return { ports: [], replicas: 0 };
   const { template, replicas } = held.spec;
-  if (change.kind === "undo") return { ports: undoneTo(held, change.to)?.ports ?? [], replicas };
+  if (change.kind === "undo") return { ports: undoTargetOf(held, change.to)?.ports ?? [], replicas };
   return { ports: portsOf(template), replicas: change.kind === "scale" ? change.replicas : replicas };
 }
 
@@ -198,7 +198,7 @@ function portsAfter(
  * Returns the version that an undo restores. Returns undefined if no version is given and there is a held
  * update, because the undo then only drops that update.
  */
-function undoneTo(
+function undoTargetOf(
   { spec, rollout, heldUpdate }: Declared,
   to: number | undefined,
 ): FormerVersionView | undefined {

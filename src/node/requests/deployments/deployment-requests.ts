@@ -45,7 +45,7 @@ import { absenceProblem, livingCharter, lookUp, notFound } from "./look-up.ts";
 import { noSteward } from "../../cohorts/routing/no-steward.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
-import { keepingRestart } from "../../cohorts/specs/restart-label.ts";
+import { preserveRestartLabel } from "../../cohorts/specs/restart-label.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
 import { KeyedMutex } from "../keyed-mutex.ts";
 import { QuotaGate } from "../quotas/quota-gate.ts";
@@ -143,8 +143,8 @@ export class DeploymentRequests implements DeploymentsApi {
         const known = lookedUp.charter;
         if (known !== undefined && !known.deleted) return { known };
         if (basis !== undefined) return { result: refused(absenceProblem(this.#ports, spec, lookedUp)) };
-        const barred = declarationProblem(options, spec, undefined);
-        if (barred !== undefined) return { result: refused(barred) };
+        const denial = declarationProblem(options, spec, undefined);
+        if (denial !== undefined) return { result: refused(denial) };
         const { requestId } = options;
         const epoch = (known?.epoch ?? 0) + 1;
         const sealed = sealedSpec(spec, undefined, this.#ports.seal, options);
@@ -188,11 +188,11 @@ export class DeploymentRequests implements DeploymentsApi {
     const held = known.value;
     // Check permissions before `shareData` converts any volume into a shared one. The cohort checks again
     // when it applies the entry.
-    const barred = held && declarationProblem(options, declared, held.spec);
-    if (barred !== undefined) return refused(barred);
+    const denial = held && declarationProblem(options, declared, held.spec);
+    if (denial !== undefined) return refused(denial);
     const sealed = sealedSpec(declared, undefined, this.#ports.seal, options);
     if (!sealed.ok) return sealed;
-    const spec = held === undefined ? sealed.value : keepingRestart(sealed.value, held);
+    const spec = held === undefined ? sealed.value : preserveRestartLabel(sealed.value, held);
     const problem =
       held === undefined
         ? undefined
@@ -223,11 +223,11 @@ export class DeploymentRequests implements DeploymentsApi {
       const response = await this.#reads.awaitLeader(charter);
       if (!response.ok) return refused(noSteward(charter, this.#ports.view, response.error.tried));
       const held = response.value;
-      const barred = declarationProblem(options, declared, held.spec);
-      if (barred !== undefined) return refused(barred);
+      const denial = declarationProblem(options, declared, held.spec);
+      if (denial !== undefined) return refused(denial);
       const sealed = sealedSpec(declared, held.spec, this.#ports.seal, options);
       if (!sealed.ok) return sealed;
-      const spec = keepingRestart(sealed.value, held);
+      const spec = preserveRestartLabel(sealed.value, held);
       const problem = await shareData(this.#ports, { ...charter, spec, before: held.spec.template });
       if (problem !== undefined) return refused(problem);
       const version = versionOf(held);
@@ -257,9 +257,9 @@ export class DeploymentRequests implements DeploymentsApi {
       omitsContent(spec) || confinement.isConfined === true ? await this.inspect(spec) : undefined;
     if (found?.ok === false && found.error.code === "no-steward") return found;
     const held = found?.ok === true ? found.value.spec : undefined;
-    const barred =
+    const denial =
       declarationProblem(confinement, spec, held) ?? (await this.#admission.plan(spec, confinement));
-    if (barred !== undefined) return refused(barred);
+    if (denial !== undefined) return refused(denial);
     const copied = await this.#ports.withFirstCopies(this, spec);
     return copied.ok ? sealedSpec(spec, held, this.#ports.seal, confinement) : copied;
   }
@@ -324,8 +324,8 @@ export class DeploymentRequests implements DeploymentsApi {
     const charter = living.value;
     if (isConfined === true) {
       const spec = (await this.#currentSpecOf(charter))?.spec ?? charter.declaration?.spec;
-      const barred = spec === undefined ? unknownReachProblem(deploymentName(key)) : specProblem(spec);
-      if (barred !== undefined) return refused(barred);
+      const denial = spec === undefined ? unknownReachProblem(deploymentName(key)) : specProblem(spec);
+      if (denial !== undefined) return refused(denial);
     }
     return this.#bootstraps.run(charter.deployment, async () => this.#ports.recover(charter, mayRunTwice));
   }
@@ -370,10 +370,10 @@ export class DeploymentRequests implements DeploymentsApi {
   async delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
     const { charter } = lookedUp;
-    const isThere =
+    const exists =
       charter !== undefined &&
       (!charter.deleted || (await this.#reads.readDeleted(charter))?.status === "deleting");
-    return isThere
+    return exists
       ? this.#change(charter, options, { kind: "delete" })
       : refused(absenceProblem(this.#ports, key, lookedUp));
   }

@@ -7,7 +7,7 @@ import { errorMessage } from "../../../model/error-message.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
 import { distinctPins, pinsField, taggedOf, type Pin, type ResolvedTag } from "../../../model/images/pin.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { hashAlone } from "../../../model/deployment/spec-version.ts";
+import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -77,11 +77,11 @@ export async function nextPins(
   { pins = [] }: WithPins,
 ): Promise<WithPins> {
   if (held === undefined) return pinsField(pins);
-  if (declared !== undefined && templateHashOf(declared.template) === hashAlone(held.templateHash))
+  if (declared !== undefined && templateHashOf(declared.template) === baseHash(held.templateHash))
     return pinsField(pins);
   const sinceMs = held.rollout?.declaredMs ?? ("declaredMs" in held ? held.declaredMs : 0);
-  const brought = await localImagePins(ports, (declared ?? held.spec).template, sinceMs);
-  return pinsField(distinctPins([...pins, ...brought]));
+  const localPins = await localImagePins(ports, (declared ?? held.spec).template, sinceMs);
+  return pinsField(distinctPins([...pins, ...localPins]));
 }
 
 /**

@@ -15,7 +15,12 @@ import type { Duplex } from "../../../ports/transport.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 import { Offers, type OffersPorts } from "../../promises/admission/offers.ts";
 import { snapshotDataOf } from "../../cohorts/raft/log-encoding.ts";
-import { heirOf, heldOf, isForeign, runsForOthers } from "../../promises/lineage-handover.ts";
+import {
+  withInheritablePredecessors,
+  heldOf,
+  isForeign,
+  runsForOthers,
+} from "../../promises/lineage-handover.ts";
 import { waitForSecondCopy } from "../../cohorts/raft/second-copy.ts";
 import { followHistory } from "../../cohorts/history/history-stream.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
@@ -60,13 +65,13 @@ function installTableHandlers(ports: HandlerPorts): void {
     return promiseTable.awards.take(promises, cohort, makesRoom);
   });
   peers.handle(methods.release, async (from, { cohort: sent, promises, reason }) => {
-    const cohort = await heirOf(ports, sent);
+    const cohort = await withInheritablePredecessors(ports, sent);
     reporter.learnSteward(cohort.group, from);
     const own = promises.filter((promise) => !isForeign(promiseTable, cohort, promise));
     return promiseTable.release(own, reason, cohort);
   });
   peers.handle(methods.inquire, async (from, { cohort: sent, isAnew = false, copies }) => {
-    const cohort = await heirOf(ports, sent);
+    const cohort = await withInheritablePredecessors(ports, sent);
     reporter.learnSteward(cohort.group, from);
     promiseTable.cohortChanged(cohort);
     // If the config contents in the request could not be applied, mark the response as partial. The leader
@@ -80,7 +85,7 @@ function installTableHandlers(ports: HandlerPorts): void {
       : { reports };
   });
   peers.handle(methods.acknowledge, async (from, { cohort: sent, acked, unknown }) => {
-    const cohort = await heirOf(ports, sent);
+    const cohort = await withInheritablePredecessors(ports, sent);
     reporter.learnSteward(cohort.group, from);
     promiseTable.cohortChanged(cohort);
     const accepted = acked.filter(({ promise }) => promiseTable.hasAuthority(cohort, promise));
@@ -289,7 +294,7 @@ export class ConsensusInbox {
     if (member !== undefined) member.receive(from, messages);
     else if (groups.isCreating(group))
       void groups.joined(group).then(
-        (made) => made?.receive(from, messages),
+        (createdMember) => createdMember?.receive(from, messages),
         () => undefined,
       );
     else if (messages.some(isFromLeader))

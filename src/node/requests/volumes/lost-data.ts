@@ -53,17 +53,17 @@ export async function lostData(
   const deployment = deploymentIdOf(key.namespace, key.name);
   const volumes = spec === undefined ? [] : sharedVolumesOf(spec);
   const homes = await Promise.all(volumes.map((volume) => volumeHomes.of(volume)));
-  const entered = await dataPlaces.of(deployment);
+  const locations = await dataPlaces.of(deployment);
   const members = membership.allKnownMembers();
   const known = nodesNamed(members, node)[0] ?? members.find(({ id }) => id === node);
-  const named = [...entered, ...homes].find(
+  const named = [...locations, ...homes].find(
     (place) => node.length >= 8 && place?.node.startsWith(node) === true,
   );
   const id = known?.id ?? named?.node;
-  const places = entered.filter((place) => place.node === id);
-  const isThere = known?.status === "alive" || known?.status === "suspect";
+  const places = locations.filter((place) => place.node === id);
+  const isUp = known?.status === "alive" || known?.status === "suspect";
   const held =
-    isThere && spec !== undefined ? await volumesOn(peers, known.id).catch(() => undefined) : undefined;
+    isUp && spec !== undefined ? await volumesOn(peers, known.id).catch(() => undefined) : undefined;
   // The machine is up and the volumes are gone from it, but the cohort may not have been notified of their
   // removal.
   const isRemoved =
@@ -76,7 +76,7 @@ export async function lostData(
     });
   // Another deployment may have abandoned the shared volume, which was then created elsewhere.
   const isMoved = homes.some((home) => home !== undefined && home.node !== id);
-  if (isThere && !isMoved && !isRemoved)
+  if (isUp && !isMoved && !isRemoved)
     return refused({
       code: "conflict",
       message: `${known.name} is up and still has the data`,

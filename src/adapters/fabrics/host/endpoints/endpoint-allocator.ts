@@ -65,10 +65,12 @@ export class EndpointAllocator {
 
 /** Returns true if the endpoint matches `spec`, ignoring the values that the node allocated. */
 export function matchesSpec(record: EndpointRecord, spec: EndpointSpec): boolean {
-  const given = record.ports.filter((port) => !record.chosenPorts.some((one) => Bun.deepEquals(one, port)));
+  const explicitPorts = record.ports.filter(
+    (port) => !record.chosenPorts.some((one) => Bun.deepEquals(one, port)),
+  );
   const chosen = record.chosenPorts.map((port) => ({ ...port, published: anyPort }));
   if (record.ipv6 !== spec.ipv6 || record.networkMode !== spec.networkMode) return false;
-  return Bun.deepEquals(keysOf([...given, ...chosen]), keysOf(spec.ports));
+  return Bun.deepEquals(keysOf([...explicitPorts, ...chosen]), keysOf(spec.ports));
 }
 
 function keysOf(ports: readonly PortSpec[]): readonly string[] {

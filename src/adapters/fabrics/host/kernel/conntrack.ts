@@ -82,11 +82,11 @@ export function isClosed(connection: Buffer): boolean {
  * window.
  */
 export function isStalled(connection: Buffer): boolean {
-  const isOwed =
+  const isAwaitingReplica =
     (numberOf(connection, attributes.status) & seenReply) === 0 ||
     (ofTcp(connection, tcpParts.callerFlags) & dataUnacknowledged) !== 0;
   const seconds = stalledSeconds[ofTcp(connection, tcpParts.state)];
-  return isOwed && seconds !== undefined && numberOf(connection, attributes.timeout) <= seconds;
+  return isAwaitingReplica && seconds !== undefined && numberOf(connection, attributes.timeout) <= seconds;
 }
 
 /**

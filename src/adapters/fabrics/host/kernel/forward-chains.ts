@@ -59,7 +59,7 @@ interface Rule {
  * Returns the forward chains that block replicas. `chains` and `rules` are NFT_MSG_NEWCHAIN and
  * NFT_MSG_NEWRULE messages in kernel order. `interfaces` is the name prefix of replica interfaces.
  */
-export function stoppingChains(
+export function blockingChains(
   chains: readonly Buffer[],
   rules: readonly Buffer[],
   interfaces: string,

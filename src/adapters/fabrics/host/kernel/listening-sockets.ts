@@ -17,7 +17,7 @@ const unconnected = "07";
 export function findListeners(table: string, { port, protocol, address }: HostPort): readonly string[] {
   const inodes: string[] = [];
   const wanted = port.toString(16).toUpperCase().padStart(4, "0");
-  const places = address === undefined ? undefined : [/^0+:/, new RegExp(`^${printed(address)}:`)];
+  const places = address === undefined ? undefined : [/^0+:/, new RegExp(`^${formatProcAddress(address)}:`)];
   const state = protocol === "tcp" ? listening : unconnected;
   for (const line of table.split("\n").slice(1)) {
     const fields = line.trim().split(/\s+/);
@@ -29,7 +29,7 @@ export function findListeners(table: string, { port, protocol, address }: HostPo
 }
 
 /** Formats an address as /proc/net does: 32-bit words in host byte order. */
-function printed(address: string): string {
+function formatProcAddress(address: string): string {
   return addressBytes(address).swap32().toString("hex").toUpperCase();
 }
 

@@ -8,7 +8,7 @@ import type { NetworkCalls } from "./network-syscalls.ts";
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import type { HostPort } from "../../../../model/network/host-port.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "./addresses.ts";
-import { isForwarding, stoppingChains } from "./forward-chains.ts";
+import { isForwarding, blockingChains } from "./forward-chains.ts";
 import { NetlinkSocket, attribute, findAttribute, netUint16, netlinkFamily, uint32 } from "./netlink.ts";
 import {
   originalDestinationOf,
@@ -83,7 +83,7 @@ export class PacketFilter {
       const name = attribute(1, cString(nameIn(chain, 1)));
       return this.#socket.list("list nftables rules", getRule, family(chain.readUInt8(16)), name);
     });
-    this.#stopping = { generation, chains: stoppingChains(chains, rules, interfaces) };
+    this.#stopping = { generation, chains: blockingChains(chains, rules, interfaces) };
     return this.#stopping.chains;
   }
 

@@ -11,7 +11,7 @@ import type { NetlinkSocket } from "./netlink.ts";
 const mtuMinBytes = 1_280;
 const mtuMaxBytes = 65_535;
 /** Ethernet's MTU, used if the machine has no default route. */
-const mtuOfNoUplinkBytes = 1_500;
+const fallbackMtuBytes = 1_500;
 
 export interface Ipv4Route extends Ipv4Range {
   readonly link: string;
@@ -40,15 +40,15 @@ export function parseIpv6DefaultLinks(table: string): readonly string[] {
 }
 
 /** Returns the smallest MTU among the links that have a default route. */
-export function uplinkMtuBytes(node: NetlinkSocket): number {
+export function uplinkMtuBytes(socket: NetlinkSocket): number {
   const links = new Set([
     ...readIpv4Routes()
       .filter((route) => route.size === 2 ** 32)
       .map((route) => route.link),
     ...parseIpv6DefaultLinks(tableText("ipv6_route")),
   ]);
-  const sizes = [...links].map((link) => node.link(link)?.mtuBytes ?? mtuOfNoUplinkBytes);
-  if (sizes.length === 0) return mtuOfNoUplinkBytes;
+  const sizes = [...links].map((link) => socket.link(link)?.mtuBytes ?? fallbackMtuBytes);
+  if (sizes.length === 0) return fallbackMtuBytes;
   return Math.min(Math.max(Math.min(...sizes), mtuMinBytes), mtuMaxBytes);
 }
 

@@ -28,13 +28,14 @@ export class ServiceAddresses {
   constructor(path: string, chooseRange: () => string, wanted?: string) {
     this.#path = path;
     const lines = readLines(path);
-    const kept = lines[0]?.startsWith("range ") === true ? lines[0].slice("range ".length) : "";
-    const isKept = parseIpv4Range(kept) !== undefined && kept === (wanted ?? kept);
-    this.range = isKept ? kept : (wanted ?? chooseRange());
+    const storedRange = lines[0]?.startsWith("range ") === true ? lines[0].slice("range ".length) : "";
+    const isStoredRangeUsable =
+      parseIpv4Range(storedRange) !== undefined && storedRange === (wanted ?? storedRange);
+    this.range = isStoredRangeUsable ? storedRange : (wanted ?? chooseRange());
     const range = parseIpv4Range(this.range);
     assert(range !== undefined, "services have an IPv4 range");
     this.#range = range;
-    if (isKept) {
+    if (isStoredRangeUsable) {
       for (const line of lines) this.#applyLine(line);
       if (lines.at(-1) !== "") appendFileSync(path, "\n");
     } else {

@@ -45,7 +45,7 @@ const dropped =
  * Returns the request without `from` if that replica uses host networking, because its packets start at the
  * host.
  */
-function asSent(request: PacketTraceRequest): PacketTraceRequest {
+function withHostAsSender(request: PacketTraceRequest): PacketTraceRequest {
   const isSender = request.part === "leaving" || request.part === "whole";
   return isSender && request.from?.networkMode === "host" ? { ...request, from: undefined } : request;
 }
@@ -62,7 +62,7 @@ export class PacketTrace {
   /** Returns the steps up to and including the first one that fails. */
   async follow(request: PacketTraceRequest): Promise<readonly PacketStep[]> {
     const steps: PacketStep[] = [];
-    for (const check of this.#checks(asSent(request))) {
+    for (const check of this.#checks(withHostAsSender(request))) {
       const step = await check();
       if (step !== undefined) steps.push(step);
       if (step?.passes === false) break;
@@ -114,20 +114,20 @@ export class PacketTrace {
 
   #service({ service, to }: RequestPart<"leaving">): PacketStep | undefined {
     if (service === undefined) return undefined;
-    const { led, isAmong } = this.#backendsOf(service, to);
+    const { led: backendCount, isAmong } = this.#backendsOf(service, to);
     const addresses = `${service.ipv4} and ${service.ipv6}`;
-    if (led === 0)
+    if (backendCount === 0)
       return {
         at: "service",
         passes: false,
         detail: `${addresses} route to no replica: connections are refused`,
         ...routingHint,
       };
-    const all = led === 1 ? "this replica" : `${led} replicas, including this one`;
+    const all = backendCount === 1 ? "this replica" : `${backendCount} replicas, including this one`;
     return {
       at: "service",
       passes: true,
-      detail: `${addresses} route to ${isAmong ? all : `${led} others, but not to this one`}`,
+      detail: `${addresses} route to ${isAmong ? all : `${backendCount} others, but not to this one`}`,
     };
   }
 
@@ -137,10 +137,10 @@ export class PacketTrace {
    */
   #serviceSkipsReplica({ service, to }: RequestPart<"leaving">): PacketStep | undefined {
     if (service === undefined) return undefined;
-    const { led, isAmong } = this.#backendsOf(service, to);
+    const { led: backendCount, isAmong } = this.#backendsOf(service, to);
     // A service with more replicas than `slotsMax` is balanced over a different subset on each node, so a
     // missing replica is no error.
-    if (isAmong || led === slotsMax) return undefined;
+    if (isAmong || backendCount === slotsMax) return undefined;
     return { at: "service", passes: false, detail: "does not route to this replica", ...routingHint };
   }
 

@@ -102,7 +102,7 @@ export class ReplicaChecks {
       at: "program",
       passes: false,
       detail: `nothing listens on ${name}`,
-      advice: othersOf(open, protocol),
+      advice: formatOpenPorts(open, protocol),
     };
   }
 
@@ -143,7 +143,7 @@ function isUp({ ipv4, ipv6 }: Endpoint): PacketStep {
   return { at: "interface", passes: true, detail: `${linkInside} is up, with ${ipv4} and ${ipv6}` };
 }
 
-function othersOf(open: readonly Listener[], protocol: Protocol): string {
+function formatOpenPorts(open: readonly Listener[], protocol: Protocol): string {
   const ports = [...new Set(open.map(({ port }) => port))].slice(0, 8);
   return ports.length === 0
     ? `the replica listens on no ${protocol.toUpperCase()} port`

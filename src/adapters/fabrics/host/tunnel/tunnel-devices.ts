@@ -83,14 +83,14 @@ export class TunnelDevices {
    * Creates or corrects the devices, and returns what changed for each. Throws errors that a user can act on.
    */
   ensure(
-    shape: VxlanConfig,
+    config: VxlanConfig,
   ): readonly { readonly link: TunnelLink; readonly index: number; readonly change: string | undefined }[] {
     const names = Object.values(tunnelLinks).filter(
-      (name) => name !== tunnelLinks.secured || shape.isSecured,
+      (name) => name !== tunnelLinks.secured || config.isSecured,
     );
     return names.map((name) => {
-      const change = this.#ensure(name, shape);
-      return { link: name, index: defined(this.#find(name, shape), "the link just made").index, change };
+      const change = this.#ensure(name, config);
+      return { link: name, index: defined(this.#find(name, config), "the link just made").index, change };
     });
   }
 
@@ -106,28 +106,28 @@ export class TunnelDevices {
     }
   }
 
-  #ensure(name: TunnelLink, shape: VxlanConfig): string | undefined {
-    const found = this.#find(name, shape);
+  #ensure(name: TunnelLink, config: VxlanConfig): string | undefined {
+    const found = this.#find(name, config);
     if (found?.isOfShape === true) {
-      const isSized = found.mtuBytes === shape.mtuBytes;
-      if (!isSized || !found.isUp) this.#bringUp(name, found.index, shape);
+      const isSized = found.mtuBytes === config.mtuBytes;
+      if (!isSized || !found.isUp) this.#bringUp(name, found.index, config);
       if (!found.isUp) return `link ${name} was down`;
       return isSized ? undefined : `link ${name} had MTU ${found.mtuBytes}`;
     }
     if (found !== undefined) deleteLink(this.#ports.fabric, found.index, name);
-    this.#add(name, shape);
-    this.#bringUp(name, defined(this.#find(name, shape), "the link just made").index, shape);
+    this.#add(name, config);
+    this.#bringUp(name, defined(this.#find(name, config), "the link just made").index, config);
     return found === undefined ? `link ${name} was gone` : `link ${name} had different settings`;
   }
 
-  #add(name: TunnelLink, shape: VxlanConfig): void {
+  #add(name: TunnelLink, config: VxlanConfig): void {
     const isV6 = name !== tunnelLinks[4];
     const place = name === tunnelLinks.secured ? this.#ports.fabric : this.#ports.machine;
     const yes = Buffer.from([1]);
     const data = [
-      attribute(vxlan.network, uint32(shape.network)),
+      attribute(vxlan.network, uint32(config.network)),
       attribute(vxlan.learning, Buffer.from([0])),
-      attribute(vxlan.port, netUint16(shape.port)),
+      attribute(vxlan.port, netUint16(config.port)),
       // VXLAN-GBP carries the lower 16 bits of the packet mark, which identify the sender's namespace.
       attribute(vxlan.groupPolicy),
       // An unspecified local address makes this an IPv6 device, and lets the host's routes choose the source.
@@ -139,12 +139,12 @@ export class TunnelDevices {
       addLink(
         place,
         { name, kind: "vxlan", data },
-        attribute(linkAttribute.mac, Buffer.from(shape.mac, "hex")),
-        attribute(linkAttribute.mtu, uint32(shape.mtuBytes)),
+        attribute(linkAttribute.mac, Buffer.from(config.mac, "hex")),
+        attribute(linkAttribute.mtu, uint32(config.mtuBytes)),
         attribute(linkAttribute.namespace, uint32(namespace)),
       );
     } catch (error) {
-      throw explained(error, shape.port);
+      throw toUserError(error, config.port);
     } finally {
       closeSync(namespace);
     }
@@ -155,11 +155,11 @@ export class TunnelDevices {
     try {
       setUp(this.#ports.fabric, index, name, attribute(linkAttribute.mtu, uint32(mtuBytes)));
     } catch (error) {
-      throw explained(error, port);
+      throw toUserError(error, port);
     }
   }
 
-  #find(name: TunnelLink, shape: VxlanConfig): Found | undefined {
+  #find(name: TunnelLink, config: VxlanConfig): Found | undefined {
     const body = [linkHeader(), attribute(linkAttribute.name, cString(name))];
     const reply = this.#ports.fabric.query(`find link ${name}`, netlinkType.getLink, ...body);
     if (reply === undefined) return undefined;
@@ -171,9 +171,9 @@ export class TunnelDevices {
       mtuBytes: findAttribute(reply, attributesFrom, linkAttribute.mtu)?.readUInt32LE(0) ?? 0,
       isOfShape:
         findAttribute(nested, 0, linkInfo.kind)?.toString("latin1").replace(/\0$/, "") === "vxlan" &&
-        findAttribute(reply, attributesFrom, linkAttribute.mac)?.toString("hex") === shape.mac &&
-        findAttribute(data, 0, vxlan.network)?.readUInt32LE(0) === shape.network &&
-        findAttribute(data, 0, vxlan.port)?.readUInt16BE(0) === shape.port &&
+        findAttribute(reply, attributesFrom, linkAttribute.mac)?.toString("hex") === config.mac &&
+        findAttribute(data, 0, vxlan.network)?.readUInt32LE(0) === config.network &&
+        findAttribute(data, 0, vxlan.port)?.readUInt16BE(0) === config.port &&
         findAttribute(data, 0, vxlan.groupPolicy) !== undefined &&
         findAttribute(data, 0, vxlan.learning)?.readUInt8(0) === 0,
     };
@@ -181,7 +181,7 @@ export class TunnelDevices {
 }
 
 /** Translates a kernel error from a VXLAN request into a message for users. */
-function explained(error: unknown, port: number): unknown {
+function toUserError(error: unknown, port: number): unknown {
   if (!(error instanceof SystemCallError)) return error;
   const { EOPNOTSUPP, EEXIST, EADDRINUSE } = constants.errno;
   const reasons = new Map([

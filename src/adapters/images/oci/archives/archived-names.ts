@@ -43,8 +43,8 @@ function namesOf(
   }
   if (images.length > 1 && !/@sha256:|:[^/]*$/.test(name))
     return images.map((image) => ({ image, names: tagsOf(image).map((tag) => `${name}:${tag}`) }));
-  const [meant, ...others] = images.length === 1 ? images : nameless;
-  if (meant === undefined || others.length > 0)
+  const [imageToName, ...others] = images.length === 1 ? images : nameless;
+  if (imageToName === undefined || others.length > 0)
     throw new ImageError(
       `${path} has ${images.length} images: give a name without a tag, so that each keeps its own tag`,
       {
@@ -53,7 +53,7 @@ function namesOf(
         detail: "a tag for several images",
       },
     );
-  return images.map((image) => ({ image, names: image === meant ? [name] : fullNamesOf(image) }));
+  return images.map((image) => ({ image, names: image === imageToName ? [name] : fullNamesOf(image) }));
 }
 
 interface ArchivedNames {

@@ -18,9 +18,9 @@ export async function librariesOf(executable: string): Promise<readonly string[]
   const linked = [...stdout.matchAll(/(?:^\s*|=> )(\/.*) \(0x[0-9a-f]+\)$/gm)].map(([, path = ""]) => path);
   const libc = linked.find((path) => path.endsWith("/libc.so.6"));
   // glibc before 2.34 loads these lazily, at the first name lookup.
-  const late = ["libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2"];
-  const beside = libc === undefined ? [] : late.map((name) => join(dirname(libc), name));
-  return [...new Set([...linked, ...beside.filter((path) => existsSync(path))])];
+  const lazyLibraries = ["libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2"];
+  const lazyLibraryPaths = libc === undefined ? [] : lazyLibraries.map((name) => join(dirname(libc), name));
+  return [...new Set([...linked, ...lazyLibraryPaths.filter((path) => existsSync(path))])];
 }
 
 /** Paths of the CA bundle on Debian, Fedora, openSUSE and Alpine. */

@@ -61,9 +61,9 @@ export class OwnImage {
 
   /** Returns the image, building it if needed. Rejects with ImageError. */
   get(): Promise<Image> {
-    const got = this.#queue.then(() => this.#get());
-    this.#queue = got.catch(() => undefined);
-    return got.catch((cause: unknown) => {
+    const result = this.#queue.then(() => this.#get());
+    this.#queue = result.catch(() => undefined);
+    return result.catch((cause: unknown) => {
       const detail = errorMessage(cause);
       throw new ImageError(`${ownImage} cannot be built: ${detail}`, { code: "failed", detail }, { cause });
     });
@@ -92,14 +92,14 @@ export class OwnImage {
   async #build(): Promise<Recipe> {
     const recipe = await recipeOf(this.#executable, this.#main);
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    const there = await readdir(this.#directory);
+    const existing = await readdir(this.#directory);
     const kept = new Set([`sha256:${recipe.hex}`, ...this.#inUse()]);
-    for (const name of there.filter((hex) => !kept.has(`sha256:${hex}`)))
+    for (const name of existing.filter((hex) => !kept.has(`sha256:${hex}`)))
       await rm(join(this.#directory, name), { recursive: true, force: true });
-    if (there.includes(recipe.hex)) return recipe;
-    const aside = join(this.#directory, "making");
-    await writeLayer(join(aside, "layer"), recipe);
-    await rename(aside, join(this.#directory, recipe.hex));
+    if (existing.includes(recipe.hex)) return recipe;
+    const staging = join(this.#directory, "making");
+    await writeLayer(join(staging, "layer"), recipe);
+    await rename(staging, join(this.#directory, recipe.hex));
     return recipe;
   }
 

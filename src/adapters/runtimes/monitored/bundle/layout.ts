@@ -113,7 +113,7 @@ export function createBundle(
   paths: BundlePaths,
   spec: ContainerSpec,
   cgroup: string,
-  made: Partial<Pick<BundleMeta, "runtime" | "logs" | "idBase" | "volumes">> = {},
+  overrides: Partial<Pick<BundleMeta, "runtime" | "logs" | "idBase" | "volumes">> = {},
 ): BundleMeta {
   mkdirSync(paths.directory, { recursive: true, mode: 0o711 });
   const meta: BundleMeta = {
@@ -123,7 +123,7 @@ export function createBundle(
     ...omitUndefined({ sandbox: spec.sandbox }),
     ephemeralBytes: spec.ephemeralBytes ?? 0,
     logs: spec.logs ?? { fileBytes: 0, files: 1 },
-    ...made,
+    ...overrides,
   };
   writeFileSync(paths.meta, JSON.stringify(meta));
   // The overlay's root gets the mode and owner of the upper directory, and images expect 0755.

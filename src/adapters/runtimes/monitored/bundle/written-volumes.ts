@@ -17,25 +17,27 @@ const entriesMax = 10_000;
 
 /**
  * Returns the mount paths of the anonymous volumes that the container has written to. `config` is the path of
- * its OCI configuration, and `kept` is the host directory that contains its anonymous volumes. The mtime of
- * `kept` is when the last volume was populated from the image, so any file that changed later was written by
+ * its OCI configuration, and `volumesDirectory` is the host directory that contains its anonymous volumes. The mtime of
+ * `volumesDirectory` is when the last volume was populated from the image, so any file that changed later was written by
  * the container.
  */
-export async function writtenVolumes(config: string, kept: string): Promise<readonly string[]> {
+export async function writtenVolumes(config: string, volumesDirectory: string): Promise<readonly string[]> {
   // The container may be removed at any moment.
-  const filledMs = lstatSync(kept, { throwIfNoEntry: false })?.mtimeMs;
-  if (filledMs === undefined) return [];
+  const populatedAtMs = lstatSync(volumesDirectory, { throwIfNoEntry: false })?.mtimeMs;
+  if (populatedAtMs === undefined) return [];
   const text = readIfExists(config);
   if (text === undefined) return [];
   const { mounts } = v.parse(configSchema, JSON.parse(text));
   const written: string[] = [];
-  for (const { destination, source } of mounts.filter((mount) => dirname(mount.source) === kept)) {
+  for (const { destination, source } of mounts.filter(
+    (mount) => dirname(mount.source) === volumesDirectory,
+  )) {
     // Ignore the empty files that the OCI runtime creates as mount points for files that are mounted inside
     // the volume.
     const mountPoints = new Set(
       mounts.map((mount) => join(source, relative(destination, mount.destination))),
     );
-    if (await hasFileSince(source, filledMs, mountPoints)) written.push(destination);
+    if (await hasFileSince(source, populatedAtMs, mountPoints)) written.push(destination);
   }
   return written;
 }

@@ -8,7 +8,7 @@ import type { CgroupTree } from "./cgroups.ts";
  * The v1 controller in which no cgroup is created, because a new cpuset cgroup accepts no process until its
  * CPUs and memory nodes are set.
  */
-const needsSetting = "cpuset";
+const skippedController = "cpuset";
 
 export interface GroupLimits {
   /** 0 means no limit, in all fields. */
@@ -27,7 +27,9 @@ const quotaUsMin = 1_000;
  */
 export function createCgroup(tree: CgroupTree, group: string, limits: GroupLimits): readonly string[] {
   const { controllers, isV2 } = tree;
-  const mounts = isV2 ? tree.mounts : tree.mounts.filter((path) => path !== controllers.get(needsSetting));
+  const mounts = isV2
+    ? tree.mounts
+    : tree.mounts.filter((path) => path !== controllers.get(skippedController));
   for (const mount of mounts) {
     mkdirSync(join(mount, group), { recursive: true });
     if (isV2) enableControllers(mount, group);
@@ -66,8 +68,8 @@ function enableControllers(mount: string, group: string): void {
   for (let depth = 0; depth < parts.length; depth += 1) {
     const control = join(mount, ...parts.slice(0, depth), "cgroup.subtree_control");
     // Skip controllers that are already enabled, because the ancestors may belong to systemd.
-    const given = (readIfExists(control) ?? "").trim().split(" ");
-    for (const controller of ["cpu", "memory", "pids", "io"].filter((one) => !given.includes(one)))
+    const enabled = (readIfExists(control) ?? "").trim().split(" ");
+    for (const controller of ["cpu", "memory", "pids", "io"].filter((one) => !enabled.includes(one)))
       try {
         writeFileSync(control, `+${controller}`);
       } catch {

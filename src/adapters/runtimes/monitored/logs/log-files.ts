@@ -80,7 +80,7 @@ export interface OpenLog {
  * span two.
  */
 export function openLog(path: string, reader: LogLineReader): OpenLog | undefined {
-  const fd = openIfThere(path);
+  const fd = openIfExists(path);
   if (fd === undefined) return undefined;
   const { ino: inode, size } = fstatSync(fd);
   let rest = Buffer.alloc(0);
@@ -154,7 +154,7 @@ function scanBack(
   return { start: 0, found, isSure: false };
 }
 
-function openIfThere(path: string): number | undefined {
+function openIfExists(path: string): number | undefined {
   try {
     return openSync(path, "r");
   } catch (error) {

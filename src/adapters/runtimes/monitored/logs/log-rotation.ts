@@ -61,11 +61,11 @@ function keep(path: string): number | undefined {
 /** Renames the full file to `log.1`, renumbers the others and drops the oldest. */
 function shift(path: string, files: number): void {
   for (let number = files - 2; number >= 1; number -= 1)
-    moveIfThere(numberedPath(path, number), numberedPath(path, number + 1));
-  moveIfThere(keptPath(path), numberedPath(path, 1));
+    renameIfExists(numberedPath(path, number), numberedPath(path, number + 1));
+  renameIfExists(keptPath(path), numberedPath(path, 1));
 }
 
-function moveIfThere(from: string, to: string): void {
+function renameIfExists(from: string, to: string): void {
   try {
     renameSync(from, to);
   } catch (error) {

@@ -84,7 +84,7 @@ export function spawnWithTerminal(
    * True if the OCI runtime gives the process its own terminal inside the container, so that the terminal
    * created here only relays data.
    */
-  isPassedOn = true,
+  isRelay = true,
 ): LocalProcess {
   const output = new ChunkQueue();
   const child = Bun.spawn([...command], {
@@ -101,7 +101,7 @@ export function spawnWithTerminal(
   const terminal = child.terminal;
   assert(terminal !== undefined, "a process spawned with a terminal has one");
   // The inner terminal already converts LF to CRLF, which must not happen twice.
-  if (isPassedOn) {
+  if (isRelay) {
     terminal.setRawMode(true);
     // Bun's raw mode leaves output processing (OPOST) on, while the OCI runtime turns it off. Either may
     // configure the terminal last, so clear the flag here too.

@@ -47,15 +47,15 @@ const sharedMemoryPath = "/dev/shm";
 
 /** Returns the mounts with parents before children, so that no mount hides another. */
 export function ociMounts(input: MountsInput): OciMount[] {
-  const given = (mount: ContainerMount) => userMount(mount, input);
-  const own = inOrder([...input.mounts.map(given), ...input.files.map(fileMount)]);
+  const toOciMount = (mount: ContainerMount) => userMount(mount, input);
+  const own = inOrder([...input.mounts.map(toOciMount), ...input.files.map(fileMount)]);
   const taken = new Set(own.map(({ destination }) => destination));
   // A user's mount on /dev also replaces the system mounts below /dev.
   const isTaken = (path: string): boolean =>
     taken.has(path) || (taken.has(devicesPath) && path.startsWith(`${devicesPath}/`));
   return [
     ...systemMounts(input).filter(({ destination }) => !isTaken(destination)),
-    ...inOrder(input.imageVolumes.map(given)),
+    ...inOrder(input.imageVolumes.map(toOciMount)),
     ...own,
   ];
 }

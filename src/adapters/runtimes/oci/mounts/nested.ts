@@ -62,12 +62,12 @@ export function nestMounts(input: NestedInput, kernel: KernelMounts): Nested {
   const { declared, mounts, files } = input;
   const parts: readonly Mounted[] = [
     ...mounts.map((mount, index): Mounted => {
-      const given = declared[index];
+      const declaredMount = declared[index];
       return {
         kind: "mount",
         target: mount.target,
         mount,
-        origin: given?.kind === "bind" ? given.source : "",
+        origin: declaredMount?.kind === "bind" ? declaredMount.source : "",
       };
     }),
     ...files.map((file): Mounted => ({ kind: "file", target: file.path, file })),
@@ -101,7 +101,7 @@ class MountTrees {
   readonly #kernel: KernelMounts;
   readonly #parts: readonly Mounted[];
   readonly #directory: string;
-  #made = 0;
+  #built = 0;
 
   constructor(input: NestedInput, kernel: KernelMounts, parts: readonly Mounted[]) {
     this.#input = input;
@@ -128,7 +128,7 @@ class MountTrees {
   }
 
   #build(part: Mounted): string {
-    const at = join(this.#directory, String((this.#made += 1)));
+    const at = join(this.#directory, String((this.#built += 1)));
     if (isFolder(part)) mkdirSync(at, { mode: 0o711 });
     else writeFileSync(at, "", { mode: 0o600 });
     this.#mount(part, at);
@@ -141,9 +141,9 @@ class MountTrees {
     }
     for (const each of inner)
       this.#withMountPoint(part, each, at, (place) => {
-        const made = this.#build(each);
-        this.#kernel.bindTree(made, place);
-        this.#kernel.unmount(made);
+        const built = this.#build(each);
+        this.#kernel.bindTree(built, place);
+        this.#kernel.unmount(built);
       });
     return at;
   }

@@ -10,8 +10,8 @@ export function mountProblem(spec: ContainerSpec): string | undefined {
   const mounts = spec.mounts ?? [];
   const files = spec.files ?? [];
   const targets = [...mounts.map(({ target }) => target), ...files.map(({ path }) => path)];
-  const twice = targets.find((target, index) => targets.indexOf(target) !== index);
-  if (twice !== undefined) return `two mounts or files have the same target ${twice}`;
+  const duplicate = targets.find((target, index) => targets.indexOf(target) !== index);
+  if (duplicate !== undefined) return `two mounts or files have the same target ${duplicate}`;
   for (const target of targets) {
     const mount = mounts.find((one) => one.target === target);
     const problem = targetProblem(target, mount?.kind === "bind" ? mount.source : "");
@@ -46,7 +46,7 @@ function sourceProblem(mount: ContainerMount): string | undefined {
  */
 function isShared(path: string): boolean {
   const lines = readFileSync("/proc/self/mountinfo", "utf8").split("\n");
-  const around = lines.flatMap((line) => {
+  const enclosingMounts = lines.flatMap((line) => {
     const [, , , , at = "", , ...rest] = line.split(" ");
     const point = at.replaceAll(/\\([0-7]{3})/g, (_, octal: string) =>
       String.fromCodePoint(Number.parseInt(octal, 8)),
@@ -54,7 +54,7 @@ function isShared(path: string): boolean {
     return point !== "" && isWithin(path, point) ? [{ point, rest }] : [];
   });
   // If several mounts have the same mount point, only the last is visible.
-  const last = around.reduce<(typeof around)[number] | undefined>(
+  const last = enclosingMounts.reduce<(typeof enclosingMounts)[number] | undefined>(
     (best, one) => (best === undefined || one.point.length >= best.point.length ? one : best),
     undefined,
   );

@@ -62,7 +62,8 @@ export async function createImageVolumes(
   const mounts: ContainerMount[] = [];
   for (const target of paths) {
     if (kept === undefined && spec.readOnlyRoot !== true) continue;
-    const source = kept === undefined ? join(root, target) : await keptVolume(spec.id, kept, merged, target);
+    const source =
+      kept === undefined ? join(root, target) : await inheritableVolume(spec.id, kept, merged, target);
     mounts.push({ kind: "bind", source, target, readOnly: false });
   }
   return mounts;
@@ -72,7 +73,7 @@ export async function createImageVolumes(
  * Returns the host directory, under `kept`, of the image volume at `path`. If it does not exist yet, it is
  * first copied from the image.
  */
-async function keptVolume(id: string, kept: string, merged: string, path: string): Promise<string> {
+async function inheritableVolume(id: string, kept: string, merged: string, path: string): Promise<string> {
   const volume = join(kept, createHash("sha256").update(path).digest("hex"));
   if (existsSync(volume)) return volume;
   mkdirSync(kept, { recursive: true, mode: 0o700 });

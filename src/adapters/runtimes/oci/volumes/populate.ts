@@ -57,10 +57,10 @@ export async function fillVolumes(
   const fillAll = sources.reduceRight(
     (next, source) => () => fills.run(source, next),
     async () => {
-      const wholes = volumes.filter((volume) => !isSubpathMount(volume));
+      const fullVolumes = volumes.filter((volume) => !isSubpathMount(volume));
       await fillEmpty(
         spec,
-        wholes.map((volume) => ({ ...volume, completedCopy: completedCopyOf(volume) })),
+        fullVolumes.map((volume) => ({ ...volume, completedCopy: completedCopyOf(volume) })),
         paths,
         mounts,
       );
@@ -85,19 +85,19 @@ async function fillEmpty(
     if (existsSync(completedCopy)) await moveIn(completedCopy, source);
   const empty = volumes.filter(({ source }) => readdirSync(source).length === 0);
   if (empty.length === 0) return;
-  const aside = join(paths.directory, "fill");
-  const [upper = "", work = ""] = ["upper", "work"].map((name) => join(aside, name));
+  const scratchDirectory = join(paths.directory, "fill");
+  const [upper = "", work = ""] = ["upper", "work"].map((name) => join(scratchDirectory, name));
   for (const directory of [upper, work]) mkdirSync(directory, { recursive: true, mode: 0o700 });
   mountOverlay(mounts, paths.merged, { layers: spec.layers, upper, work });
   try {
     for (const [index, volume] of empty.entries()) {
       const found = followInside(paths.merged, volume.target);
       if (found?.stat.isDirectory() !== true) continue;
-      await fill(spec.id, join(paths.merged, found.path), volume, join(aside, `copy-${index}`));
+      await fill(spec.id, join(paths.merged, found.path), volume, join(scratchDirectory, `copy-${index}`));
     }
   } finally {
     mounts.unmount(paths.merged);
-    await rm(aside, { recursive: true, force: true });
+    await rm(scratchDirectory, { recursive: true, force: true });
   }
 }
 
@@ -116,12 +116,12 @@ async function fill(
   if (tryRename(copy, completedCopy)) return moveIn(completedCopy, volume);
   // The rename failed because the volume is on another filesystem, so copy again, next to the volume. If the
   // agent crashes here, the next volume removal deletes any directory with the prefix `.removed-`.
-  const beside = join(dirname(completedCopy), `.removed-${Bun.randomUUIDv7()}`);
+  const tempCopy = join(dirname(completedCopy), `.removed-${Bun.randomUUIDv7()}`);
   try {
-    await copyTree(id, from, beside);
-    if (tryRename(beside, completedCopy)) await moveIn(completedCopy, volume);
+    await copyTree(id, from, tempCopy);
+    if (tryRename(tempCopy, completedCopy)) await moveIn(completedCopy, volume);
   } finally {
-    await rm(beside, { recursive: true, force: true });
+    await rm(tempCopy, { recursive: true, force: true });
   }
 }
 

@@ -8,7 +8,7 @@ import type { Help } from "../../../../model/problems/diagnosis.ts";
 import type { DeploymentRow, ProblemRow } from "../../state/deployment-row.ts";
 import type { JobRow } from "../../state/job-row.ts";
 import { formatTimeOrDate } from "../format-time.ts";
-import { bad, beside, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
+import { bad, sideBySide, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
 import { selectedReplica, enterable, type State } from "../state.ts";
 
@@ -22,7 +22,7 @@ export function deploymentBrief(state: State, row: DeploymentRow, { columns, row
   const head = [titleOf(row), ...aboutLines(state, row, isWide ? half - 3 : columns)];
   const left = rows - head.length;
   if (isWide)
-    return beside(
+    return sideBySide(
       [...head, ...replicaLines(state, row, left)],
       timelineLines(state, row, { columns: columns - half, rows }),
       half,

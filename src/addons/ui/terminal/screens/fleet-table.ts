@@ -32,9 +32,9 @@ const marks: Readonly<Record<ReplicaRow["mark"], Span>> = {
  * does not jump.
  */
 export function tableCapacity({ page }: State, { rows }: Size): number {
-  const alone = Math.max(1, rows - 2);
-  if (page === "matrix" || rows < 10) return alone;
-  return Math.max(3, Math.min(alone - detailRows, Math.floor(rows * 0.6)));
+  const fullHeight = Math.max(1, rows - 2);
+  if (page === "matrix" || rows < 10) return fullHeight;
+  return Math.max(3, Math.min(fullHeight - detailRows, Math.floor(rows * 0.6)));
 }
 
 interface Layout {
@@ -87,14 +87,14 @@ function layoutOf({ fleet: { viewModel }, page }: State, { columns }: Size): Lay
 }
 
 /** Returns how many of these columns fit. */
-function fitting(widths: readonly number[], available: number): number {
+function countFitting(widths: readonly number[], available: number): number {
   let sum = 0;
   return widths.filter((width) => (sum += width) <= available + 1).length;
 }
 
 export function lastFirstMachine(state: State, size: Size): number {
   const { widths, leadWidth } = layoutOf(state, size);
-  return widths.length - Math.max(1, fitting(widths.toReversed(), size.columns - leadWidth));
+  return widths.length - Math.max(1, countFitting(widths.toReversed(), size.columns - leadWidth));
 }
 
 export function fleetTable(state: State, size: Size): Frame {
@@ -102,7 +102,7 @@ export function fleetTable(state: State, size: Size): Frame {
   const { lead, leadWidth, dots, widths } = layoutOf(state, size);
   const isMatrixPage = state.page === "matrix";
   const first = isMatrixPage ? Math.max(0, Math.min(state.firstMachine, lastFirstMachine(state, size))) : 0;
-  const count = Math.max(isMatrixPage ? 1 : 0, fitting(widths.slice(first), size.columns - leadWidth));
+  const count = Math.max(isMatrixPage ? 1 : 0, countFitting(widths.slice(first), size.columns - leadWidth));
   const hasMatrix = isMatrixPage || count === machines.length;
   const matrix = <T>(all: readonly T[], draw: (one: T) => Line): Line =>
     all
@@ -185,11 +185,11 @@ function machineHeading({ name, isUnresponsive }: NodeRow): Line {
  */
 function cellOf({ replicas, votes, leads, hasAwaitedData }: Cell, dots: number): Line {
   const mostSevere = Object.entries(marks).find(([mark]) => replicas.some((one) => one.mark === mark))?.[1];
-  const held: Line =
+  const replicaSymbols: Line =
     replicas.length > dotsMax && mostSevere !== undefined
       ? [mostSevere, span(`${replicas.length}`)]
       : replicas.map(({ mark }) => marks[mark]);
-  const inner = fit(hasAwaitedData ? [bad("◆")] : held, dots);
+  const inner = fit(hasAwaitedData ? [bad("◆")] : replicaSymbols, dots);
   if (leads) return [span("["), ...inner, span("]"), bold("*")];
   return votes ? [dim("["), ...inner, dim("]")] : [gap(1), ...inner];
 }

@@ -1,6 +1,6 @@
 /** Renders the read-only pages: nodes, promises, ingress and key help. */
 import { namesTable } from "../../../../client/ingress/cells.ts";
-import { addingHelp } from "../../../../client/ingress/problems.ts";
+import { addIngressHint } from "../../../../client/ingress/problems.ts";
 import { formatByteSize } from "../../../../format/bytes.ts";
 import type { Share } from "../../state/view-model.ts";
 import { bad, bold, dim, paragraph, span, table, widthOf, type Line } from "../line.ts";
@@ -92,7 +92,7 @@ export function ingressSheet({ fleet: { viewModel, aimed: withTarget } }: State,
       head: [],
       lines: paragraph(
         [],
-        [span(`${how}. If the fleet has no ingress, ${withTarget(addingHelp.next)}`)],
+        [span(`${how}. If the fleet has no ingress, ${withTarget(addIngressHint.next)}`)],
         columns,
       ),
     };

@@ -33,7 +33,7 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
   const [past, setPast] = useState<PastUsageView>();
   const [problem, setProblem] = useState<Problem>();
   // Polling follows the fleet's heartbeat, so it pauses while the tab is hidden or the fleet is unreachable.
-  const turn = Math.floor(nowMs / pollIntervalMs);
+  const pollCount = Math.floor(nowMs / pollIntervalMs);
   useEffect(() => {
     let isLate = false;
     callServer("past", row.key).then(
@@ -41,7 +41,7 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
       (error: unknown) => isLate || setProblem(problemOf(error)),
     );
     return () => void (isLate = true);
-  }, [turn]);
+  }, [pollCount]);
 
   const series = past && pastSeries(past, row.key);
   const first = Math.min(
@@ -50,13 +50,14 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
   );
   const untilMs = series?.untilMs ?? nowMs;
   const isPartial = series?.isPartial.slice(first) ?? [];
-  const without = sanitize(
+  const missingNodes = sanitize(
     joined(series?.without ?? [...(past?.unreachable ?? []), ...(past?.lacking ?? [])]),
   );
   if (past !== undefined && series === undefined)
     return (
       <section class="muted">
-        There is no usage data for the last hour{without === "" ? "" : `; data from ${without} is missing`}.
+        There is no usage data for the last hour
+        {missingNodes === "" ? "" : `; data from ${missingNodes} is missing`}.
       </section>
     );
   return (
@@ -84,7 +85,9 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
       {problem !== undefined ? (
         <small>{formatProblemSentences(problem)}</small>
       ) : (
-        without !== "" && <small>A dashed line may be too low, because it lacks data from {without}.</small>
+        missingNodes !== "" && (
+          <small>A dashed line may be too low, because it lacks data from {missingNodes}.</small>
+        )
       )}
     </section>
   );

@@ -2,7 +2,7 @@
 import { pidsDefault } from "../../../../model/deployment/template.ts";
 import { describe } from "../../../validation/check.ts";
 import type { Written } from "../../../schemas/text-schemas.ts";
-import { writtenSize } from "../../amounts.ts";
+import { toManifestSize } from "../../amounts.ts";
 import type { Draft, DraftValue } from "../draft.ts";
 import { expectMap, expectNamed, expectText } from "../../files/expect.ts";
 import { setPlacement } from "./placement.ts";
@@ -105,9 +105,9 @@ export function restartOf(service: MapTree, report: Report): Restart {
       report.note(entry.key, `${key} is ignored: containers restart with an increasing backoff`);
   }
   const text = own ?? expectText(memberOf(policy, "condition"), "a condition", report);
-  const [word = "", count] = text?.value.toLowerCase().split(/:(?=\d+$)/) ?? [];
-  const value = text === undefined ? (policy === undefined ? "on-failure" : "always") : restarts.get(word);
-  if (value === undefined || (count !== undefined && word !== "on-failure"))
+  const [name = "", count] = text?.value.toLowerCase().split(/:(?=\d+$)/) ?? [];
+  const value = text === undefined ? (policy === undefined ? "on-failure" : "always") : restarts.get(name);
+  if (value === undefined || (count !== undefined && name !== "on-failure"))
     report.refuse(
       text?.at ?? service.at,
       own === undefined
@@ -140,29 +140,29 @@ function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, re
     ["cpus", "memory", "devices", "generic_resources"],
     report,
   );
-  const word = (map: MapTree | undefined, key: string): TextTree | undefined =>
+  const amountField = (map: MapTree | undefined, key: string): TextTree | undefined =>
     expectText(memberOf(map, key), "an amount", report);
-  const made = new Map<string, DraftValue>();
+  const fields = new Map<string, DraftValue>();
   const add = (name: string, value: Written | undefined, from: Tree | undefined): void => {
-    if (value !== undefined && from !== undefined) made.set(name, { value, from });
+    if (value !== undefined && from !== undefined) fields.set(name, { value, from });
   };
   const amount = (text: TextTree | undefined): string | undefined =>
     text === undefined ? undefined : sizeOf(text, report);
-  const cpus = word(limits, "cpus") ?? word(service, "cpus");
+  const cpus = amountField(limits, "cpus") ?? amountField(service, "cpus");
   add("cpu", cpus?.value, cpus);
-  const reservedCpus = word(reservations, "cpus");
+  const reservedCpus = amountField(reservations, "cpus");
   add("cpuReservation", reservedCpus?.value ?? reservesNothing, reservedCpus ?? cpus);
-  const memory = word(limits, "memory") ?? word(service, "mem_limit");
+  const memory = amountField(limits, "memory") ?? amountField(service, "mem_limit");
   add("memory", amount(memory), memory);
-  const reservedMemory = word(reservations, "memory") ?? word(service, "mem_reservation");
+  const reservedMemory = amountField(reservations, "memory") ?? amountField(service, "mem_reservation");
   add(
     "memoryReservation",
     reservedMemory === undefined ? reservesNothing : amount(reservedMemory),
     reservedMemory ?? memory,
   );
-  const pids = word(limits, "pids") ?? word(service, "pids_limit");
+  const pids = amountField(limits, "pids") ?? amountField(service, "pids_limit");
   add("pids", pids === undefined || /^(0|-1)$/.test(pids.value) ? pidsUnlimited : pids.value, pids);
-  draft.setMap("resources", made);
+  draft.setMap("resources", fields);
   noteNoSwap(service, memory, report);
   if (pids === undefined) notePidsLimit(memberOf(memberOf(service, "ulimits"), "nproc"), report);
   for (const name of ["devices", "generic_resources"]) {
@@ -177,9 +177,9 @@ function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, re
  */
 function noteNoSwap(service: MapTree, memory: TextTree | undefined, report: Report): void {
   const both = expectText(memberOf(service, "memswap_limit"), "an amount", report);
-  const limit = writtenSize(memory?.value ?? "0");
+  const limit = toManifestSize(memory?.value ?? "0");
   if (memory === undefined || !limit.ok || limit.value === "0") return;
-  const total = writtenSize(both?.value ?? "0");
+  const total = toManifestSize(both?.value ?? "0");
   if (!total.ok || total.value !== limit.value)
     report.note(
       (both ?? memory).at,
@@ -192,12 +192,12 @@ function noteNoSwap(service: MapTree, memory: TextTree | undefined, report: Repo
  * Docker has no such default.
  */
 function notePidsLimit(nproc: Tree | undefined, report: Report): void {
-  const most = Number(textOf(memberOf(nproc, "hard") ?? nproc));
-  if (nproc !== undefined && (most < 0 || most > pidsDefault)) report.note(nproc.at, pidsLimitNote);
+  const limit = Number(textOf(memberOf(nproc, "hard") ?? nproc));
+  if (nproc !== undefined && (limit < 0 || limit > pidsDefault)) report.note(nproc.at, pidsLimitNote);
 }
 
 function sizeOf(text: TextTree, report: Report): string | undefined {
-  const size = writtenSize(text.value);
+  const size = toManifestSize(text.value);
   if (size.ok) return size.value;
   report.refuse(text.at, `${describe(text.value)} ${size.error}`);
   return undefined;

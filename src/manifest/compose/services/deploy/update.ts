@@ -13,37 +13,40 @@ import { memberOf, type MapTree, type TextTree } from "../../files/tree.ts";
 const keys = ["parallelism", "delay", "failure_action", "monitor", "max_failure_ratio", "order"];
 
 export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Report): void {
-  const back = deploy?.entries.get("rollback_config");
+  const rollbackConfig = deploy?.entries.get("rollback_config");
   expectMap(memberOf(deploy, "rollback_config"), keys, report);
-  if (back !== undefined)
-    report.note(back.key, "rollback_config is ignored: a rollback uses the parallelism of update_config");
+  if (rollbackConfig !== undefined)
+    report.note(
+      rollbackConfig.key,
+      "rollback_config is ignored: a rollback uses the parallelism of update_config",
+    );
   const config = expectMap(memberOf(deploy, "update_config"), keys, report);
-  const made = new Map<string, DraftValue>();
+  const fields = new Map<string, DraftValue>();
   const parallelism = expectText(memberOf(config, "parallelism"), "a whole number", report);
   // A parallelism of 0 means all replicas at once.
   if (parallelism !== undefined)
-    made.set("parallel", {
+    fields.set("parallel", {
       value: parallelism.value === "0" ? `${replicasMax}` : parallelism.value,
       from: parallelism,
     });
   // Swarm's `delay` and `monitor` both map to `update.watch`, the time for which new replicas are monitored.
   // The longer one is used.
-  const spans = [
+  const durations = [
     durationOf(expectText(memberOf(config, "delay"), "a duration", report), report),
     durationOf(expectText(memberOf(config, "monitor"), "a duration", report), report),
   ].flatMap((duration) => duration ?? []);
-  const [longest] = spans.toSorted((a, b) => b.durationMs - a.durationMs);
+  const [longest] = durations.toSorted((a, b) => b.durationMs - a.durationMs);
   if (longest !== undefined && longest.durationMs > 0)
-    made.set("watch", { value: formatDuration(longest.durationMs), from: longest.from });
-  setOrder(expectText(memberOf(config, "order"), "an order", report), made, report);
-  setFailureAction(expectText(memberOf(config, "failure_action"), "an action", report), made, report);
+    fields.set("watch", { value: formatDuration(longest.durationMs), from: longest.from });
+  setOrder(expectText(memberOf(config, "order"), "an order", report), fields, report);
+  setFailureAction(expectText(memberOf(config, "failure_action"), "an action", report), fields, report);
   const ratio = config?.entries.get("max_failure_ratio");
   if (ratio !== undefined)
     report.note(
       ratio.key,
       "max_failure_ratio is ignored: a version fails as soon as one of its replicas fails",
     );
-  draft.setMap("update", made);
+  draft.setMap("update", fields);
 }
 
 function durationOf(
@@ -57,16 +60,20 @@ function durationOf(
   return undefined;
 }
 
-function setOrder(order: TextTree | undefined, made: Map<string, DraftValue>, report: Report): void {
+function setOrder(order: TextTree | undefined, fields: Map<string, DraftValue>, report: Report): void {
   if (order === undefined) return;
-  if (order.value === "stop-first") made.set("order", { value: order.value, from: order });
+  if (order.value === "stop-first") fields.set("order", { value: order.value, from: order });
   // `withStartFirst` handles start-first, because it needs the whole spec.
   else if (order.value !== "start-first") report.refuse(order.at, "expected start-first or stop-first");
 }
 
-function setFailureAction(action: TextTree | undefined, made: Map<string, DraftValue>, report: Report): void {
+function setFailureAction(
+  action: TextTree | undefined,
+  fields: Map<string, DraftValue>,
+  report: Report,
+): void {
   if (action === undefined || action.value === "rollback") return;
-  if (action.value === "pause") made.set("onFailure", { value: action.value, from: action });
+  if (action.value === "pause") fields.set("onFailure", { value: action.value, from: action });
   else if (action.value === "continue")
     report.note(action.at, "continue is treated as rollback: a failed version is not rolled out further");
   else report.refuse(action.at, "expected rollback, pause or continue");

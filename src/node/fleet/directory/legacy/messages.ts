@@ -53,14 +53,14 @@ export const eitherMessageSchema: v.GenericSchema<unknown, DirectoryMessage> = v
  * ref.
  */
 export function withNewRefs(message: DirectoryMessage, held: HeldHere): DirectoryMessage {
-  const hiddenIn = ({ kind, key }: RecordRef): DirectoryRecord | undefined =>
+  const localRecordFor = ({ kind, key }: RecordRef): DirectoryRecord | undefined =>
     recordKinds
       .filter((other) => other !== kind && oldKinds[other] === kind)
       .map((other) => held({ kind: other, key }))
       .find((record) => record !== undefined);
-  const ref = (old: RecordRef): RecordRef => ({ kind: hiddenIn(old)?.kind ?? old.kind, key: old.key });
+  const ref = (old: RecordRef): RecordRef => ({ kind: localRecordFor(old)?.kind ?? old.kind, key: old.key });
   const digest = (old: Digest): Digest => {
-    const record = hiddenIn(old);
+    const record = localRecordFor(old);
     if (record === undefined) return old;
     const hashes = hashesOf(record);
     return { kind: record.kind, key: old.key, hash: old.hash === hashes.old ? hashes.new : old.hash };
