@@ -34,7 +34,7 @@ async function written(fault: Fault) {
 
 test.each<[string, Fault]>([
   ["disk is slow", (_world, voter) => void (voter.syncMs = [2_200, 2_200])],
-  ["agent stands still", (world, voter) => world.stopAgent(voter, 2_200)],
+  ["agent is stalled", (world, voter) => world.stopAgent(voter, 2_200)],
 ])("a write waits for a voter whose %s", async (_what, fault) => {
   const { outcome, tookMs } = await written(fault);
   expect(outcome).toMatchObject({ ok: true });
@@ -43,7 +43,7 @@ test.each<[string, Fault]>([
 
 test.each<[string, Fault]>([
   ["machine has died", (world, voter) => world.powerOff(voter)],
-  ["agent has ended", (world, voter) => world.killAgent(voter)],
+  ["agent has exited", (world, voter) => world.killAgent(voter)],
 ])("a write is refused within two seconds if the voter's %s", async (_what, fault) => {
   const { outcome, tookMs } = await written(fault);
   expect(outcome.ok).toBe(false);

@@ -96,8 +96,8 @@ test("the replica count follows the load, despite repeated declarations and lead
 });
 
 test.each([
-  ["they were", 0, 4],
-  ["they never were", 1, 2],
+  ["ready before", 0, 4],
+  ["never ready", 1, 2],
 ])(
   "busy replicas that fail their probe count towards the load only if they were ready before: %s",
   async (_name, sickness, desired) => {

@@ -57,7 +57,7 @@ test("if all nodes respond late, the request is repeated and all join the cohort
 });
 
 test.each([
-  ["is silent", ({ clock }: World) => pause(clock, 10_000), "no answer within 3200 ms"],
+  ["is unresponsive", ({ clock }: World) => pause(clock, 10_000), "no answer within 3200 ms"],
   [
     "fails",
     () => Promise.reject(new Error("the image store cannot be used")),

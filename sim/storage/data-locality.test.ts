@@ -196,7 +196,7 @@ test.each([
     owner: { namespace: key.namespace },
     isTold: true,
   },
-  { kind: "unheard, its own", mount: mounts[0], owner: key, isTold: false },
+  { kind: "its own (without a notification)", mount: mounts[0], owner: key, isTold: false },
 ] as const)("a deployment moves once $kind volume is removed", async ({ mount, owner, isTold }) => {
   const fleet = new Fleet();
   const { world } = fleet;

@@ -477,7 +477,7 @@ describe("read-only commands", () => {
     expect((await muster(["ps"])).out).toMatch(/ 0\/1 .* completed$/m);
     await muster(["run", "job", "--name", "bad", "--restart", "never", "--wait", "--", "2"]);
     // The wait may have returned while the container was still running.
-    await waitFor("its end is told", async () => {
+    await waitFor("ps reports the failure", async () => {
       const { out } = await muster(["ps"]);
       return / 0\/1 .* failed: exited with 2 \(replica 0 on n1\)$/m.test(out) ? true : undefined;
     });

@@ -97,7 +97,7 @@ test("a replica's series and scrape target appear and disappear with the replica
     },
   ]);
   await node.muster("delete shop --wait");
-  await waitFor("nothing tells of it", async () =>
+  await waitFor("the deployment is gone from metrics and targets", async () =>
     /^muster_(container|deployment).*"shop"/m.test(await scrape()) || (await targets()).includes("shop")
       ? undefined
       : true,
@@ -126,7 +126,7 @@ test("a node lists its peers' metrics ports, keeps a dead machine listed, and re
         .map(({ targets }) => targets[0]?.slice(-4))
         .toSorted()
         .join();
-    await waitFor("all ports are told", async () => (await ports()) === "9440,9441,9442" || undefined);
+    await waitFor("all ports are listed", async () => (await ports()) === "9440,9441,9442" || undefined);
     await fleet.muster("run web --prefer node=n3 --wait");
     fleet.world.powerOff(fleet.world.node(3));
     await waitFor(
@@ -136,7 +136,7 @@ test("a node lists its peers' metrics ports, keeps a dead machine listed, and re
         undefined,
     );
     expect(await ports()).toBe("9440,9441,9442");
-    const seconds = await waitFor("the steward tells of the failover", async () => {
+    const seconds = await waitFor("the leader reports the failover", async () => {
       const agents = [1, 2].flatMap((index) => fleet.world.node(index).agent ?? []);
       const families = await Promise.all(agents.map((agent) => agent.fleet.metrics()));
       return /^muster_deployment_last_failover_duration_seconds\S+ (.+)$/m.exec(

@@ -81,11 +81,11 @@ test.each(["ack", "took"])(
 );
 
 test.each([
-  ["root without a program", root, "kinds=route", 400],
-  ["root beside another kind", root, "kinds=route,node&program=proxy", 400],
-  ["root for a program", root, "kinds=route&program=proxy", 200],
+  ["root without a program name", root, "kinds=route", 400],
+  ["root combined with another kind", root, "kinds=route,node&program=proxy", 400],
+  ["root on behalf of a program", root, "kinds=route&program=proxy", 200],
   ["a viewer", viewer, "kinds=route&program=proxy", 403],
-  ["a program for another one", proxy, "kinds=route&program=other", 403],
+  ["a program on behalf of another program", proxy, "kinds=route&program=other", 403],
 ])("a route watch by %s gets the expected status", async (_who, { socketPath }, query, status) => {
   const response = await fetch(`http://muster/v1/watch?${query}`, { unix: socketPath });
   await response.body?.cancel();

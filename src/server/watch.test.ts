@@ -63,8 +63,8 @@ test("a request with more than 25,000 names of one kind is rejected", async () =
 
 test.each([
   ["numbers", `{"kinds":[${"0,".repeat(60_000)}0]}`],
-  ["lists in lists, which never end", "[".repeat(60_001)],
-  ["numbers after a text that ends in a backslash", `["\\\\",${"0,".repeat(60_000)}0]`],
+  ["unclosed nested lists", "[".repeat(60_001)],
+  ["numbers after a string that ends in a backslash", `["\\\\",${"0,".repeat(60_000)}0]`],
 ])("a body of too many %s is refused before it is parsed", async (_what, body) => {
   const response = await fetch("http://muster/v1/watch", { unix: root.socketPath, method: "POST", body });
   expect(await response.json()).toMatchObject({

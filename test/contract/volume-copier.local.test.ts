@@ -6,7 +6,7 @@ import { canRun } from "../integration/machine-needs.ts";
 import { localMachine } from "./local-copier-machine.ts";
 import { runVolumeCopierSuite } from "./volume-copier-suite.ts";
 
-if (canRun("the copier's children", [])) runVolumeCopierSuite("local", () => localMachine());
+if (canRun("volume copier child processes", [])) runVolumeCopierSuite("local", () => localMachine());
 
 test("a partial owner file from an earlier agent run is removed, and a recent one is kept", async () => {
   const top = mkdtempSync(join(tmpdir(), "muster-copier-"));

@@ -13,7 +13,7 @@ import { Fleet, registryHost } from "./fleet.ts";
 let fleet: Fleet | undefined;
 afterAll(async () => fleet?.down());
 
-test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
+test.skipIf(!canRun("add-ons in a lab", ["curl", "skopeo"]))(
   "the tasks add-on can be installed, responds like Orion, follows its agent's build, and can be removed",
   async () => {
     const lab = (fleet = await Fleet.up("add", 2));

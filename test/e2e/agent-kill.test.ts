@@ -29,7 +29,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     await fleet.text(machine, "run", fleet.image, "--name", "first", "-p", "18080:80", "--wait");
     await fleet.text(machine, "delete", "first", "--wait");
     await untilNothingPromised();
-    before = await waitFor("the first deployment has left nothing", async () => {
+    before = await waitFor("nothing of the first deployment remains", async () => {
       const state = await stateOf(fleet, machine);
       const text = JSON.stringify(state);
       return /\b18080\b|first-0-|"(conmon|runc)/.test(text) ? notYet(text) : state;
@@ -77,7 +77,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   }
 
   async function untilNothingPromised(): Promise<void> {
-    await waitFor("nothing is promised", () =>
+    await waitFor("no promises remain", () =>
       fleet
         .client(machine)
         .promises("node")
@@ -105,7 +105,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
       });
     await untilNothingPromised();
     let after: MachineState | undefined;
-    await waitFor("the machine is as it was", async () => {
+    await waitFor("the machine is back in its initial state", async () => {
       after = await stateOf(fleet, machine);
       return Bun.deepEquals(after, before);
     }).catch(() => undefined);

@@ -51,7 +51,7 @@ const cases = isLong
   ? Object.keys(steps).flatMap((step) => (["source", "target"] as const).map((end) => [end, step] as const))
   : ([["source", "the copy is in its place"]] as const);
 
-describe.skipIf(missing.length > 0 || !canRun("a database that moves", ["sqlite3"]))("a move", () => {
+describe.skipIf(missing.length > 0 || !canRun("database volume moves", ["sqlite3"]))("a move", () => {
   beforeAll(async () => {
     fleet = await Fleet.up("mpow", 3);
     database = await WrittenDatabase.up(fleet, { megabytes: 4, pauseMs: 20 });

@@ -170,7 +170,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
     await muster("restart", name, "--wait");
     await untilLogged(name, "watching");
     await restartAgent();
-    await waitFor("ill is made healthy", async () => {
+    await waitFor("the deployment ill passes its probe", async () => {
       const { code, errors } = await fleet.on("n1", "exec", "ill", "--", "touch", "/well");
       return code === 0 || notYet(errors);
     });

@@ -33,7 +33,7 @@ describe.skipIf(missing.length > 0)("stored fleets", () => {
 
       const stored: object = await Bun.file(fileOf(release, "fleet.json")).json();
       // The Raft logs report replicas as ready before their nodes have restarted them.
-      await waitFor("the fleet is as it was", async () => {
+      await waitFor("the fleet is back in its earlier state", async () => {
         try {
           expect(await lab.state(release)).toMatchObject(stored);
           return true;

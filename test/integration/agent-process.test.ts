@@ -14,7 +14,7 @@ import { canRun } from "./machine-needs.ts";
 import { freePort } from "../contract/free-port.ts";
 import { musterCommand } from "./muster-command.ts";
 
-const isAble = canRun("the agent as a process", ["runc", "conmon", "ip", "nft"]);
+const isAble = canRun("the agent process", ["runc", "conmon", "ip", "nft"]);
 
 const directory = mkdtempSync(join(tmpdir(), "muster-agent-"));
 const environment = { ...process.env, MUSTER_CONFIG: "/dev/null", MUSTER_PEOPLE_DIR: "off" };
@@ -179,7 +179,7 @@ test.skipIf(!isAble)("a detached agent logs only JSON lines, from start to exit"
   expect(messages).toContain("agent started");
 });
 
-const hasPromtool = canRun("Prometheus' own check of the metrics", ["promtool"]);
+const hasPromtool = canRun("the Prometheus metrics check", ["promtool"]);
 test.skipIf(!isAble || !hasPromtool)("the metrics pass promtool's checks", async () => {
   await first.client.status();
   const url = `http://127.0.0.1:${metricsPort}/metrics`;

@@ -5,7 +5,7 @@ import { AppArmor, appArmorDefaults } from "../../src/adapters/runtimes/oci/secu
 import { canRun } from "./machine-needs.ts";
 import { makeOciRig, silentLogger } from "./oci-rig.ts";
 
-test.if(canRun("AppArmor's profile", ["apparmor_parser"]))(
+test.if(canRun("the AppArmor profile", ["apparmor_parser"]))(
   "apparmor_parser accepts the container profile",
   async () => {
     const complaints: unknown[] = [];

@@ -176,7 +176,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
     });
 
     for (const runtimeName of ["runc", "runsc"])
-      test.if(canRun(`mounts that no process shows, by ${runtimeName}`, [runtimeName]))(
+      test.if(canRun(`mounts that no host process has: ${runtimeName}`, [runtimeName]))(
         `mounts can be reached even if no host process has them mounted: ${runtimeName}`,
         async () => {
           const volume = join(here, "volume");

@@ -67,14 +67,14 @@ describe.if(runsHere)("doctor", () => {
   };
 
   const firewalls = {
-    "a last rule of iptables": "iptables -A FORWARD -j REJECT --reject-with icmp-host-prohibited",
-    "a last rule of ip6tables": "ip6tables -A FORWARD -j REJECT",
-    "a policy": "iptables -P FORWARD DROP",
-    "a last rule of nft": `nft 'table inet wall { chain f { type filter hook forward priority 10; policy accept
+    "a final iptables rule": "iptables -A FORWARD -j REJECT --reject-with icmp-host-prohibited",
+    "a final ip6tables rule": "ip6tables -A FORWARD -j REJECT",
+    "an iptables policy": "iptables -P FORWARD DROP",
+    "a final nftables rule": `nft 'table inet wall { chain f { type filter hook forward priority 10; policy accept
       ct state established accept
       counter reject with icmpx admin-prohibited
       }; }'`,
-    "a chain that the first one leads to": `nft 'table ip wall { chain last { log prefix "x" drop
+    "a chain that the base chain jumps to": `nft 'table ip wall { chain last { log prefix "x" drop
       }; chain f { type filter hook forward priority 10; policy accept
       tcp dport 1 accept
       jump last
@@ -89,10 +89,10 @@ describe.if(runsHere)("doctor", () => {
     });
 
   const closed = {
-    "a policy of iptables": `iptables -P INPUT DROP; iptables -A INPUT -i lo -j ACCEPT
+    "an iptables policy": `iptables -P INPUT DROP; iptables -A INPUT -i lo -j ACCEPT
       iptables -A INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
       iptables -A INPUT -p tcp --dport 22 -j ACCEPT`,
-    "a table as distributions have it": `nft 'table inet wall { chain in { type filter hook input priority 0; policy drop
+    "a typical distribution's table": `nft 'table inet wall { chain in { type filter hook input priority 0; policy drop
       ct state vmap { established : accept, related : accept, invalid : drop }
       iif lo accept
       meta l4proto { icmp, ipv6-icmp } accept

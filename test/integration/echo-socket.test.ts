@@ -11,7 +11,7 @@ function request(data: string): Buffer {
   return Buffer.concat([Buffer.from([echoTypes.request, 0, 0, 0, 0, 0, 0, 0]), Buffer.from(data)]);
 }
 
-describe.if(canRun("sockets for echo messages", networkPrograms))("an ICMP echo socket", () => {
+describe.if(canRun("ICMP echo sockets", networkPrograms))("an ICMP echo socket", () => {
   let leave: () => void;
   beforeEach(async () => {
     leave = await enterFreshNetwork();

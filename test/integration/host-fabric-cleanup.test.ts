@@ -18,7 +18,7 @@ import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
 import { shortTimerClock } from "./short-timer-clock.ts";
 
-const runsHere = canRun("remains of the host fabric", networkPrograms);
+const runsHere = canRun("host fabric cleanup", networkPrograms);
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last.toString(16)}`;
 const web: PortSpec = { container: 80, published: 18080, protocol: "tcp" };
 
@@ -89,9 +89,9 @@ describe.if(runsHere)("host fabric cleanup", () => {
   });
 
   test.each([
-    { where: "with replicas", part: "fabric", from: 0, every: isLong ? 1 : 7 },
+    { where: "of replica network setup", part: "fabric", from: 0, every: isLong ? 1 : 7 },
     // The first steps are the same as in the case above.
-    { where: "in the network between machines", part: "overlay", from: 40, every: isLong ? 7 : 29 },
+    { where: "of overlay setup", part: "overlay", from: 40, every: isLong ? 7 : 29 },
   ])("the next agent cleans up after an agent killed before any step $where", async (how) => {
     const atOnce = isLong ? 8 : 2;
     const victim = join(import.meta.dir, "fabric-victim.ts");

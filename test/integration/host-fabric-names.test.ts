@@ -10,7 +10,7 @@ import { responseWith } from "../contract/name-server-suite.ts";
 import { makeFabricRig, quiet, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
-if (canRun("names by the host fabric", [...networkPrograms, "getent", "unshare"]))
+if (canRun("host fabric DNS", [...networkPrograms, "getent", "unshare"]))
   test("the name server runs while replicas exist, and sees each replica's own address", async () => {
     const rig = await makeFabricRig();
     const ports = { clock: new SystemClock(), log: quiet };

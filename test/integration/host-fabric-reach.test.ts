@@ -13,7 +13,7 @@ import { agentPort, makeFabricRig, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
 
-const runsHere = canRun("reach of the host fabric", networkPrograms);
+const runsHere = canRun("host fabric reachability", networkPrograms);
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last.toString(16)}`;
 const protocols = ["tcp", "udp"] as const;
 const published = protocols.map((protocol) => ({ container: 80, published: 18080, protocol }));

@@ -15,7 +15,7 @@ import { shortTimerClock } from "./short-timer-clock.ts";
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last.toString(16)}`;
 const web: PortSpec = { container: 80, published: 18080, protocol: "tcp" };
 
-describe.if(canRun("mending of the host fabric", networkPrograms))("host fabric repair", () => {
+describe.if(canRun("host fabric repair", networkPrograms))("host fabric repair", () => {
   let rig: FabricRig;
   let parties: NetworkParties;
   const attach = (id: string, last: number, ports: readonly PortSpec[] = []): Promise<Endpoint> =>

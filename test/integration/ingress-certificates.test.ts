@@ -19,7 +19,7 @@ import { acmeProblem, startAcmeFront } from "./acme-front.ts";
 import { canRun } from "./machine-needs.ts";
 import { pebblePrograms, startPebble } from "./pebble-rig.ts";
 
-describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates by ACME", () => {
+describe.skipIf(!canRun("ACME certificates", pebblePrograms))("certificates by ACME", () => {
   const self = { namespace: "muster", name: "entrance" };
   const ended = new AbortController();
   const ingressControllers: (() => Promise<void>)[] = [];

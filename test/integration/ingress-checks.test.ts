@@ -10,7 +10,7 @@ import { canRun } from "./machine-needs.ts";
 import { Received } from "./raw-http.ts";
 import { startReplica } from "./real-haproxy.ts";
 
-const hasHaproxy = canRun("the checks of the ingress's proxy", ["haproxy"]);
+const hasHaproxy = canRun("ingress proxy health checks", ["haproxy"]);
 
 describe.skipIf(!hasHaproxy)("the proxy's health checks", () => {
   const [port = 0, otherPort = 0] = freePorts(2);

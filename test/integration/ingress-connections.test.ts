@@ -11,7 +11,7 @@ import { DrivenHaproxy } from "./driven-haproxy.ts";
 import { canRun } from "./machine-needs.ts";
 import { RawHttp2, Received } from "./raw-http.ts";
 
-const hasHaproxy = canRun("the connections of the ingress's proxy", ["haproxy"]);
+const hasHaproxy = canRun("ingress proxy connections", ["haproxy"]);
 
 describe.skipIf(!hasHaproxy)("connections to replicas", () => {
   const [port = 0, securePort = 0, h2cPort = 0] = freePorts(3);

@@ -15,7 +15,7 @@ import { canRun } from "./machine-needs.ts";
 import { RealHaproxy, visitAt } from "./real-haproxy.ts";
 import { freePorts } from "../contract/free-port.ts";
 
-const hasHaproxy = canRun("the entrance's feeder", ["haproxy"]);
+const hasHaproxy = canRun("the ingress controller", ["haproxy"]);
 
 async function rigOf(nodes: number) {
   const [http = 0, https = 0, statusPort = 0, nobody = 0] = freePorts(4);

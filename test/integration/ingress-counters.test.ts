@@ -11,7 +11,7 @@ import { serveStatus } from "../../src/addons/ingress/status-server.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 
-const hasProxy = canRun("the counters of HAProxy", ["haproxy"]);
+const hasProxy = canRun("HAProxy counters", ["haproxy"]);
 
 test.skipIf(!hasProxy)("each backend's requests, errors and times are read", async () => {
   const directory = mkdtempSync(join(tmpdir(), "counters-"));

@@ -12,7 +12,7 @@ import { canRun } from "./machine-needs.ts";
 import { RawHttp2, Received } from "./raw-http.ts";
 import { startReplica, type Visit } from "./real-haproxy.ts";
 
-const hasHaproxy = canRun("the headers of the ingress's proxy", ["haproxy"]);
+const hasHaproxy = canRun("ingress proxy headers", ["haproxy"]);
 
 describe.skipIf(!hasHaproxy)("headers at the ingress", () => {
   const [port = 0, rawPort = 0] = freePorts(2);

@@ -26,7 +26,7 @@ import { canRun } from "./machine-needs.ts";
 import { RealHaproxy, routeOf, startReplica, visitAt, type Visit } from "./real-haproxy.ts";
 import { freePorts } from "../contract/free-port.ts";
 
-const hasHaproxy = canRun("the entrance's proxy", ["haproxy"]);
+const hasHaproxy = canRun("the ingress proxy", ["haproxy"]);
 
 describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
   const [http = 0, https = 0, imaps = 0, port = 0, securePort = 0, otherPort = 0] = freePorts(6);

@@ -289,8 +289,8 @@ test("when the only voter is dead, the output notes its missing figures and sugg
 });
 
 test.each([
-  ["is silent", "", "no response within"],
-  ["says something else", '{"names":7}\n', "cannot parse its response"],
+  ["is unresponsive", "", "no response within"],
+  ["sends an invalid response", '{"names":7}\n', "cannot parse its response"],
 ])("a controller that %s is reported as such", async (_how, answer, words) => {
   const server = createServer((socket) =>
     socket.on("error", () => {}).on("data", () => socket.write(answer)),

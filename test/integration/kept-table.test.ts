@@ -16,7 +16,7 @@ const text = replaceRulesScript(
 const member = (key: string) => [{ set: "members", key, value: "" }];
 const listed = (): Promise<string> => run("nft", "list", "ruleset");
 
-describe.if(canRun("a kept table", networkPrograms))("a managed table", () => {
+describe.if(canRun("managed nftables tables", networkPrograms))("a managed table", () => {
   let table: ManagedTable;
   let leave: () => void;
   /** Commands that another program runs right after each upcoming write of the table. */

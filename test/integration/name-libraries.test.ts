@@ -45,7 +45,7 @@ function resolver(packet: Uint8Array): Uint8Array {
 }
 
 const programs = [...networkPrograms, "getent", "unshare", "musl-gcc"];
-describe.if(canRun("names by several libraries", programs))(
+describe.if(canRun("DNS with several resolver libraries", programs))(
   "DNS lookups with several resolver libraries",
   () => {
     let rig: Awaited<ReturnType<typeof makeNameServerRig>>;

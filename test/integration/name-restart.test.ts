@@ -19,7 +19,7 @@ interface Resolver {
   readonly datagrams: number;
 }
 
-if (canRun("names over a restart", [...networkPrograms, "getent", "unshare"]))
+if (canRun("DNS across a restart", [...networkPrograms, "getent", "unshare"]))
   describe("DNS across an agent restart", () => {
     let rig: Awaited<ReturnType<typeof makeNameServerRig>>;
     let directory: string;

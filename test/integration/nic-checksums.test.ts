@@ -9,7 +9,7 @@ import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
 import { shortTimerClock } from "./short-timer-clock.ts";
 
-const runsHere = canRun("checksums of cards", networkPrograms);
+const runsHere = canRun("NIC checksums", networkPrograms);
 
 const tunnel = (own: number, peer: number): readonly string[] => [
   `link add vx0 type vxlan id 77 local fd99::${own} remote fd99::${peer} dstport 4789 udp6zerocsumrx udp6zerocsumtx`,

@@ -7,7 +7,7 @@ import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
-const runsHere = canRun("volumes of images", containerPrograms);
+const runsHere = canRun("image volumes", containerPrograms);
 
 describe.if(runsHere)("image volumes", () => {
   let rig: OciRig;

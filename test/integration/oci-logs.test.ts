@@ -8,7 +8,7 @@ import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
-const runsHere = canRun("output of oci containers", containerPrograms);
+const runsHere = canRun("OCI container logs", containerPrograms);
 const lineCount = 3_000;
 /** A batch is smaller than one log file of 20,000 bytes. */
 const batch = 300;

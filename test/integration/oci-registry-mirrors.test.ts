@@ -61,8 +61,8 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
 
   test.each([
     ["is down", () => new Response("down", { status: 503 })],
-    ["does not have it", () => new Response("no", { status: 404 })],
-    ["wants a login", () => new Response("no", { status: 401 })],
+    ["does not have the image", () => new Response("no", { status: 404 })],
+    ["requires a login", () => new Response("no", { status: 401 })],
   ])("a mirror that %s is skipped", async (_name, answer) => {
     const mirror = serve(image, answer);
     const registry = serve(image);

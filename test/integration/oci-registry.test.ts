@@ -218,7 +218,7 @@ describe.skipIf(isSkipped)("registries", () => {
     ["a digest that is a path", '{"config":{"digest":"sha256:../../etc","size":1},"layers":[]}'],
     ["a negative size", `{"config":{"digest":"sha256:${"a".repeat(64)}","size":-1},"layers":[]}`],
     [
-      "no image",
+      "an artifact that is not an image",
       `{"config":{"mediaType":"application/vnd.cncf.helm.config.v1+json","digest":"sha256:${"a".repeat(64)}","size":2},"layers":[]}`,
     ],
   ])("an invalid manifest is rejected: %s", async (_name, manifest) => {

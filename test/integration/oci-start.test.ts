@@ -6,7 +6,7 @@ import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
-const runsHere = canRun("starts through runc's gate", containerPrograms);
+const runsHere = canRun("container starts through runc's exec FIFO", containerPrograms);
 const forever = ["/bin/sleep", "100000"];
 
 describe.if(runsHere)("starting through runc's exec.fifo", () => {

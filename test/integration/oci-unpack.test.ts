@@ -255,7 +255,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
 
   test.each([
     ["zstd layers", ["--dest-compress-format", "zstd"], "tar+zstd"],
-    ["docker's schema 2", ["--format", "v2s2"], "vnd.docker.image.rootfs.diff.tar.gzip"],
+    ["Docker schema 2", ["--format", "v2s2"], "vnd.docker.image.rootfs.diff.tar.gzip"],
   ])("%s", async (_name, flags, layerType) => {
     await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");

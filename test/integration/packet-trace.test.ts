@@ -10,7 +10,7 @@ import { notYet, waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, fleetPrefix, OverlayRig, type OverlayMachine } from "./overlay-rig.ts";
 
-describe.if(canRun("a packet's way", networkPrograms))("a packet trace", () => {
+describe.if(canRun("packet tracing", networkPrograms))("a packet trace", () => {
   let rig: OverlayRig;
   let [near, far]: readonly OverlayMachine[] = [];
   let [sender, receiver]: readonly Endpoint[] = [];

@@ -27,7 +27,7 @@ let directory: string;
 let slice: string;
 let options: CgroupParentOptions;
 
-if (canRun("scope of systemd", ["sh", "sleep"]))
+if (canRun("systemd scopes", ["sh", "sleep"]))
   describe("cgroups in a systemd scope", () => {
     beforeEach(() => {
       directory = mkdtempSync(join(tmpdir(), "muster-scope-"));

@@ -10,7 +10,7 @@ import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, inside, ip, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
 
-describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wireguard-go"]))(
+describe.if(canRun("WireGuard tunnel encryption", [...networkPrograms, "wg", "wireguard-go"]))(
   "the WireGuard tunnel",
   () => {
     let rig: TunnelRig;
@@ -47,7 +47,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
         );
       const untilMore = async (): Promise<void> => {
         const before = (await answered()).length;
-        await waitFor("pings come back", async () => (await answered()).length > before || undefined);
+        await waitFor("pings get replies", async () => (await answered()).length > before || undefined);
       };
       try {
         await untilMore();

@@ -197,7 +197,7 @@ async function moving(target: LocalMachine = localMachine()) {
   };
 }
 
-describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
+describe.skipIf(!canRun("volume copy passes", ["unshare"]))("passes", () => {
   test.concurrent.each(seeds(3, 60))(
     "the copy matches after random changes between and during passes, seed %i",
     async (seed) => {

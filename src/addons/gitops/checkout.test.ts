@@ -131,7 +131,7 @@ const filesIn = (folder: string): readonly string[] =>
 test.each([
   ["without filters", "sha1", false, 2],
   ["with filters", "sha256", true, 2],
-  ["that sends no single files", "sha1", true, 0],
+  ["that does not send individual files", "sha1", true, 0],
 ])(
   "from a server %s, only the files that path needs are checked out (%s)",
   async (_, format, hasFilter, protocol) => {

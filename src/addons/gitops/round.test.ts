@@ -54,7 +54,7 @@ const names = async () =>
     .toSorted();
 const view = (name: string) => client.inspect({ namespace: "shop", name });
 const until = (name: string, isSo: (view: DeploymentView) => boolean) =>
-  waitFor(`${name} gets there`, async () => (isSo(await view(name)) ? true : undefined));
+  waitFor(`${name} reaches the expected state`, async () => (isSo(await view(name)) ? true : undefined));
 const byHand = async (text: string, input?: string) =>
   expect(await node.muster(`${text} -n shop`, input)).toMatchObject({ code: 0 });
 const service = (name: string, more = ""): string => `{ name: ${name}, image: web, ${more} }`;

@@ -24,7 +24,7 @@ test("a server URL with credentials is rejected", () => {
   for (const one of ["nats://ann:pw@a", "http://a", "a:99999", "a,"]) expect(fault?.(one)).toBeString();
 });
 
-describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", () => {
+describe.skipIf(!canRun("the nats add-on", ["nats-server"]))("with a server", () => {
   let node: MemoryNode;
   let server: Bun.Subprocess;
   let port: number;
@@ -58,7 +58,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
       ...flags,
     ];
     server = Bun.spawn(words, { stdio: ["ignore", "ignore", "ignore"] });
-    await (await waitFor("the server answers", () => reach().catch(() => undefined))).close();
+    await (await waitFor("the server responds", () => reach().catch(() => undefined))).close();
   }
 
   function start(more: Values = {}): Promise<void> {
@@ -79,7 +79,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
   /** Waits until the stream has this subject, and returns all messages that a late subscriber would get. */
   async function stored(subject: string): Promise<readonly { subject: string; cause: string }[]> {
     // nats-server 2.9.10 crashes if a message is requested from a stream that is still being created.
-    await waitFor("the stream is there", async () =>
+    await waitFor("the stream exists", async () =>
       output.find((line) => line.includes("publishing to the stream")),
     );
     const connection = await reach();
@@ -123,7 +123,9 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
 
     server.kill();
     await server.exited;
-    await waitFor("it has noticed", async () => output.find((line) => line.includes("; events are queued")));
+    await waitFor("the add-on logs that events are queued", async () =>
+      output.find((line) => line.includes("; events are queued")),
+    );
     await node.world.startAgent(node.world.node(3));
     await node.muster("scale web 4 --wait");
     await serve();
@@ -134,7 +136,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
       JSON.parse(text),
     );
     expect(causes.length).toBeGreaterThan(20);
-    const reported = await waitFor("all lines are there", async () => {
+    const reported = await waitFor("all lines have arrived", async () => {
       const all = await stored("muster.deployment.default.web.scaled");
       return all.filter(({ subject }) => subject.includes(".web.")).length >= causes.length ? all : undefined;
     });
@@ -187,7 +189,9 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
     );
     await serve(["--config", edge]);
     void start();
-    await waitFor("the log has the advice", async () => output.find((line) => line.includes("--jetstream")));
+    await waitFor("the log suggests --jetstream", async () =>
+      output.find((line) => line.includes("--jetstream")),
+    );
     const behind = Bun.spawn(["nats-server", "--config", hub], { stdio: ["ignore", "ignore", "ignore"] });
     stops.push(() => (behind.kill("SIGKILL"), behind.exited));
     await stored("muster.machine.n1.joined");

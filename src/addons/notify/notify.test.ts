@@ -57,7 +57,7 @@ const until = (lines: () => readonly string[], text: string) =>
 test("a restarted add-on delivers pending messages without repeats, even if another receiver hangs", async () => {
   start();
   await until(() => taken, "Muster is monitoring");
-  await waitFor("its store says that only Slack is owed the greeting", async () => {
+  await waitFor("the store shows the greeting as pending only for Slack", async () => {
     const value = await new MusterClient(node.socketPath).stores.get(self, "told.1");
     return /"to":\["slack-\w+"\]/.test(new TextDecoder().decode(value?.bytes)) || undefined;
   });

@@ -26,7 +26,7 @@ test.each(["stays off", "reboots"])(
     const request = async <T>(init: RequestInit = {}): Promise<T> =>
       JSON.parse(await (await api.handle(new Request("http://localhost/tasks", init))).text());
     const reach = (expected: Readonly<Record<string, number>>, isMoved: (task: Task) => boolean) =>
-      waitFor("the tasks have their states", async () => {
+      waitFor("the tasks reach the expected states", async () => {
         const tasks = await request<readonly Task[]>();
         const states = Object.fromEntries(tasks.filter(isMoved).map(({ Name, State }) => [Name, State]));
         return Bun.deepEquals(states, expected) ? tasks : notYet(JSON.stringify(tasks));

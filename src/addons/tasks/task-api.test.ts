@@ -67,7 +67,7 @@ test("a finished task has the state completed or failed", async () => {
     const { ID }: Task = JSON.parse(
       (await ask("POST", "/tasks", JSON.stringify({ image: "job", command: [code] }))).text,
     );
-    const ended = await waitFor("the task has ended", async () => {
+    const ended = await waitFor("the task has finished", async () => {
       const task: Task = JSON.parse((await ask("GET", `/tasks/${ID}`)).text);
       return task.State >= 3 ? task : undefined;
     });

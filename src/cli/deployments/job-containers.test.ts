@@ -54,6 +54,6 @@ test.each([
 
 test("rollout status does not count a replica that has failed", async () => {
   await node.muster("apply -f - --wait", '{name: once, image: job, restart: never, entrypoint: [/job, "7"]}');
-  await waitFor("its end", async () => (await node.muster("ps")).out.includes("failed"));
+  await waitFor("ps reports the failure", async () => (await node.muster("ps")).out.includes("failed"));
   expect((await node.muster("rollout status once")).out).toContain("0 of 1 replica up to date and ready");
 });

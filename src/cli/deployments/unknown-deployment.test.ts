@@ -37,7 +37,7 @@ async function start(manifest: { readonly name: string } & Record<string, unknow
   expect(await apply({ place: { on: ["node!=n1"], prefer: ["node=n2"] }, ...manifest })).toMatchObject({
     code: 0,
   });
-  await waitFor("n1 is no member", async () => {
+  await waitFor("n1 is not a member", async () => {
     isSilent = true;
     const { freshness } = await viewOf(manifest.name);
     isSilent = false;

@@ -14,7 +14,7 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
     expect((await muster(`apply -f ${path}`)).code).toBe(0);
   };
   const shows = async (text: string): Promise<void> => {
-    await waitFor(`ps says ${text}`, async () => (await muster("ps")).out.includes(text));
+    await waitFor(`ps shows ${text}`, async () => (await muster("ps")).out.includes(text));
   };
   try {
     await apply("node=n1");

@@ -41,10 +41,16 @@ afterAll(async () => {
 
 test.each([
   ["in any order", middle + leaf + key],
-  ["from Windows", [key, leaf, middle].map((one) => `\ufeff${one.replaceAll("\n", "\r\n")}`).join("")],
-  ["with blank lines and indented", clean.replaceAll("\n", "\n\n  ")],
-  ["of files without a last line end", key.trim() + leaf.trim() + middle.trim()],
-  ["with a certificate twice, and text between", `${key}Bag Attributes\n${leaf}${leaf}subject=x\n${middle}`],
+  [
+    "with CRLF line endings",
+    [key, leaf, middle].map((one) => `\ufeff${one.replaceAll("\n", "\r\n")}`).join(""),
+  ],
+  ["with blank lines and indentation", clean.replaceAll("\n", "\n\n  ")],
+  ["from files without a final newline", key.trim() + leaf.trim() + middle.trim()],
+  [
+    "with a duplicate certificate and text between blocks",
+    `${key}Bag Attributes\n${leaf}${leaf}subject=x\n${middle}`,
+  ],
   [
     "with an EC key and its parameters",
     openssl("ecparam -name prime256v1") + openssl("ec -in leaf.key") + leaf + middle,

@@ -43,7 +43,7 @@ test("a member that was offline during a revocation learns of it before it accep
     );
     await world.startAgent(third);
     const { fleet } = defined(third.agent, "its agent");
-    await waitFor("it knows the others", async () =>
+    await waitFor("the node knows the other nodes", async () =>
       fleet.nodes().every(({ status }) => status === "alive") && fleet.nodes().length === 3
         ? true
         : undefined,

@@ -35,7 +35,7 @@ test("local ports are forwarded to replicas on any node until the command is int
         Number(port),
       );
     const running = runCli(["port-forward", "web/2", ":80", ":443"], context);
-    await waitFor("both ports lead there", async () => (ports().length === 2 ? true : undefined));
+    await waitFor("both ports are forwarded", async () => (ports().length === 2 ? true : undefined));
     const [http = 0, https = 0] = ports();
     expect(await Promise.all([ask(http, "one"), ask(https, "two"), ask(http, "three")])).toEqual([
       "port 80\none",

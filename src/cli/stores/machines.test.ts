@@ -39,7 +39,7 @@ test("a drain in a two-machine fleet waits for the vote to move, and every affec
   expect(await node.muster("node drain n1")).toMatchObject({ code: 0, errors: "" });
   expect((await client.stores.list())[0]?.voters).toEqual(["n2"]);
   await node.muster("node uncordon n1");
-  await waitFor("all machines are well", async () =>
+  await waitFor("all machines are healthy", async () =>
     (await client.nodes()).every(({ condition }) => condition === undefined),
   );
   await waitFor("the store has a learner", () => node.agent.cohorts()[0]?.status().learners.length === 1);

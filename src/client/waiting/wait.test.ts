@@ -295,7 +295,7 @@ test("a crash-looping replica does not count as running, and a timeout reports i
   await muster("run job -- 1");
   const inspect = knownReads(deployments);
   const untilRestarted = (times: number) =>
-    waitFor(`started again ${times} times`, async () => {
+    waitFor(`${times} restarts have happened`, async () => {
       const seen = await inspect({ namespace: "default", name: "job" });
       return seen.ok && seen.value.replicas.some(({ restarts }) => restarts >= times) ? seen : undefined;
     });

@@ -93,8 +93,8 @@ function delayed(history: readonly HistoryEvent[], kind: string, ms: number): re
 }
 
 test.each([
-  ["an election long before the death is found", "broken", 3_000, "4.1 s"],
-  ["a lease that has to run out", "awarded", 13_000, "14 s"],
+  ["an election long before the death is detected", "broken", 3_000, "4.1 s"],
+  ["a wait for a lease to expire", "awarded", 13_000, "14 s"],
   ["a slow pull", "running", 60_000, "61 s"],
 ])("%s stays in the incident of the death", (_what, kind, ms, elapsed) => {
   const [, ...rest] = reported(delayed(transcript("steward-dies"), kind, ms));
@@ -188,8 +188,8 @@ test.each(seeds(20, 2_000))(
 );
 
 test.each([
-  ["one episode", [1]],
-  ["many", [1, 1, 9_000]],
+  ["one incident", [1]],
+  ["many incidents", [1, 1, 9_000]],
 ])("the cost of %s is linear in the events", (_what, gaps) => {
   const costOf = (length: number): number => {
     const history = anyHistory(1, length, gaps);

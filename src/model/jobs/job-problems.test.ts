@@ -14,16 +14,20 @@ const [ok, missed, failed] = [{ result: "ok" }, { result: "missed" }, { result: 
 const cancelled = { result: "ended", cause: "asked" };
 
 test.each<[string, readonly Given[], number | undefined]>([
-  ["a miss after a success counts", [ok, missed], 2],
-  ["a success ends a miss", [missed, ok], undefined],
-  ["a run at work does not end a miss", [missed, { result: "working" }], 1],
-  ["a scheduled run that was ended counts", [ok, { result: "ended" }], 2],
-  ["a manual run that was ended does not count", [ok, cancelled], undefined],
-  ["a manual run that was ended does not hide a failure", [failed, cancelled], 1],
+  ["a missed run after a success counts", [ok, missed], 2],
+  ["a success clears a missed run", [missed, ok], undefined],
+  ["an active run does not clear a missed run", [missed, { result: "working" }], 1],
+  ["a scheduled run that was stopped counts", [ok, { result: "ended" }], 2],
+  ["a manual run that was stopped does not count", [ok, cancelled], undefined],
+  ["a manual run that was stopped does not hide a failure", [failed, cancelled], 1],
   ["a time skipped for a run that succeeds does not count", [ok, { result: "skipped" }], undefined],
   ["a time missed during a run that succeeds does not count", [{ ...ok, endedMs: 250 }, missed], undefined],
   ["a success from before the clock was set back hides nothing", [{ ...ok, dueMs: 9_000 }, missed], 2],
-  ["a later success beyond a partition ends a miss", [missed, { ...ok, isOfOtherSide: true }], undefined],
+  [
+    "a later success on the other side of a partition clears a missed run",
+    [missed, { ...ok, isOfOtherSide: true }],
+    undefined,
+  ],
 ])("%s", (_name, given, number) => {
   expect(unmetRun(runsOf(given))?.number).toBe(number);
 });

@@ -77,7 +77,7 @@ test("a stopped replica yields conflict, and a missing replica yields not-found"
   const job = { ...key, name: "job" };
   const request = { args: ["exit", "0"], env: [] };
   // On a busy machine, the job is briefly running before it exits.
-  await waitFor("the job has ended", async () =>
+  await waitFor("the job has finished", async () =>
     (await containers.exec(job, {}, request)).ok ? undefined : true,
   );
   for (const choice of [{}, { replica: 0 }])

@@ -332,21 +332,26 @@ test("external names are forwarded, even if the fleet lookup fails", async () =>
  * name selects the only port.
  */
 test.each([
-  ["2.2 version of the schema", "dns-version.cluster.local", "TXT", 1],
+  ["2.2 schema version", "dns-version.cluster.local", "TXT", 1],
   ["2.3.1 address of a service", "web.shop.svc.cluster.local", "A", serviceOfWeb],
   ["2.3.1 address of a service without endpoints", "db.shop.svc.cluster.local", "A", ['A "10.223.0.8"']],
   ["2.3.1 no such service", "none.shop.svc.cluster.local", "A", "no such name"],
   ["2.3.2 port of a service", "_https._tcp.db.shop.svc.cluster.local", "SRV", 1],
-  ["2.3.2 a port that it has not", "_53._tcp.db.shop.svc.cluster.local", "SRV", "no such name"],
+  [
+    "2.3.2 a port that the service does not have",
+    "_53._tcp.db.shop.svc.cluster.local",
+    "SRV",
+    "no such name",
+  ],
   ["2.3.3 service of an address", "7.0.223.10.in-addr.arpa", "PTR", 2],
   ["2.4.1 addresses of endpoints", "replicas.web.shop.svc.cluster.local", "A", 3],
   ["2.4.1 no endpoint is ready", "replicas.db.shop.svc.cluster.local", "A", "no such name"],
-  ["2.4.1 one endpoint by its host name", "web-1.web.shop.svc.cluster.local", "A", ['A "10.208.4.11"']],
+  ["2.4.1 one endpoint by its hostname", "web-1.web.shop.svc.cluster.local", "A", ['A "10.208.4.11"']],
   ["2.4.2 port of each endpoint", "_443._tcp.replicas.web.shop.svc.cluster.local", "SRV", 3],
   ["2.4.3 endpoint of an address", "11.4.208.10.in-addr.arpa", "PTR", 2],
   ["2.6 an address as a name", "10-3-0-1.shop.pod.cluster.local", "A", ['A "10.3.0.1"']],
   ["a name that the search domain cluster.local completes", "web.shop.svc", "A", serviceOfWeb],
-  ["case does not count", "Web.SHOP.svc.Cluster.Local", "A", serviceOfWeb],
+  ["names are case-insensitive", "Web.SHOP.svc.Cluster.Local", "A", serviceOfWeb],
 ] as const)("Kubernetes: %s", async (_, name, type, expected) => {
   const found = await resolveRecords(name, type);
   if (typeof expected === "number") expect(found).toHaveLength(expected);

@@ -27,7 +27,7 @@ test("ps and inspect show a program's problems as plain text, and apply --wait s
     isShown: true,
   });
   const ps = async (): Promise<string> => (await viewer.muster("ps")).out;
-  await waitFor("the problem", async () => (await ps()).includes("problem"));
+  await waitFor("the problem is reported", async () => (await ps()).includes("problem"));
   expect(await ps()).toMatch(/other .* ok\n.*web .* problem: mail is refused, and 1 more\n$/);
   const { out } = await viewer.muster("inspect web");
   expect(out).toMatch(
@@ -36,7 +36,7 @@ test("ps and inspect show a program's problems as plain text, and apply --wait s
   expect((await root.muster("apply -f - --wait", manifest)).code).toBe(0);
 
   await program.client.reportProblems({ problems: [] });
-  await waitFor("its end", async () => !(await ps()).includes("problem"));
+  await waitFor("the problem has cleared", async () => !(await ps()).includes("problem"));
 });
 
 test("only a replica can report", async () => {

@@ -79,7 +79,7 @@ describe("published ports", () => {
     await succeeds(editor, apply, manifest("grown"));
     await succeeds(editor, apply, manifest("grown", { ports: ["8087:80"] }));
     const { id, rollout } = await editor.client.inspect({ namespace: "shop", name: "grown" });
-    await waitFor("all follow the claim", () =>
+    await waitFor("all nodes have the port claim", () =>
       node.world.live.every(
         ({ agent }) => agent?.following.current(id)?.endpoints?.portsClaimedMs?.[0] === rollout?.declaredMs,
       ),

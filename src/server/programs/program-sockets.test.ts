@@ -212,7 +212,7 @@ test("a replica's watches are limited, and closing them frees the slots", async 
   expect((await watch("self")).status).toBe(200);
   abort.abort();
   const again = new AbortController();
-  await waitFor("a watch is free", async () => ((await watch("read", again)).ok ? true : undefined));
+  await waitFor("a watch slot is free", async () => ((await watch("read", again)).ok ? true : undefined));
   again.abort();
 });
 

@@ -181,7 +181,10 @@ describe("a user's socket", () => {
     expect((await as("many", "exec -n shop web -- cat")).errors).toContain("connections to this agent");
     expect((await as("other", "ps")).code).toBe(0);
     for (const socket of held) socket.destroy();
-    await waitFor("there is room again", async () => (await as("many", "ps")).code === 0 || undefined);
+    await waitFor(
+      "a request is accepted again",
+      async () => (await as("many", "ps")).code === 0 || undefined,
+    );
   });
 });
 
@@ -196,7 +199,7 @@ test("a user's watches are limited, and closing one frees a slot", async () => {
   expect(held.map(({ status }) => status)).toEqual([...Array(watchesMax).fill(200), 429]);
   expect((await watch("root")).status).toBe(200);
   await held[0]?.body?.cancel();
-  await waitFor("there is room", async () => (await watch("keen")).ok || undefined);
+  await waitFor("a watch slot is free", async () => (await watch("keen")).ok || undefined);
   ends.abort();
 });
 

@@ -74,8 +74,8 @@ test("unknown fields from a newer release are dropped, and its larger limits are
 });
 
 test.each([
-  ["no container", { ...template, containers: [] }],
-  ["a port that is none", singleContainer({ image: "a", ports: [{ container: 0, protocol: "tcp" }] })],
+  ["a template without containers", { ...template, containers: [] }],
+  ["an invalid port", singleContainer({ image: "a", ports: [{ container: 0, protocol: "tcp" }] })],
   ["a relative path", singleContainer({ image: "a", workingDirectory: "srv" })],
 ])("%s is refused", (_what, value) => {
   expect(() => read(value)).toThrow("message does not match its schema");

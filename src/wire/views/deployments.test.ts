@@ -80,11 +80,11 @@ test("a view from a newer release loses its unknown fields and keeps its unknown
 });
 
 test.each([
-  ["is no JSON", deploymentViewSchema, "{"],
-  ["is another value", cohortViewSchema, "[]"],
-  ["lacks its members", cohortViewSchema, JSON.stringify({ ...cohort, members: undefined })],
-  ["has a number for a text", promiseViewsSchema, '[{"promise":1}]'],
-  ["has no machine", nodeUsageViewSchema, '{"node":"a","nodeName":"a","atMs":1,"containers":[]}'],
+  ["is not JSON", deploymentViewSchema, "{"],
+  ["has the wrong type", cohortViewSchema, "[]"],
+  ["lacks the members field", cohortViewSchema, JSON.stringify({ ...cohort, members: undefined })],
+  ["has a number instead of a string", promiseViewsSchema, '[{"promise":1}]'],
+  ["lacks the machine field", nodeUsageViewSchema, '{"node":"a","nodeName":"a","atMs":1,"containers":[]}'],
 ] as const)("a response that %s is rejected", (_what, schema, json) => {
   expect(() => jsonAs<v.GenericSchema>(schema, json)).toThrow();
 });

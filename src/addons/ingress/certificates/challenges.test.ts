@@ -25,7 +25,7 @@ test.each<[string, Json[], Partial<Certified>, [isNeeded: boolean, isForwarded: 
     [false, true],
   ],
   ["IMAPS with a route for challenges", [imaps, challenges], {}, [false, true]],
-  ["IMAPS and a site whose order is due", [imaps, web], {}, [true, false]],
+  ["IMAPS and a site whose certificate request is due", [imaps, web], {}, [true, false]],
   ["IMAPS and a site with a current certificate", [imaps, web], { current: [host] }, [true, true]],
   ["a site with a route for challenges", [web, challenges], { current: [host] }, [true, true]],
 ])("%s gets the right certificate and challenge routing", (_name, items, certified, expected) => {

@@ -24,11 +24,15 @@ const messages = (served: Served, day: number, sites = sitesOf(host)) =>
   new CertificateHealth(settingsOf({})).problems(served, sites, day * dayMs).map(({ message }) => message);
 
 test.each<[string, Served, number]>([
-  ["a first order", servedWith({}, { [host]: { message: "it waits its turn" } }), 0],
+  ["a first certificate request", servedWith({}, { [host]: { message: "it waits its turn" } }), 0],
   ["a certificate whose renewal has just become due", servedWith({ [host]: pair("ordered") }), 68],
   ["a six-day certificate", servedWith({ [host]: pair("ordered", 6) }), 4.5],
-  ["an upload that replaces a failing order", servedWith({ [host]: pair("own") }, { [host]: failing }), 1],
-  ["an expired certificate of a name that is gone", servedWith({ "old.muster.dev": pair("own") }), 100],
+  [
+    "an upload that replaces a failing certificate request",
+    servedWith({ [host]: pair("own") }, { [host]: failing }),
+    1,
+  ],
+  ["an expired certificate of a removed host", servedWith({ "old.muster.dev": pair("own") }), 100],
 ])("%s is not reported as a problem", (_name, served, day) => {
   expect(messages(served, day)).toEqual([]);
 });

@@ -123,7 +123,7 @@ async function start(reach: Partial<PageAccess> = {}) {
     });
     socket.addEventListener("close", () => messages.push("closed"));
     cleanUps.push(() => socket.close());
-    return { socket, next: () => waitFor("a message", async () => messages.shift()) };
+    return { socket, next: () => waitFor("a message arrives", async () => messages.shift()) };
   }
   return { agent, server, host, token, bearer, request, trade, ask, open };
 }
@@ -292,7 +292,7 @@ describe("page requests", () => {
     expect([await next(), await next()]).toEqual([{ started: true }, "ls"]);
     socket.send('{"columns":0}');
     expect([await next(), await next()]).toMatchObject([problem("invalid-request"), "closed"]);
-    await untilTrue("the shell has ended", () => agent.shells === 0);
+    await untilTrue("the shell has exited", () => agent.shells === 0);
   });
 
   test("the number of streams is limited, and closing one frees a slot", async () => {
@@ -342,14 +342,14 @@ describe("the watch", () => {
       return own;
     }
     const [quick, slow] = [reader(), reader()];
-    await untilTrue("both have the fleet", () => slow.got.includes("whole"));
+    await untilTrue("the slow client has the fleet state", () => slow.got.includes("whole"));
     Object.assign(slow, { unsent: 2 ** 21, got: "" });
     agent.tell(state("shop/db"));
-    await untilTrue("the quick one has the change", () => quick.got.includes("shop/db"));
+    await untilTrue("the fast client has the change", () => quick.got.includes("shop/db"));
     expect(slow.got).toBe("");
     slow.unsent = 0;
     agent.tell({ beat: 1 });
-    await untilTrue("the slow one has all", () => /^\{"whole":.*shop\/db/.test(slow.got));
+    await untilTrue("the slow client has the complete state", () => /^\{"whole":.*shop\/db/.test(slow.got));
   });
 
   test("the network is polled once for all pages, and only if a port is published", async () => {
@@ -371,7 +371,7 @@ describe("the watch", () => {
     agent.breakOff();
     expect(await page.next()).toMatchObject({ lost: { code: "unreachable" } });
     expect(await open("/watch").next()).toMatchObject({ lost: { code: "unreachable" } });
-    await untilTrue("the next agent is asked", () => agent.watches.size === 1);
+    await untilTrue("the next agent has a watch", () => agent.watches.size === 1);
     agent.self = { ...agent.self, node: "n2" };
     agent.tell(synced);
     expect(await nextWhole(page)).toMatchObject({

@@ -20,7 +20,10 @@ test("a deployment reports the dependency that it waits for, and starts when tha
   expect(code).toBe(4);
   expect(errors).toContain("0 of 1 replicas run; waits for default/db to be ready");
   const absent = "waits for default/db to be ready: there is no such deployment yet";
-  await waitFor("it says that there is no db", async () => (await statusOf("web")) === absent || undefined);
+  await waitFor(
+    "the output reports that db is missing",
+    async () => (await statusOf("web")) === absent || undefined,
+  );
   const { out } = await node.muster("inspect web");
   expect(out).toMatch(/^after: +default\/db=ready$/m);
   expect((await node.muster("inspect web --manifest")).out).toContain("after:\n  db: ready\n");

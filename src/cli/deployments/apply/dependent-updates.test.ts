@@ -78,7 +78,7 @@ test("ending a job's run cancels dependent updates, and the job reruns at the ne
   await node.muster("apply -f -", endless);
   expect(await node.muster("runs end migrate")).toMatchObject({ code: 0 });
   const output = /update to version 2 cancelled: default\/migrate has failed: run 2 ended: by \w/;
-  await waitFor("ps says why", async () => output.test((await node.muster("ps")).out) || undefined);
+  await waitFor("ps shows the reason", async () => output.test((await node.muster("ps")).out) || undefined);
   expect(await stepsOf("plan -f -", endless)).toContain("1. default/migrate: failed, will run again");
 });
 

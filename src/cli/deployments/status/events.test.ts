@@ -27,7 +27,7 @@ test("--follow reconnects, prints each event once, and includes machines in JSON
     await allHave("default/early");
     node.world.powerOff(node.world.node(3));
     await waitFor(
-      "the death",
+      "the death is reported",
       async () => [output[0], output[2]].every((out) => out?.includes("is dead")) || undefined,
     );
     await api.close(0);

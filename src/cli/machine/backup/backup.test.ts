@@ -82,7 +82,7 @@ test("binary secrets and a quota's wildcards survive a backup and restore", asyn
   for (const one of deployments) await node.agent.deployments.restore(one);
   for (const one of stores) await node.agent.stores.restore(one);
   const files = () => node.world.node(1).machine.all()[0]?.spec.files;
-  await waitFor("the replica is made", async () => files() !== undefined);
+  await waitFor("the replica is created", async () => files() !== undefined);
   expect(files()?.map(bytesOfContent)).toEqual([bytes, bytes]);
   expect((await node.muster(`secret set store ${keystore()}`)).out).toContain("unchanged");
 });

@@ -20,7 +20,10 @@ test("labels and taints can be changed on any machine, and muster nodes shows th
   expect((await node.muster("node label n2 rack- disk=hdd")).out).toContain("n2 has disk=hdd, and keeps");
   await node.muster("node label n1 a=b");
   const received = async (word: string, isThere: boolean): Promise<void> => {
-    await waitFor(`n1 has heard of ${word}`, async () => (await rowOf("n2"))?.includes(word) === isThere);
+    await waitFor(
+      `n1 has received the change of ${word}`,
+      async () => (await rowOf("n2"))?.includes(word) === isThere,
+    );
   };
   await received("disk=hdd", true);
   expect(await rowOf("n2")).toMatch(/ disk=hdd +gpu /);

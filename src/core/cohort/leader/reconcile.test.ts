@@ -145,9 +145,9 @@ describe("H8: a rolling update", () => {
 
   test.each<[string, Shape[]]>([
     ["a slot is empty", []],
-    ["the old one still stops", [[1, "old", "releasing"]]],
-    ["the new one starts", [[1, "new", "starting"]]],
-    ["the new one does not come up", [[1, "new", "backoff"]]],
+    ["the old replica is still stopping", [[1, "old", "releasing"]]],
+    ["the new replica is starting", [[1, "new", "starting"]]],
+    ["the new replica is in backoff", [[1, "new", "backoff"]]],
   ])("waits while %s", (_why, shapes) => {
     expect(wantedOf(stateOf(2, [[0, "old", "running"], ...shapes])).released).toEqual([]);
   });

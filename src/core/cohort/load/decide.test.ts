@@ -22,14 +22,14 @@ const spread = (load: number, replicas: number) => ({
 test.each<[string, number, Partial<LoadSample>, number, number]>([
   ["busy", 2, { percents: [93, 93] }, 4, 4],
   ["within the tolerance", 2, { percents: [66, 66] }, 2, 2],
-  ["beyond max", 2, { percents: [900, 900] }, 10, 10],
-  ["the same minute after a step", 4, { percents: [93, 93], unmeasured: 2 }, 4, 4],
+  ["above the maximum", 2, { percents: [900, 900] }, 10, 10],
+  ["within a minute of a scaling step", 4, { percents: [93, 93], unmeasured: 2 }, 4, 4],
   ["busy, and the others are unscheduled", 4, { percents: [100, 100] }, 4, 4],
   ["idle, and the others are unscheduled", 9, { percents: [1, 1] }, 9, 2],
   ["idle, and a machine is unresponsive", 6, { percents: [1, 1, 1], unmeasured: 3 }, 6, 4],
   ["no samples", 6, { unmeasured: 6 }, 6, 6],
-  ["idle in an update", 4, { percents: [1, 1, 1, 1], isUpdating: true }, 4, 4],
-  ["busy in an update", 2, { percents: [93, 93], isUpdating: true }, 4, 4],
+  ["idle during an update", 4, { percents: [1, 1, 1, 1], isUpdating: true }, 4, 4],
+  ["busy during an update", 2, { percents: [93, 93], isUpdating: true }, 4, 4],
 ])("%s", (_name, replicas, look, atOnce, later) => {
   const all = numbers(replicas, 32, () => look);
   expect([all[0], all[29], all[31]]).toEqual([atOnce, atOnce, later]);

@@ -27,8 +27,8 @@ test("a replica moves to a less busy node, starts there first, and then stays", 
 });
 
 test.each<[string, Record<string, number>]>([
-  ["as much", { a: 9, b: 9, c: 9 }],
-  ["a little less", { a: 8, b: 9, c: 9 }],
+  ["as much work", { a: 9, b: 9, c: 9 }],
+  ["slightly less work", { a: 8, b: 9, c: 9 }],
 ])("no replica moves to a node that has %s to do", (_much, promises) => {
   expect(running().members({ promises }).pass(longest).places()).toEqual(whole);
 });

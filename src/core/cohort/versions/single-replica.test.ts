@@ -75,7 +75,7 @@ const unknownEnd: Partial<InstanceReport> = {
 
 test.each([
   ["a new secret", 30_000, () => updated(started(), newSecret)],
-  ["a new secret of a slow starter", 120_000, () => updated(started(40_000), newSecret)],
+  ["a new secret and a slow start", 120_000, () => updated(started(40_000), newSecret)],
   ["a new secret and readyWithin", 200_000, () => updated(started(0, { readyWithinMs: 200_000 }), newSecret)],
   ["a new image", readyWithinMsDefault, () => updated(started(), newImage)],
   [

@@ -37,9 +37,13 @@ const admin = "r.admin.rule=Host(`a.org`) && PathPrefix(`/admin`)";
 const auth = `m.auth.basicauth.users=ann:$$2y$$05$$${"a".repeat(53)}`;
 
 test.each<[string, readonly string[], string]>([
-  ["a middleware of a file", [admin, "r.admin.middlewares=auth@file", auth], "is not in the labels"],
   [
-    "an unknown middleware",
+    "a router with a middleware from the file provider",
+    [admin, "r.admin.middlewares=auth@file", auth],
+    "is not in the labels",
+  ],
+  [
+    "a router with an unknown middleware",
     [admin, "r.admin.middlewares=sso", "m.sso.forwardauth.address=http://sso"],
     "does not support forwardauth",
   ],
@@ -48,28 +52,40 @@ test.each<[string, readonly string[], string]>([
     [admin, "r.admin.middlewares=auth", "m.auth.basicauth.users=ann:$$apr1$$abc$$0123456789"],
     "cannot check",
   ],
-  ["users in a file", [admin, "r.admin.middlewares=auth", "m.auth.basicauth.usersfile=/users"], "usersfile"],
-  ["a variable that is not set", [admin, "r.admin.middlewares=${AUTH}"], "AUTH is not set"],
-  ["a misspelt option", [admin, "r.admin.middleware=auth", auth], "does not support middleware"],
   [
-    "a misspelt label",
+    "a router with a users file",
+    [admin, "r.admin.middlewares=auth", "m.auth.basicauth.usersfile=/users"],
+    "usersfile",
+  ],
+  ["a router with an unset variable", [admin, "r.admin.middlewares=${AUTH}"], "AUTH is not set"],
+  [
+    "a router with a misspelled option",
+    [admin, "r.admin.middleware=auth", auth],
+    "does not support middleware",
+  ],
+  [
+    "a router with a misspelled label",
     [admin, "traefik.http.router.admin.middlewares=auth", auth],
     "is unknown or duplicated",
   ],
-  ["certificates of clients", [admin, "r.admin.tls.options=mtls@file"], "tls.options"],
+  ["a router with client certificates", [admin, "r.admin.tls.options=mtls@file"], "tls.options"],
   [
-    "a rule of another kind",
+    "a router with an unsupported rule",
     ["r.admin.rule=HostRegexp(`.+`) && Method(`POST`)", "r.admin.middlewares=auth", auth],
     "HostRegexp",
   ],
-  ["a broken rule", ["r.admin.rule=Host(`b.org`", "r.admin.middlewares=auth", auth], "invalid syntax"],
   [
-    "a chain without end",
+    "a router with a malformed rule",
+    ["r.admin.rule=Host(`b.org`", "r.admin.middlewares=auth", auth],
+    "invalid syntax",
+  ],
+  [
+    "a router with a circular middleware chain",
     [admin, "r.admin.middlewares=c", "m.c.chain.middlewares=c"],
     "circular or too long",
   ],
   [
-    "a second router for the same",
+    "a route with a second router",
     ["r.admin.rule=Host(`a.org`)", "r.admin.middlewares=auth", auth],
     "different settings",
   ],

@@ -28,9 +28,9 @@ function machine(address: string, upForMs: number, call: (payload: Uint8Array) =
 }
 
 test.each([
-  ["the one that started later", 60_000, 5_000, "second"],
-  ["the one that started later, whoever asks", 5_000, 60_000, "first"],
-  ["of two that started together, that with the greater address", 5_000, 5_900, "second"],
+  ["the node that started later", 60_000, 5_000, "second"],
+  ["the node that started later, whichever node checks", 5_000, 60_000, "first"],
+  ["the node with the greater address if both started together", 5_000, 5_900, "second"],
 ] as const)("the copy is %s", async (_what, firstMs, secondMs, copy) => {
   const second = machine("b:1", secondMs, () => new Uint8Array());
   const first = machine("a:1", firstMs, (payload) => second.twins.respond(id, payload));

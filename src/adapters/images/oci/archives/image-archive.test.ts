@@ -136,7 +136,7 @@ test("a compressed archive is decompressed, or the error names its compression f
 test.each([
   ["null for its layers", null],
   ["no layers", []],
-  ["a layer that is not there", [{ digest: `sha256:${"0".repeat(64)}`, size: 5 }]],
+  ["a missing layer", [{ digest: `sha256:${"0".repeat(64)}`, size: 5 }]],
 ])("load falls back to manifest.json when Docker 25.0 wrote a manifest with %s", async (_, layers) => {
   const diffId = sha256(Buffer.from("layer"));
   const config = { os: "linux", architecture: "amd64", rootfs: { diff_ids: [diffId] } };

@@ -50,7 +50,7 @@ test.each([
 
 test.each([
   ["no health check", "", ""],
-  ["a written timeout", "interval: 5s, timeout: 9s", "interval: 9s, timeout: 9s"],
+  ["an explicit timeout", "interval: 5s, timeout: 9s", "interval: 9s, timeout: 9s"],
   ["the default timeout", "interval: 5s", "interval: 5s, timeout: 5s"],
 ])(
   "a service that 0.1.0 declared with %s becomes a job only with its next change",
