@@ -24,7 +24,7 @@ test("the first list is sent even when it is empty, and then only the newest cha
   using test = harness(3_600_000);
   for (const problems of [[], [{ ...disk, message: "passing" }], [disk], [disk]])
     test.reporter.report(problems);
-  await waitFor("the second request", () => test.sent.length === 2);
+  await waitFor("the second request arrives", () => test.sent.length === 2);
   test.reporter.report([disk]);
   expect(test.sent).toEqual([[], [disk]]);
 });

@@ -154,7 +154,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     await fleet.untilAllAlive();
     await untilAllRuns("n1");
     await untilAllRuns("n3");
-    await waitFor("both sides name one cohort", () =>
+    await waitFor("both sides report the same cohort", () =>
       Promise.all(["n1", "n3"].map(groupOn)).then(
         (groups) => groups[0] === groups[1] || notYet(groups.join()),
         retried,
@@ -175,7 +175,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     await fleet.untilAllAlive();
     await untilAllRuns("n1");
     await untilAllRuns("n3");
-    await waitFor("n3 names the restored cohort", () =>
+    await waitFor("n3 reports the restored cohort", () =>
       groupOn("n3").then((named) => named === group || notYet(named), retried),
     );
     // All replicas started on the first machine. New replicas go to the least loaded machines.

@@ -200,7 +200,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       const kept = fleet.containers("web").filter((one) => one.machine === victim);
       const cutAt = performance.now();
       await fleet.lab("cut", victim);
-      await waitFor("three run on the others", async () => {
+      await waitFor("three replicas run on the other machines", async () => {
         const there = fleet.containers("web").filter((one) => one.machine !== victim);
         return there.length === 3 || notYet(`${there.length} run there`);
       });
@@ -253,7 +253,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       );
       await fleet.lab("start", victim);
       await fleet.untilAllAlive();
-      await waitFor("nothing of the deployment is left", async () => {
+      await waitFor("nothing remains of the deployment", async () => {
         const live = fleet.containers("gone").length;
         if (live > 0) return notYet(`${live} containers run`);
         for (const machine of fleet.machines) {

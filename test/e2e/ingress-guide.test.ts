@@ -95,7 +95,7 @@ describe.skipIf(missing.length > 0)("the ingress guide in a lab of two", () => {
       // DNS still lists the dead machine first, and curl spends half of its timeout on that address.
       await lab.point(host, [voter, other]);
       expect(await mustType(other, `${visit} --connect-timeout 6`)).toBe(wikiPage);
-      await untilSeen(other, "names the command", (text) => text.includes(recover));
+      await untilSeen(other, "suggests the command", (text) => text.includes(recover));
       console.log(`the command is named after ${Math.round(performance.now() - diedMs)} ms`);
 
       // A new name waits for its certificate just as a renewal does. Only the long run waits for a real
@@ -111,7 +111,7 @@ describe.skipIf(missing.length > 0)("the ingress guide in a lab of two", () => {
 
       await mustType(other, recover);
       await lab.untilServed(second, [other]);
-      await untilSeen(other, "is content", (text) => text.includes(host) && !text.includes(recover));
+      await untilSeen(other, "reports no problem", (text) => text.includes(host) && !text.includes(recover));
       if (isLong) await lab.untilServed(host, [other], serial);
     } finally {
       over.abort();

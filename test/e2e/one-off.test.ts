@@ -73,7 +73,7 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
         data: (_terminal, data) => void (said += Buffer.from(data).toString()),
       },
     });
-    await waitFor("a prompt", async () => said.includes("# ") || notYet(said));
+    await waitFor("a prompt appears", async () => said.includes("# ") || notYet(said));
     child.terminal?.write("stty size; exit 3\n");
     expect(await child.exited).toBe(3);
     expect(said).toContain("33 91");
@@ -111,7 +111,7 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     const script = "echo -n $A$B' ' | cat - /secret >/data/note; busybox wget -qO- http://db >>/data/note";
     await fleet.text("n1", "run", "--from", "wiki", "-e", "B=c", "sh", "-c", script);
     expect(await fleet.text("n1", "exec", "wiki", "cat", "/data/note")).toBe("ac hush rows\n");
-    await waitFor("nothing is left of the runs", async () => {
+    await waitFor("nothing remains of the runs", async () => {
       const listed = await fleet.text("n1", "ps");
       return listed.includes("-run-") ? notYet(listed) : true;
     });

@@ -171,7 +171,7 @@ describe.skipIf(isSkipped)("packages", () => {
     await debian.write("/usr/bin/systemctl", systemctl, 0o755);
     await debian.copy(await buildRelease(), "/usr/local/bin/muster");
     await muster("install", "--", "--zone", "up", "--label", "disk=ssd");
-    await waitFor("the last release's agent responds", async () => {
+    await waitFor("the previous release's agent responds", async () => {
       const { errors } = await debian.run("muster", "status");
       return errors === "" || notYet(errors);
     });

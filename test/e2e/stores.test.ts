@@ -41,7 +41,7 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
     await holder.stdout.getReader().read();
     for (const flag of ["--no-wait", "--timeout=1s"])
       // On a busy machine, the timeout may pass before the agent has named the holder.
-      await waitFor(`${flag} names the holder`, async () => {
+      await waitFor(`${flag} names the lock holder`, async () => {
         const { code, errors } = await locked(flag, "locks/a", "--", "true");
         expect(code, errors).toBe(4);
         return errors.includes("held by root") || notYet(errors);
@@ -118,7 +118,7 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
       while (!over.signal.aborted) await Promise.all([count().catch(() => {}), Bun.sleep(200)]);
     });
     try {
-      await waitFor("a first holder", async () => holder() !== "");
+      await waitFor("the lock has its first holder", async () => holder() !== "");
       for (let round = 0; round < rounds(2, 4); round++) {
         const [before, began] = [holder(), performance.now()];
         const machine = before.split(" ")[1] ?? "";
@@ -126,7 +126,9 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
         if (fault === "SIGKILL") holders.get(machine)?.kill("SIGKILL");
         else if (fault === "SIGSTOP") for (const pid of fleet.agentPids(machine)) process.kill(pid, fault);
         else await fleet.lab(fault, machine);
-        await waitFor("another holder", async () => (holder() === before ? notYet(before) : true));
+        await waitFor("the lock has another holder", async () =>
+          holder() === before ? notYet(before) : true,
+        );
         console.log(
           `    ${fault} ${machine}: the next holder after ${Math.round(performance.now() - began)} ms`,
         );

@@ -287,7 +287,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
         throw new Error("the sender is gone");
       }
       await expect(runtime.copyIn("kept", "/place/old", torn())).rejects.toThrow("the sender is gone");
-      await waitFor("nothing else is left", async () =>
+      await waitFor("nothing else remains", async () =>
         (await sh("kept", "ls -A /place && cat /place/old")) === "old\nprecious\n" ? true : undefined,
       );
       await runtime.copyIn("kept", "/place/new", pieces(await packed("tree")));

@@ -49,7 +49,7 @@ export class DrivenHaproxy extends RealHaproxy {
       pems: new Map(),
     });
     await waitFor(
-      "the proxy has the configuration",
+      "the proxy has loaded the configuration",
       async () =>
         (await this.driver.reconcile(wanted)) ||
         notYet(`${this.driver.fault?.message}\n${await this.alerts()}`),

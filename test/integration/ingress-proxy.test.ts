@@ -74,7 +74,7 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
   }
   async function bring(wanted: DesiredState): Promise<void> {
     await waitFor(
-      "the proxy has the configuration",
+      "the proxy has loaded the configuration",
       async () =>
         (await driver.reconcile(wanted)) || notYet(`${driver.fault?.message}\n${await proxy.alerts()}`),
     );

@@ -75,7 +75,7 @@ describe.if(runsHere)("OCI container logs", () => {
     for (let count = batch; count <= lineCount; count += batch) {
       const line = `line ${count}`;
       await waitFor(
-        `${line} is kept`,
+        `${line} is stored`,
         async () =>
           (await textsOf({ tail: 1 }))[0] === line && inodeOf("log") === inodeOf("log.kept") && isRead(line),
       );

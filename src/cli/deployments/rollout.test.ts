@@ -146,7 +146,7 @@ test("plan reports that applying the running template clears the failure of a la
   await muster("apply -f - --wait", manifest(1));
   await muster("apply -f - --wait", manifest(1).replace("{", "{entrypoint: [exit, 3], "));
   const planned = () => muster("plan -f -", manifest(1));
-  await waitFor("the rollback", async () => ((await planned()).code === 0 ? true : undefined));
+  await waitFor("the update is rolled back", async () => ((await planned()).code === 0 ? true : undefined));
   expect((await planned()).out).toContain("apply clears the failure");
   await muster("apply -f - --wait", manifest(1));
   expect((await planned()).out).not.toContain("apply clears the failure");

@@ -33,7 +33,7 @@ test("events reports a failed version without suggesting muster events", async (
   await node.muster("apply -f - --wait", "{name: web, image: web}");
   await node.muster("apply -f - --wait", "{name: web, image: web, entrypoint: [exit, 3]}");
   await waitFor(
-    "the rollback",
+    "the update is rolled back",
     async () => (await node.muster("inspect web")).out.includes("muster events") || undefined,
   );
   const { errors } = await node.muster("events web");

@@ -70,7 +70,9 @@ test("a holder confirms a renewal, and retries a confirmation that fails", async
     unlock: async () => {},
   };
   const options = { signal: new AbortController().signal, now: () => 0 };
-  await withLock(source, target, options, () => waitFor("two confirmations", () => confirmed.length >= 2));
+  await withLock(source, target, options, () =>
+    waitFor("two confirmations have arrived", () => confirmed.length >= 2),
+  );
   expect(new Set(confirmed)).toEqual(new Set(["id"]));
 });
 

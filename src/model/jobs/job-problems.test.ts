@@ -20,8 +20,8 @@ test.each<[string, readonly Given[], number | undefined]>([
   ["a scheduled run that was stopped counts", [ok, { result: "ended" }], 2],
   ["a manual run that was stopped does not count", [ok, cancelled], undefined],
   ["a manual run that was stopped does not hide a failure", [failed, cancelled], 1],
-  ["a time skipped for a run that succeeds does not count", [ok, { result: "skipped" }], undefined],
-  ["a time missed during a run that succeeds does not count", [{ ...ok, endedMs: 250 }, missed], undefined],
+  ["a run skipped because of a run that succeeds does not count", [ok, { result: "skipped" }], undefined],
+  ["a run missed during a run that succeeds does not count", [{ ...ok, endedMs: 250 }, missed], undefined],
   ["a success from before the clock was set back hides nothing", [{ ...ok, dueMs: 9_000 }, missed], 2],
   [
     "a later success on the other side of a partition clears a missed run",

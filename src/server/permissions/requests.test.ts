@@ -297,7 +297,10 @@ test.each([
       expect((await send(user, endpoint, namespace, sample)).text, route).not.toMatch(markers);
     }
   for (const spec of specs) await root.client.delete(spec);
-  await waitFor("they are gone", async () => (await node.agent.deployments.list(namespace)).length === 0);
+  await waitFor(
+    "the deployments are gone",
+    async () => (await node.agent.deployments.list(namespace)).length === 0,
+  );
 });
 
 const ofEveryProgram = page.slice(page.indexOf("| every program may also ask"));

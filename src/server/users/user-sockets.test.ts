@@ -116,12 +116,12 @@ describe("a user's socket", () => {
     await node.agent.access.add({ name: "late", role: "viewer" }, { by: "root" });
     expect(readdirSync(directory).toSorted()).toEqual([".agent", "root.sock"]);
     accounts.set("late", uid);
-    await holds("the socket is there", () => existsSync(socketOf("late")));
+    await holds("the socket exists", () => existsSync(socketOf("late")));
     expect(lstatSync(socketOf("late")).mode & 0o777).toBe(0o600);
     const stream = await follow("late");
     lookUpFails = true;
     accounts.delete("late");
-    await holds("the fault is logged", () => lines.some(({ reason }) => reason === "no server"));
+    await holds("the error is logged", () => lines.some(({ reason }) => reason === "no server"));
     expect((await as("late", "ps -n shop")).code).toBe(0);
     lookUpFails = false;
     await stream.ended;
@@ -134,7 +134,7 @@ describe("a user's socket", () => {
     chmodSync(socketOf("open"), 0o666);
     await stream.ended;
     await holds(
-      "it is closed",
+      "the connection is closed",
       () => ((lstatSync(socketOf("open"), { throwIfNoEntry: false })?.mode ?? 0) & 0o777) === 0o600,
     );
   });

@@ -359,7 +359,10 @@ describe("the watch", () => {
     expect(agent.asked).toEqual([]);
     agent.tell({ ...state("shop/web"), is: { ports: [{ published: 80 }] } }, { beat: 1 }, { beat: 2 });
     for (const { next } of pages)
-      await waitFor("the network", async () => JSON.stringify(await next()).match("network") ?? undefined);
+      await waitFor(
+        "the network view arrives",
+        async () => JSON.stringify(await next()).match("network") ?? undefined,
+      );
     expect(agent.asked).toEqual(["GET /v1/network?scope=fleet"]);
   });
 

@@ -19,7 +19,7 @@ test("OOM kills and refused forks produce an event, a metric and a temporary sta
     };
     const words = "out of memory, 5 processes killed; pids limit reached, 1 process refused";
     await waitFor(
-      "the event",
+      "the event is reported",
       async () => (await node.muster("events pool")).out.includes(words) || undefined,
     );
     const view: DeploymentView = JSON.parse((await node.muster("inspect pool --json")).out);

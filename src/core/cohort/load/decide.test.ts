@@ -21,15 +21,15 @@ const spread = (load: number, replicas: number) => ({
 
 test.each<[string, number, Partial<LoadSample>, number, number]>([
   ["busy", 2, { percents: [93, 93] }, 4, 4],
-  ["within the tolerance", 2, { percents: [66, 66] }, 2, 2],
-  ["above the maximum", 2, { percents: [900, 900] }, 10, 10],
+  ["load within the tolerance", 2, { percents: [66, 66] }, 2, 2],
+  ["load above the maximum", 2, { percents: [900, 900] }, 10, 10],
   ["within a minute of a scaling step", 4, { percents: [93, 93], unmeasured: 2 }, 4, 4],
-  ["busy, and the others are unscheduled", 4, { percents: [100, 100] }, 4, 4],
-  ["idle, and the others are unscheduled", 9, { percents: [1, 1] }, 9, 2],
-  ["idle, and a machine is unresponsive", 6, { percents: [1, 1, 1], unmeasured: 3 }, 6, 4],
+  ["high load with unscheduled replicas", 4, { percents: [100, 100] }, 4, 4],
+  ["low load with unscheduled replicas", 9, { percents: [1, 1] }, 9, 2],
+  ["low load with an unresponsive machine", 6, { percents: [1, 1, 1], unmeasured: 3 }, 6, 4],
   ["no samples", 6, { unmeasured: 6 }, 6, 6],
-  ["idle during an update", 4, { percents: [1, 1, 1, 1], isUpdating: true }, 4, 4],
-  ["busy during an update", 2, { percents: [93, 93], isUpdating: true }, 4, 4],
+  ["low load during an update", 4, { percents: [1, 1, 1, 1], isUpdating: true }, 4, 4],
+  ["high load during an update", 2, { percents: [93, 93], isUpdating: true }, 4, 4],
 ])("%s", (_name, replicas, look, atOnce, later) => {
   const all = numbers(replicas, 32, () => look);
   expect([all[0], all[29], all[31]]).toEqual([atOnce, atOnce, later]);

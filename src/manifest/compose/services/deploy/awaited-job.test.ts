@@ -41,7 +41,7 @@ test.each([
 });
 
 test.each([
-  ["whose start is awaited", file('restart: "no"', "service_started")],
+  ["that another service awaits with service_started", file('restart: "no"', "service_started")],
   ["that runs on every machine", file('restart: "no", deploy: { mode: global }')],
 ])("a service %s is not a job", async (_what, text) => {
   const { migrate } = await declared(text);
