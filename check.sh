@@ -17,7 +17,7 @@ declare -A part_pattern=(
   [ingress]='/(ingress|token-proxy|routes)'
   [failover]='/(death|agent-kill|agent-process|chaos|machine-loss|forget|application|lab)\.'
   [data]='/(store|volume|moving|backup|nightly-copy|full-disk|bootstrap|secrets)'
-  [network]='/(transport|relayed|identity|fabric|host-fabric|cni|overlay|tunnel|balancer|name|network|card|packet|routing|gateways|forward|kept-table|own-addresses|echo|encryption)'
+  [network]='/(transport|relayed|identity|fabric|host-fabric|cni|overlay|tunnel|balancer|name|network|nic|packet|routing|gateways|forward|kept-table|own-addresses|echo|encryption)'
   [runtime]='/(container|oci|image|node-images|process|runtime|guard|prober|apparmor|systemd|exec|spec|several|streams)'
   [commands]='.'
 )

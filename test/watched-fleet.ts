@@ -130,7 +130,7 @@ export class WatchedFleet {
     }
     const step = this.#steps.shift();
     if (step?.name === name) return step.lines;
-    throw new Error(`${this.#recording} does not continue with "${name}": record it anew with REWRITE=1`);
+    throw new Error(`${this.#recording} does not continue with "${name}": record it again with REWRITE=1`);
   }
 }
 

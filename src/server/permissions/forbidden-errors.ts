@@ -83,7 +83,7 @@ export function programRefusal(caller: Caller, need: Need, namespace: string | u
 
 /**
  * Adds the caller's identity and a hint to a `forbidden` problem. The problem comes from
- * model/confinement.ts, which states only the rule because it does not know the caller.
+ * model/permissions/confinement.ts, which states only the rule because it does not know the caller.
  */
 export function refusalFor(caller: Caller, problem: Problem): Problem {
   if (problem.code !== "forbidden") return problem;

@@ -1,5 +1,5 @@
 /**
- * Permission checks for changes by users who are not operators (model/confinement.ts). The checks run when
+ * Permission checks for changes by users who are not operators (model/permissions/confinement.ts). The checks run when
  * the entry is applied, so no other change can come between check and use.
  */
 import {
