@@ -40,8 +40,8 @@ export function planVoters(situation: VoterSituation): VoterChange | undefined {
   const { state, voters, learners, fleet, isLost, forgetful } = situation;
   const dead = voters.filter(isLost);
   if (voters.length - dead.length <= voters.length / 2) return undefined;
-  // H17: demote the voter to a learner until it has caught up. This costs no availability, because it had
-  // already stopped voting.
+  // Demote a voter that has lost log entries to a learner until it has caught up (invariant H17 in
+  // docs/internals/protocols/cohort.md). This costs no availability, because it had already stopped voting.
   const toLearn = voters.find((node) => forgetful.has(node));
   if (toLearn !== undefined) return { addLearners: [toLearn], promote: [], remove: [] };
   if (state.status !== "active") return undefined;
@@ -114,8 +114,8 @@ function promotion(
 }
 
 /**
- * Returns the live nodes outside the group that support its state. Nodes with replicas come first, then those
- * with the most free memory, then the lowest ID.
+ * Returns the live nodes outside the Raft group whose protocol version supports the cohort's state. Nodes
+ * with replicas come first, then those with the most free memory, then the lowest ID.
  */
 function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeId[] {
   const holders = new Set<NodeId>();
@@ -134,8 +134,8 @@ function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeI
 }
 
 /**
- * Returns notes for the response to a write that say which node loss the cohort does not tolerate. Empty if
- * it tolerates the loss of any one node.
+ * Returns warnings for the response to a write, naming the nodes whose loss would cost the cohort its quorum.
+ * Empty if it tolerates the loss of any one node.
  */
 export function toleranceNotes(
   voters: readonly NodeId[],

@@ -3,9 +3,9 @@
  * location of a volume.
  *
  * Records merge without a quorum, and a fixed order picks the winner. If two concurrent creations were both
- * published, one would be acknowledged and then deposed by the other. The bootstrap node therefore first
- * sends a claim to the directory nodes. They keep the claim in memory until it expires and never turn it into
- * a record, so a claim that arrives late does no harm.
+ * published, one would be acknowledged and then overwritten by the other. The node that received the create
+ * request (the bootstrap node) therefore first sends a claim to the directory nodes. They keep the claim in
+ * memory until it expires and never turn it into a record, so a claim that arrives late does no harm.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -36,7 +36,7 @@ interface PendingClaim {
 }
 
 /**
- * A step that runs more than this long after its deadline shows that the process was paused, so responses may
+ * If a timeout is handled more than this long after its deadline, the process was paused, and responses may
  * still be queued.
  */
 export const lateMs = 100;

@@ -1,6 +1,6 @@
 /**
- * A seeded simulated fleet with one cohort. Its log commits in order or drops entries, and its messages are
- * lost, duplicated and delayed.
+ * A seeded simulation of a fleet with one cohort, for tests. A fake Raft log commits proposals in order or
+ * drops them, and the network loses, duplicates and delays messages.
  */
 import { defined } from "../../../model/assert.ts";
 import { groupIdOf, type NodeId, type PromiseId } from "../../../model/ids.ts";

@@ -55,7 +55,10 @@ export interface SimulatedNode {
   /** The node works, but the membership protocol considers it dead. */
   isMisjudged: boolean;
   isLeaving: boolean;
-  /** Counts power losses. Events that were scheduled before the last one are discarded. */
+  /**
+   * Number of power losses and agent restarts. Events that were scheduled before the latest one are
+   * discarded.
+   */
   life: number;
   readonly promiseTable: Map<PromiseId, Kept>;
   readonly tombstones: Set<PromiseId>;

@@ -46,8 +46,8 @@ export function applySettled(draft: Draft, { templateHash }: Change<"settled">):
 }
 
 /**
- * Marks the failure as acknowledged when the user applies the rolled-back version, so that manifests and
- * fleet agree again. The failure record is kept to prevent a rollback loop.
+ * Marks a rolled-back failure as resolved when the user applies the version that the rollback restored,
+ * because the manifest then matches what runs. The failure record is kept to prevent a rollback loop.
  */
 export function endFailure(draft: Draft): void {
   const { rollout, templateHash } = draft;
@@ -55,7 +55,9 @@ export function endFailure(draft: Draft): void {
     draft.rollout = { ...rollout, failure: { ...rollout.failure, isOver: true } };
 }
 
-/** Returns a note for the response to a request whose effect a pause holds back. */
+/**
+ * Returns a warning for the API response if a paused rollout keeps the requested change from taking effect.
+ */
 export function pauseNote(state: CohortState | undefined): Advised | undefined {
   if (state?.rollout?.isPaused !== true || !state.rollout.isUnderWay) return undefined;
   const deployment = deploymentName(state.spec);
@@ -103,8 +105,9 @@ export function resume(draft: Draft): boolean {
 }
 
 /**
- * Returns the last version that worked. A job's versions never settle, so its runs decide. A version may have
- * no run, because its runs were dropped or were never due.
+ * Returns the last version that worked. A job's rollout never completes, so a job's version counts as working
+ * unless it failed or its run did. A version without a run (never due, or dropped from the run history) also
+ * counts.
  */
 function lastGood({ rollout, job }: Draft): FormerVersion | undefined {
   if (job === undefined) return lastThatRan(rollout);

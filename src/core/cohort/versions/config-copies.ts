@@ -1,7 +1,8 @@
 /**
- * Tracks the config versions that a deployment uses. The copies are part of the template, so each deployment
- * version has its own and a rollback restores them. Replicas with the same hash have the same copies, except
- * for those that are reloaded in place.
+ * Tracks which version of each config a deployment uses. A "copy" is the content of one config version,
+ * embedded in the template. Each deployment version therefore has its own copies, and a rollback restores
+ * them. Replicas with the same template hash have the same copies, except for configs that are reloaded in
+ * place.
  */
 import {
   copyOf,
@@ -35,7 +36,7 @@ function runsToEnd({ spec, promises, checksEnds }: Draft): boolean {
 
 /**
  * Adopts new config versions that need no new replicas, and returns whether anything changed. If replicas
- * must be replaced, returns the new spec and the start of its history line for the caller to apply.
+ * must be replaced, returns the new spec for the caller to apply, with the first words of its history event.
  */
 export function takeCopies(
   draft: Draft,
@@ -47,7 +48,8 @@ export function takeCopies(
   const spec = { ...draft.spec, template: withCopies(template, news) };
   const description = news.map(formatCopy).join(", ");
   const isReload = news.every(({ name }) => isReloaded(template, name));
-  // A version with the running content, such as the undo of a failed change, needs no new replicas.
+  // A config version whose content the replicas already have, such as the undo of a failed change, needs no
+  // new replicas.
   const isSame = news.every((copy) => isSameContent(copyOf(template.configs, copy.name), copy));
   if (!isReload && !isSame && !runsToEnd(draft)) return { spec, description: `${description} for ` };
   draft.spec = spec;
@@ -58,8 +60,8 @@ export function takeCopies(
 }
 
 /**
- * Merges the deployment's config copies into a new spec. The spec carries the copies that its API node read,
- * which are used only if they are newer.
+ * Merges the deployment's current config contents into a new spec. The spec carries the contents read by the
+ * node that received the API request, and those are used only if they are newer.
  */
 export function withKeptCopies(
   { spec: { template: held } }: Pick<Draft, "spec">,
@@ -87,7 +89,10 @@ export function isHashTaken(
   return other !== undefined && !haveSameContents(template, other);
 }
 
-/** Returns whether two forms of one template have the same content in each copy that is not reloaded. */
+/**
+ * Returns whether two templates embed the same content for each config, ignoring configs that are reloaded in
+ * place.
+ */
 export function haveSameContents(template: ReplicaTemplate, other: ReplicaTemplate): boolean {
   return (other.configs ?? []).every(
     (copy) => isReloaded(template, copy.name) || isSameContent(copyOf(template.configs, copy.name), copy),
@@ -95,9 +100,9 @@ export function haveSameContents(template: ReplicaTemplate, other: ReplicaTempla
 }
 
 /**
- * Returns the template for a rollback to `former`. If only config copies differ, the newer copies caused the
- * failure and are marked as declined. Otherwise they are rolled out again automatically, without the other
- * changes.
+ * Returns the template for a rollback to `former`. If the two versions differ only in config contents, the
+ * newer contents caused the failure, and are marked as `declined` so that they are not rolled out again.
+ * Otherwise the newer contents are rolled out automatically after the rollback.
  */
 export function templateToReturnTo(
   { spec: { template: held }, templateHash }: Draft,

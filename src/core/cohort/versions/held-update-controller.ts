@@ -11,15 +11,18 @@ import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { heldFor, waitingUpdate } from "./held-update.ts";
 
 /**
- * A dependency that is still missing after this time has been deleted. This is longer than a stale endpoint
- * list can count as fresh (N2).
+ * A dependency that is still missing after this time counts as deleted. The time is longer than a node may
+ * keep treating an outdated endpoint list as fresh.
  */
 export const goneMs = 30_000;
 
 export class HeldUpdateController {
   #missingSince = new Map<string, Instant>();
 
-  /** Proposes the progress of the awaited versions, and returns the time of the next check. */
+  /**
+   * Proposes a log entry when the status of the awaited dependency versions has changed, and returns the time
+   * of the next check.
+   */
   advance(
     step: StewardStep,
     reported: ReadonlyMap<DeploymentName, ReportedVersion | "missing">,

@@ -1,6 +1,7 @@
 /**
- * An update that waits for versions of other deployments (H30). Its spec is stored separately and applied
- * once they meet their conditions. Until then the leader sees and acts on the old version only.
+ * A held update: an update that waits for new versions of the deployments in its `after` list (invariant H30
+ * in docs/internals/protocols/cohort.md). Its spec is stored separately, and applied once those deployments
+ * meet their conditions. Until then the leader reconciles only the old version.
  */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
@@ -54,7 +55,7 @@ export function holdUpdate(draft: Draft, update: Omit<HeldUpdate, "declaredMs" |
 
 /**
  * Drops the held update, and returns whether one was waiting. Omit `why` if a new spec replaces the update
- * and adds its own history line.
+ * and adds its own history event.
  */
 export function dropUpdate(draft: Draft, why?: string): boolean {
   const waiting = waitingUpdate(draft);

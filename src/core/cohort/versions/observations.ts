@@ -17,7 +17,7 @@ export interface Observation {
   readonly since: Instant;
   /** The restart count when the replica was last seen healthy or completed. */
   readonly healthyAtRestarts: number | undefined;
-  /** The replica has restarted since then. */
+  /** The replica has restarted since it was last seen healthy or completed. */
   readonly hasRelapsed: boolean;
 }
 

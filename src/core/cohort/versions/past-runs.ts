@@ -35,7 +35,8 @@ export function slowestStartMs(history: readonly HistoryEvent[]): number | undef
       starts.delete(promise);
     }
     if (kind !== "running") continue;
-    // The entry that reports a start also adds `unready`, unless the replica is ready immediately.
+    // The log entry that records a start also adds an `unready` event, unless the replica is ready
+    // immediately.
     const next = history[at + 1];
     if (next?.kind === "unready" && next.promise === promise) starts.set(promise, event);
     else times.push(0);

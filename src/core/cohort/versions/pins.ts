@@ -1,6 +1,6 @@
 /**
  * Pins image tags to digests, so that all replicas of a version run the same image. Unless the request
- * provides the digest, the first replica that has the image determines it. Every later award of the version
+ * provides the digest, the first replica that pulls the image determines it. Every later award of the version
  * carries the pin.
  */
 import { defined } from "../../../model/assert.ts";
@@ -46,7 +46,8 @@ export function settlePins(draft: Draft, id: PromiseId): void {
   if (own.length === 0 || awardedHash(templateHash) !== templateHash) return;
   addPins(draft, templateHash, own);
   const template = draft.base.templates.get(templateHash) ?? draft.spec.template;
-  // A completed or run-once replica does not run a second time because of its digest.
+  // Do not replace a completed, run-once or job replica because of a different digest: it would run a second
+  // time.
   if (promise.phase === "completed" || template.restart === "never" || draft.job !== undefined) return;
   for (const { image, digest, origin } of own) {
     const pin = pinFor(draft.pins.get(templateHash), image);
@@ -74,7 +75,7 @@ export function pinnedVersion(
   const pins = distinctPins([...given, ...kept]).filter(({ image }) =>
     tagged.some((one) => one.image === image),
   );
-  // A user who applies a failed version again may have fixed its image.
+  // If a failed version is applied again, the user may have pushed a fixed image under the same tag.
   const hasFailed = draft.rollout?.former.some(
     (one) => one.templateHash === templateHash && one.outcome === "failed",
   );
@@ -104,7 +105,10 @@ export function keptImages({ pins }: Pick<CohortState, "pins">, but?: string): r
   return [...new Set(others.map(pinnedReference))];
 }
 
-/** Returns whether a replica on this node has an image that its version has not pinned. */
+/**
+ * Returns whether a replica on this node reports an image digest but no pin, while its version still has an
+ * unpinned tag.
+ */
 export function lacksPins({ promises, templates, pins }: CohortState, node: NodeId): boolean {
   return [...promises.values()].some(({ node: holder, templateHash, containers }) => {
     const template = templates.get(templateHash);

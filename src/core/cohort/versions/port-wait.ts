@@ -8,14 +8,15 @@ import { isRunning, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 
 /**
- * Together with the trial that follows, this lets an update whose port never opens finish within the CLI's
- * one-minute wait.
+ * The longest wait for a port. With the trial period that follows (trial.ts), an update whose port never
+ * opens still finishes within the CLI's one-minute wait.
  */
 const portWaitMsMax = 30_000;
 
 /**
- * Returns the port wait for an award. An initial replica does not wait: no other replica serves in its place,
- * and it may need to resolve its own name before it listens.
+ * Returns the port wait for an award. Only replicas that replace another one wait. In a new deployment no
+ * other replica serves meanwhile, and a replica may need to resolve its own DNS name, which requires
+ * readiness, before it listens.
  */
 export function portWaitOf(
   { state }: StewardStep,
@@ -33,7 +34,8 @@ export function portWaitOf(
 }
 
 /**
- * Returns whether the port wait timed out. That is the only reason for a ready container to have a message.
+ * Returns whether the replica's port wait timed out. A container that is ready has a status message only in
+ * that case.
  */
 function hasClosedPort(promise: PromiseRecord): boolean {
   return (

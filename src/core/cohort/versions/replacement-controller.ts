@@ -57,9 +57,11 @@ export class ReplacementController {
 
 /**
  * Returns the slots of an update whose successors cannot be scheduled, so that the old replicas must stop
- * first. Returns none while another successor has a promise, because capacity frees up when its old replica
- * stops. A replica that must leave its node is excluded: stopping it frees no usable capacity, so it keeps
- * serving.
+ * first.
+ *
+ * Returns none while another successor has been scheduled, because capacity frees up when the replica that it
+ * replaces stops. A replica that must leave its node is excluded: stopping it frees no usable capacity, so it
+ * keeps serving.
  */
 function updatesWithoutCapacity(
   { replacements, promises, templateHash, spec }: CohortState,

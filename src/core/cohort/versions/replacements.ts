@@ -87,7 +87,8 @@ export function applyReplace(draft: Draft, { replicas, reason }: Change<"replace
     const old = servingAt(draft, slot);
     if (old === undefined || !isOwnSlot(draft, slot) || draft.replacements.has(slot)) continue;
     draft.replacements = new Map([...draft.replacements, [slot, successorSlot(draft)]]);
-    // This replacement is not part of an update, so an update must not wait for its empty slot.
+    // This replacement is not part of an update. Count the successor's empty slot in `emptyOtherwise`, so
+    // that an update does not wait for it.
     if (old.templateHash === draft.templateHash) draft.emptyOtherwise += 1;
     note(draft, { kind: "replacing", cause: reason }, old);
   }

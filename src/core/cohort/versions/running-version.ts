@@ -1,7 +1,7 @@
 /**
- * Handles a return to a version whose replicas are still running. A restart, a new secret or a new image
- * under the same tag gives one template several hashes. The return must use the hash of the running replicas,
- * or it would replace them.
+ * Handles applying an earlier version again while its replicas still run. One template can have several
+ * hashes, because a restart, a new secret or a new image under the same tag changes the hash. The reapplied
+ * version must use the hash of the running replicas, or they would be replaced needlessly.
  */
 import { haveSameDigests, type Pin } from "../../../model/images/pin.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
@@ -32,7 +32,10 @@ export function runningHash(
   )?.templateHash;
 }
 
-/** Returns the hash to log for a declaration. Every release applies a declaration with the hash of a former version in the same way. */
+/**
+ * Returns the template hash to write into the log entry of a declaration. The hash is chosen before the entry
+ * is proposed, so agents of all Muster releases apply the entry in the same way.
+ */
 export function declaredHash(
   state: CohortState,
   { spec, templateHash, pins, runsAgain }: Extract<UserChange, { readonly kind: "declare" }>,

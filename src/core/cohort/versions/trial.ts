@@ -36,7 +36,8 @@ export class Trial {
   }
 
   check(state: CohortState, observations: Observations, now: Instant): Verdict {
-    // The first replica is replaced without proof, because it is the trial.
+    // No new replica serves beside an old one yet. Allow the first replacement, because that replica is the
+    // one on trial.
     if (!isMixed(state)) {
       this.#hasFailed = false;
       return { isOver: true, isProven: false, isWatched: isAlwaysWatched };

@@ -8,9 +8,9 @@ import { runningHash } from "./running-version.ts";
 import type { FormerVersion } from "./versions.ts";
 
 /**
- * Returns the former template. With `keepsCopies` it gets the current secrets and configs, because an old
- * password may have been revoked. If the two versions differ in nothing else, the former values are restored,
- * because the user is undoing the change of a value.
+ * Returns the template and hash to restore. With `keepsCopies` the former template gets the current secrets
+ * and configs, because an old password may have been revoked. If the two versions differ only in secrets and
+ * configs, the former values are restored, because that is the change that the user is undoing.
  */
 export function undoTarget(
   draft: Draft,

@@ -18,7 +18,7 @@ import { outageLimitMs } from "./outage.ts";
 import type { Observations } from "./observations.ts";
 import { mayFail } from "./versions.ts";
 
-/** A replica that exits again after this many restarts has failed. A single exit may be chance. */
+/** A replica that exits again after this many restarts has failed. A single exit may be a transient error. */
 const restartsMax = 3;
 
 /** Proposes the rollout's outcome once it is known, and returns the time of the next check. */

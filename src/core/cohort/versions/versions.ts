@@ -23,13 +23,13 @@ export interface VersionFailure {
   readonly version: number;
   readonly templateHash: string;
   readonly cause: string;
-  /** The user has applied the rolled-back version, so the failure is not reported any more. */
+  /** The user has applied the version that the rollback restored, so the failure is not reported any more. */
   readonly isOver?: true;
 }
 
 /** Rollout status of the desired template. */
 export interface Rollout extends Version {
-  /** The version has not settled yet. */
+  /** The rollout is in progress: the replicas of this version have not all run for long enough. */
   readonly isUnderWay: boolean;
   /** The version has run before and is being restored. */
   readonly hasRun?: true;
