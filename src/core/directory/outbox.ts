@@ -1,7 +1,7 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { DirectoryEffect, DirectoryEvent, DirectoryMessage } from "./protocol.ts";
 
-/** Collects the effects of one step in order. */
+/** Collects the effects of one step of the directory state machine, in order. */
 export class Outbox {
   #effects: DirectoryEffect[] = [];
 

@@ -178,8 +178,8 @@ const ageErrorMs = 1_000;
 
 /**
  * Picks the oldest tombstones to evict, so that names which are constantly created and deleted cannot fill
- * the record. Tombstones about as old as the last evicted one may be accepted again, so nodes that disagree
- * about them converge on keeping them.
+ * the record. Nodes disagree slightly on tombstone ages. A tombstone within `ageErrorMs` of the newest
+ * evicted one is therefore accepted again from a peer, so that all nodes end up keeping it.
  */
 function evictOldestTombstones(held: StoredRecord): readonly string[] {
   const size = sizeOf(held.record);

@@ -1,7 +1,7 @@
 /**
  * Directory records and their merge function. Two copies merge entry by entry, using the rules of the
  * record's kind. Merging is commutative, associative and idempotent, so copies converge regardless of order
- * and repetition (D1).
+ * and repetition (invariant D1 in docs/internals/protocols/directory.md).
  */
 import { idPattern } from "../../model/ids.ts";
 import type { Creation } from "./kinds/kind.ts";
@@ -144,7 +144,10 @@ export function isNews<K extends RecordKind>(record: DirectoryRecord<K>, more: D
   });
 }
 
-/** Returns the creation that a record comes from, or undefined if its kind has no claims. */
+/**
+ * Returns the epoch and lineage of the create operation that a record comes from, or undefined if its kind
+ * does not use claims (claims.ts).
+ */
 export function creationOf<K extends RecordKind>({
   kind,
   entries,

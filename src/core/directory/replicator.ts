@@ -1,8 +1,8 @@
 /**
  * Replicates the local records to their directory nodes. A record is settled once every live directory node
  * has confirmed an identical copy. Until then the replicator keeps retrying and does not drop the record
- * (D3). It also runs periodic anti-entropy with a random neighbour, because a peer may lose a record after
- * confirming it.
+ * (invariant D3 in docs/internals/protocols/directory.md). It also runs periodic anti-entropy with a random
+ * neighbour, because a peer may lose a record after confirming it.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -22,7 +22,7 @@ import {
 } from "./record.ts";
 import { hashOf, RecordStore, sizeOf, type StoredRecord } from "./record-store.ts";
 
-/** Delay between the response to a full page and sending the next page. */
+/** Delay between the response to a full batch of digests and sending the next batch. */
 const NEXT_PAGE_MS = 50;
 /** Maximum backoff factor of the anti-entropy interval while no differences are found. */
 const BACKOFF_MAX = 6;
@@ -41,7 +41,7 @@ export class Replicator {
   readonly #parts: ReplicatorParts;
   readonly #options: DirectoryOptions;
   readonly #store: RecordStore;
-  /** Records that some guardian may lack, by ref text. */
+  /** Records that one of their directory nodes may lack, keyed by `refText`. */
   readonly #unsettled = new Map<string, RecordRef>();
   /** All live nodes, sorted, including this one. */
   #live: readonly NodeId[];

@@ -1,6 +1,6 @@
 /**
- * Tracks callers that wait until all of a cohort's subscribers have acked a listing. Subscribers that timed
- * out before are skipped.
+ * Tracks callers that wait until all nodes subscribed to a deployment have acked its latest endpoint list.
+ * Subscribers that timed out in an earlier wait are skipped.
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";

@@ -1,6 +1,6 @@
 /**
- * The leader's change log of one deployment's endpoints. Holds the latest listing and the index at which each
- * slot changed, so that only deltas are sent.
+ * The leader's change log of one deployment's endpoints. Holds the latest endpoint list (the listing) and the
+ * Raft log index at which each slot changed, so that only deltas are sent.
  */
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { fullUpdateOf, type Listing, type ListingUpdate } from "./protocol.ts";

@@ -1,6 +1,6 @@
 /**
- * The leaders that this node is subscribed to, each with its deployments and the time at which its lease
- * expires.
+ * Tracks the deployment leaders from which this node receives endpoint updates, each with its deployments and
+ * the time at which its lease expires. Heartbeats renew a lease.
  */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";

@@ -1,6 +1,6 @@
 /**
- * A subscriber's search for a cohort's leader. It queries hinted nodes first, then each voter in the
- * directory record.
+ * The search for a deployment's leader by a node that subscribes to its endpoints. The search first queries
+ * nodes that are reported to be the leader, then each voter in the directory record.
  */
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
@@ -24,7 +24,7 @@ interface Search {
   isLookupPending: boolean;
   /** Earliest time for the next directory lookup, however many hints fail. */
   nextLookupAt: Instant;
-  /** Time at which the subscriber's listing becomes stale. */
+  /** Time at which the subscriber's cached endpoint list is marked stale. */
   staleAt: Instant;
 }
 
@@ -91,7 +91,9 @@ export class LeaderSearches {
     if (search?.queried.has(from) === true && search.queue.length > 0) search.dueAt = now;
   }
 
-  /** Starts the grace period for a listing that is known to be outdated. */
+  /**
+   * Starts the grace period after which a cached endpoint list that is known to be outdated is marked stale.
+   */
   lags(deployment: DeploymentId, now: Instant): void {
     const search = this.#all.get(deployment);
     if (search?.staleAt === Infinity) search.staleAt = now + this.#options.lagMs;

@@ -16,7 +16,7 @@ import type { EndpointsOptions } from "./options.ts";
 import type { EndpointsEffect, EndpointsInput, EndpointsMessage } from "./protocol.ts";
 import { Publisher } from "./publisher.ts";
 
-/** What this node knows of one deployment. */
+/** This node's cached endpoints of one deployment. */
 export interface Followed {
   readonly deployment: DeploymentId;
   /**

@@ -12,11 +12,11 @@ export interface EndpointsOptions {
   readonly succeedMs: number;
   /** Interval between a leader's heartbeats, which list its current versions. */
   readonly checkMs: number;
-  /** Time without a heartbeat after which a leader's listings become stale. */
+  /** Time without a heartbeat after which the endpoint lists from a leader are marked stale. */
   readonly leaseMs: number;
-  /** Time after which the listings of a leader that fails its probes become stale. */
+  /** Time after which the endpoint lists from a leader that fails its membership probes are marked stale. */
   readonly suspectMs: number;
-  /** Grace period before a listing that is known to be outdated is marked stale. */
+  /** Grace period before an endpoint list that is known to be outdated is marked stale. */
   readonly lagMs: number;
   /** Time that a subscriber waits for a new leader to announce itself before searching for it. */
   readonly patienceMs: number;

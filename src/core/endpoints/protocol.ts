@@ -1,6 +1,6 @@
 /**
- * Inputs, effects and wire messages of the endpoints machine. Its invariants (N1 and following) are in
- * docs/internals/protocols/endpoints.md.
+ * Inputs, effects and wire messages of the state machine that distributes replica endpoints to nodes. Its
+ * invariants are in docs/internals/protocols/endpoints.md.
  */
 import type { Lineage } from "../../model/cohort/charter.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
@@ -9,7 +9,7 @@ import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import { anyPort } from "../../model/deployment/spec.ts";
 import type { Instant } from "../machine.ts";
 
-/** A deployment's endpoints, derived from its cohort's state. */
+/** A listing: the endpoints of a deployment's ready replicas, derived from its cohort's state. */
 export interface Listing {
   readonly endpoints: DeploymentEndpoints;
   /** The node that created the cohort. Used to rank lineages in the same way as directory records. */
@@ -130,8 +130,9 @@ export type EndpointsEffect =
   | { readonly kind: "settled"; readonly wait: number; readonly late: readonly NodeId[] };
 
 /**
- * Returns true if every node must follow the deployment. Each node serves published ports, resolves aliases
- * and blocks access to private replicas. A program that the deployment names may run on any node.
+ * Returns true if every node must subscribe to the deployment's endpoints. That is so if it has published
+ * ports, aliases or private replicas, which every node handles, or if it has settings for a program, which
+ * may run on any node.
  */
 export function isFollowedByAllNodes({
   ports,

@@ -45,8 +45,8 @@ export class Publisher {
   #announceAt: Instant | undefined;
   #checkAt: Instant | undefined;
   /**
-   * Nodes that have just become live. Each is sent the list of its subscriptions once, because it may hold
-   * outdated ones.
+   * Nodes that have just become live. Each is sent the list of its subscriptions once, because it may still
+   * assume subscriptions that this node has dropped.
    */
   readonly #newNodes = new Set<NodeId>();
 
@@ -111,7 +111,7 @@ export class Publisher {
     return lead.followers.size === 0 ? [] : [{ kind: "send", to: [...lead.followers.keys()], message }];
   }
 
-  /** Handles `hello`: the sender's agent has restarted and lost its listings. */
+  /** Handles `hello`: the sender's agent has restarted and lost its cached endpoints. */
   receiveHello(from: NodeId): void {
     for (const [group, { followers, asked }] of this.#leads) {
       asked.delete(from);
@@ -125,7 +125,8 @@ export class Publisher {
     const effects: EndpointsEffect[] = [];
     for (const { group, index } of versions) {
       const lead = this.#leads.get(group);
-      // A node with a newer index got it from this leader's successor.
+      // If the subscriber's index is newer than any seen here, it came from a newer leader, so refer the
+      // subscriber onward.
       if (lead?.ledger.hasSeen(index) !== true) effects.push({ kind: "refer", to: from, group });
       else if (this.#nodes.has(from)) {
         lead.asked.add(from);
@@ -277,7 +278,7 @@ export class Publisher {
   }
 }
 
-/** Returns true if every node follows the cohort. */
+/** Returns true if every node must subscribe to the cohort's endpoints. */
 function isPublic({ ledger: { listing } }: PublishedCohort): boolean {
   return !listing.isOver && isFollowedByAllNodes(listing.endpoints);
 }

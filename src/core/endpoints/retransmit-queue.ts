@@ -1,7 +1,7 @@
 /**
- * Retransmission queue for updates that subscribers have not acked. Entries are kept per node, not per
- * cohort, so an unresponsive node needs one timer and one message for all its cohorts. The cost of a change
- * depends only on that cohort's subscribers.
+ * Retransmission queue for endpoint updates that subscribers have not acked. Entries are kept per node, not
+ * per cohort, so an unresponsive node needs one timer and one message for all its cohorts. The cost of a
+ * change depends only on that cohort's subscribers.
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";

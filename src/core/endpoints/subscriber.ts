@@ -1,6 +1,7 @@
 /**
- * The subscriber side of endpoint distribution. Caches the latest listing of each deployment that this node
- * needs, and tracks whether it is fresh.
+ * The subscriber side of endpoint distribution. Caches the latest endpoint list (the listing) of each
+ * deployment that this node needs, and tracks whether it is fresh, that is, confirmed by the deployment's
+ * leader.
  */
 import { isDeposedBy, type Charter } from "../../model/cohort/charter.ts";
 import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
@@ -115,8 +116,8 @@ export class Subscriber {
       // The deployment is not broadcast to all nodes any more, so this node must subscribe explicitly.
       if (watch.isWanted && wasForAll && !isFollowedByAllNodes(piece.about))
         replies.ask.push({ group, index: 0 });
-      // If this node had a listing before, the leader drops the subscription when the ack arrives, after the
-      // routes are gone.
+      // Unsubscribe now only if there are no routes to remove. Otherwise the leader drops the subscription
+      // when it receives the ack, which is sent after the routes are gone.
       if (!isNeeded(watch) && before === undefined) replies.leave.push(group);
     }
     if (!isNeeded(watch)) this.#close(watch);
@@ -134,8 +135,8 @@ export class Subscriber {
         if (isAll) replies.ask.push({ group, index: 0 });
       } else if (has === index) {
         const isSubscribed = isAll || watch.publisher === from;
-        // Announcements are broadcast. A new leader does not know a node that got this version from another
-        // voter, so the node must subscribe.
+        // This message is a broadcast announcement, which does not imply a subscription. The node may have
+        // got this version from another voter, so it must subscribe with the new leader.
         if (!isSubscribed) replies.ask.push(this.#versionOf(watch, group));
         else if (watch.listing?.isOver !== true) this.#confirm(watch, from, now);
       } else if (has === 0 && watch.publisher !== undefined) replies.ask.push({ group, index: 0 });
@@ -266,8 +267,8 @@ export class Subscriber {
   }
 
   /**
-   * Handles a deleted deployment. A new deployment with the same name is announced; the delayed search covers
-   * a lost announcement.
+   * Handles a deleted deployment. If it is created again, its leader announces it. Schedule a delayed search
+   * in case that announcement is lost.
    */
   #end(watch: Watch, now: Instant): void {
     this.#clearPublisher(watch);

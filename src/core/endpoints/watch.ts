@@ -1,4 +1,7 @@
-/** A subscriber's state for one deployment, and the logic that merges a leader's update into it. */
+/**
+ * A subscriber's state for one deployment, and the logic that merges a leader's update into the cached
+ * endpoint list (the listing).
+ */
 import { compareRanks, type Rank } from "../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
@@ -18,7 +21,9 @@ export interface Watch {
 
 export type MergeResult =
   | { readonly kind: "newer" | "same"; readonly listing: Listing }
-  /** `older`: the update is outdated. `loser`: the update is from a lineage that has lost. */
+  /**
+   * `older`: the update is outdated. `loser`: the update is from a lineage that the cached one supersedes.
+   */
   | { readonly kind: "older" | "loser" }
   /**
    * The delta is based on a version that this node lacks. `index` is the version that it has of that lineage.
@@ -31,7 +36,8 @@ export function mergeUpdate(known: Listing | undefined, piece: ListingUpdate): M
   const rank = known === undefined ? 1 : compareListed(piece, known);
   if (rank < 0) return { kind: "loser" };
   const index = rank === 0 ? (known?.endpoints.index ?? 0) : 0;
-  // A listing from a voter may carry the index of a later log entry that did not change the endpoints.
+  // A listing received from a follower may have a higher index than the leader's, from a later log entry that
+  // did not change the endpoints. An update based on that index then describes the same listing.
   const isSame = about.index === index || (since === index && about.index < index);
   if (known !== undefined && rank === 0 && isSame)
     return { kind: "same", listing: { ...known, endpoints: { ...known.endpoints, index: about.index } } };

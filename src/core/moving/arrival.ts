@@ -1,4 +1,4 @@
-/** The state and transitions of one data move on its target node. */
+/** The state and transitions of one move of volumes between nodes, on the target node. */
 import type { Move } from "../../model/storage/volume-move.ts";
 import type { Instant } from "../machine.ts";
 import { retryMs } from "./departure.ts";
@@ -37,7 +37,8 @@ export function arrivalAfter(
       return isDone ? next("tell") : next("install", retryMs);
     case "tell":
       return isDone ? next("outlast", pollIntervalMs) : next("tell", retryMs);
-    // A source that missed the decision will ask again, and must get the same response.
+    // Keep the record until the source has finished. A source that missed the target's acceptance will ask
+    // again, and must get the same response.
     case "outlast":
       return isDone || source === "forgotten" ? undefined : next("outlast", pollIntervalMs);
     case "drop":

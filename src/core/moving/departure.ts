@@ -1,4 +1,4 @@
-/** The state and transitions of one data move on its source node. */
+/** The state and transitions of one move of volumes between nodes, on the source node. */
 import { formatPassTime } from "../../format/duration.ts";
 import type { Move, MoveStage } from "../../model/storage/volume-move.ts";
 import type { Instant } from "../machine.ts";
@@ -39,15 +39,15 @@ export function aborted(departure: Departure, reason: string, now: Instant): Dep
 }
 
 /**
- * Handles a lost target. If the target may already have accepted the data, the source waits until the fleet
- * forgets that node.
+ * Handles an unreachable target. Before the commit point the move is aborted. If the target may already have
+ * accepted the data, the source waits until it returns or is removed with `muster node forget`.
  */
 export function withTarget(departure: Departure, standing: NodeStatusOf, now: Instant): Departure {
   const target = standing(departure.move.to);
   if (target !== "up" && isRevocable(departure))
     return aborted(departure, "the target node is unreachable", now);
-  // The target may have run the replicas in the meantime. Return their promises, so that their cohorts decide
-  // whether the local data is still valid.
+  // The target may have run the replicas in the meantime. Give up the replicas' promises on this node, so
+  // that their cohorts decide whether the local data is still valid.
   if (target === "forgotten" && departure.step === "decide")
     return { ...departure, step: "let-go", dueAt: now, reason: "the target node was removed from the fleet" };
   return departure;

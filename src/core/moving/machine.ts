@@ -1,6 +1,6 @@
 /**
- * State machine for all data moves on one node, as source and as target. Each move has at most one step in
- * flight. docs/internals/protocols/moving.md describes the protocol and the invariants M1 to M7.
+ * State machine for all volume moves on one node, as source and as target. Each move has at most one step in
+ * flight. docs/internals/protocols/moving.md describes the protocol and its invariants.
  */
 import type { MoveSet, Move } from "../../model/storage/volume-move.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -61,7 +61,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
     return this.#arrivals;
   }
 
-  /** The forwardings, by slot key or volume key. */
+  /** Records of where data that has left this node went, by slot key or volume key. */
   get forwardings(): ReadonlyMap<string, Forwarding> {
     return this.#forwardings;
   }
@@ -99,7 +99,8 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
       case "expect": {
         const { move } = input;
         if (this.#arrivals.has(move.id)) return;
-        // M1: a source has only one move per volume at a time, so it must have aborted the earlier one.
+        // A source has only one move per volume at a time, so it must have aborted any earlier move of these
+        // volumes.
         for (const { move: earlier } of this.#arrivals.values())
           if (earlier.from === move.from && shareVolumes(earlier.cargo, move.cargo))
             this.#apply({ kind: "drop", id: earlier.id }, now);

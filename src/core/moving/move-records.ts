@@ -1,4 +1,7 @@
-/** The records of data moves that a node persists, and the forwardings derived from them. */
+/**
+ * The records of volume moves that a node persists, including forwardings, which name the node that data has
+ * moved to.
+ */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MoveSet, MoveSetVolume, Move } from "../../model/storage/volume-move.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";

@@ -1,4 +1,4 @@
-/** Inputs and effects of the moving machine. */
+/** Inputs and effects of the state machine that moves volumes between nodes. */
 import type { NodeId } from "../../model/ids.ts";
 import type { MoveSet, Move } from "../../model/storage/volume-move.ts";
 import type { ArrivalStep, DepartureStep, MoveRecords } from "./move-records.ts";
@@ -38,7 +38,8 @@ export type MovingInput =
   /** Discard the incoming copy. Ignored unless the move is in `expect`. */
   | { readonly kind: "drop"; readonly id: string }
   /**
-   * A replica starts with new data on this node, so the forwardings of these slots and volumes are removed.
+   * A replica starts with new data on this node, so remove the records (forwardings) that say that these
+   * slots and volumes have moved away.
    */
   | { readonly kind: "begun-anew"; readonly keys: readonly string[] }
   | { readonly kind: "stepped"; readonly id: string; readonly step: Step; readonly result: StepResult }
@@ -47,10 +48,12 @@ export type MovingInput =
 export type MovingEffect =
   | { readonly kind: "persist"; readonly ledger: MoveRecords }
   /**
-   * Run a step. The result is `stepped`. Each step must be idempotent, and supersedes the move's earlier
-   * steps.
+   * Run a step. The driver responds with a `stepped` input. Each step must be idempotent, and supersedes the
+   * move's earlier steps.
    */
   | { readonly kind: "step"; readonly step: Step; readonly move: Move; readonly reason?: string };
 
-/** Returns a node's status according to membership and the keyring. */
+/**
+ * Returns whether a node is up, unreachable (`away`), or permanently removed from the fleet (`forgotten`).
+ */
 export type NodeStatusOf = (node: NodeId) => "up" | "away" | "forgotten";

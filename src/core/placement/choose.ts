@@ -26,7 +26,7 @@ export type HeldInZones = ReadonlyMap<string | undefined, number>;
 export const queriedMax = 500;
 
 /**
- * Chooses the nodes to query: a random sample of twice the count plus three. Choosing among a few random
+ * Chooses the nodes to query: a random sample of 2 * `request.count` + 3 nodes. Choosing among a few random
  * candidates is nearly as good as choosing among all (Mitzenmacher, the power of two choices), and its cost
  * does not grow with the fleet.
  */
@@ -45,8 +45,8 @@ export function sample(candidates: readonly Hint[], request: PlacementRequest, r
     (fits ? likely : unlikely).push(site.id);
   }
   const firstSize = Math.min(2 * request.count + 3, queriedMax);
-  // If few nodes appear to fit, query the others too. The hints may be stale, and the user should see the
-  // nodes' own reasons.
+  // If few nodes appear to fit, query the others too. The gossiped capacities may be stale, and the user
+  // should see the nodes' own reasons for refusing.
   const pool = [...likely, ...unlikely];
   return { first: pool.slice(0, firstSize), rest: pool.slice(firstSize, queriedMax) };
 }

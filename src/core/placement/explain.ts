@@ -10,7 +10,10 @@ import { resourceRefusal } from "./quote.ts";
 export interface Explanation {
   /** Identifies the reasons and their node counts, ignoring amounts that change constantly. */
   readonly key: string;
-  /** One line per reason, most frequent first, with amounts and the names of port users. */
+  /**
+   * One line per reason, most frequent first, with resource amounts and the names of whatever occupies a
+   * port.
+   */
   readonly lines: readonly string[];
   /** The same reasons as data, with node IDs. */
   readonly refusals: readonly CommonRefusal[];

@@ -1,4 +1,7 @@
-/** The only placement policy, in the form that a cohort's leader expects. */
+/**
+ * The scheduling policy that a cohort's leader uses. Spreading replicas across zones and nodes is the only
+ * policy.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import type { Rng } from "../rng.ts";

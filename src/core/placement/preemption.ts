@@ -40,7 +40,7 @@ export function displacedBy(
   const fits = (): boolean =>
     (resources.cpuMillis === 0 || free.cpuMillis >= resources.cpuMillis) &&
     (resources.memoryBytes === 0 || free.memoryBytes >= resources.memoryBytes);
-  // Lines are in the order in which they were admitted.
+  // `lines` is in admission order, so reversing it puts the youngest replica first.
   const order = lesser
     .filter((line) => line.isGoing !== true && line.isBound !== true && !isNeighbour(line, place))
     .toReversed()

@@ -9,7 +9,7 @@ import { placeOf, type HostPort } from "../../model/network/host-port.ts";
 import { anyPort, type Resources } from "../../model/deployment/spec.ts";
 import type { PortNeeds } from "../../model/deployment/template.ts";
 
-/** A host port that is in use, with a readable name of its user. */
+/** A host port that is in use. `holder` is a readable name of the deployment or process that uses it. */
 export interface TakenPort extends HostPort {
   readonly holder: string;
 }
@@ -54,7 +54,7 @@ export interface PromiseTableSummary {
   readonly takenPorts: readonly TakenPort[];
   /** Whether the node's disk has space for another replica's files. */
   readonly hasDisk: boolean;
-  /** Deployments that the node recently gave up because it could not run them, with the reasons. */
+  /** Deployments whose replicas this node recently failed to run and handed back, with the reasons. */
   readonly unable: ReadonlyMap<DeploymentId, string>;
   /** Maps each deployment that was preempted here to the deployment that preempted it. */
   readonly preemptedFor?: ReadonlyMap<DeploymentId, DeploymentName>;

@@ -2,7 +2,8 @@
  * The node's side of scheduling. `quote` makes an offer and reserves nothing, and `admit` accepts an award
  * atomically. Both apply the same rules, so an award is never refused while its offer is still accurate.
  *
- * A refusal that names a deployment keeps its text for the API's redaction. `formatCause` rewords it for display.
+ * Do not reword refusals that name a deployment: the API matches their text to redact names from other
+ * namespaces. `formatCause` rewords them for display.
  */
 import { formatMemory } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";

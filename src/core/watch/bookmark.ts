@@ -1,13 +1,14 @@
 /**
- * Bookmarks: a reader's position in a deployment's history, and the lines that follow it.
+ * Bookmarks: a watch client's resume position in a deployment's event history, and the events (lines) that
+ * follow it.
  *
- * A cohort numbers its history lines from 1. A cohort that is recovered after quorum loss continues from the
- * lines that it inherits. A lineage and a number therefore identify the same line on every member, and a
- * bookmark holds the highest number for each lineage.
+ * A cohort numbers its events from 1. A lineage that is created by recovery after quorum loss continues from
+ * the events that it inherits. A lineage and a number therefore identify the same event on every member. A
+ * bookmark holds one such pair, called a mark, for each lineage.
  *
- * The last inherited lines may come from log entries that the ancestor never commits. The mark of an
- * inherited line therefore has a trail: digests of the latest lines, from which the ancestor finds where the
- * two histories diverged.
+ * The last inherited events may come from log entries that the previous lineage never commits. The mark of an
+ * inherited event therefore also has checksums of the latest events (`trail`). A member of the previous
+ * lineage uses them to find where the two histories diverged.
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { Bookmark, Excerpt, LineId } from "../../model/watch/status-update.ts";
@@ -15,9 +16,9 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 
 /** Maximum number of lineages in a bookmark. It exceeds the number of ancestors that a cohort remembers. */
 export const marksMax = 12;
-/** Maximum number of lines in one excerpt. */
+/** Maximum number of events returned by one history fetch. */
 export const excerptMax = 200;
-/** Maximum number of lines in a trail. Each line takes `digits` hex digits. */
+/** Maximum number of event checksums in a mark's `trail`. Each checksum takes `digits` hex digits. */
 const trailMax = 8;
 const digits = 4;
 
@@ -26,10 +27,10 @@ export interface KeptHistory {
   /** The cohort's ancestors, oldest first, followed by its own lineage. */
   readonly lineages: readonly string[];
   readonly lines: readonly HistoryEvent[];
-  /** The number of the last line. */
+  /** The sequence number of the last event. */
   readonly count: number;
   readonly declaredMs: number;
-  /** True if the deployment is deleted, so no more lines follow. */
+  /** True if the deployment is deleted, so no more events follow. */
   readonly isEnded: boolean;
 }
 
@@ -69,8 +70,8 @@ export function parseBookmark(text: string): Bookmark {
 }
 
 /**
- * Returns the lines after a bookmark. With `tail`, only that many of the last lines are returned, and the
- * skipped lines do not count as missed.
+ * Returns the events after a bookmark. With `tail`, returns only the last `tail` events, and `hasGap` is
+ * false.
  */
 export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | undefined): Excerpt {
   const { lineages } = kept;
@@ -91,7 +92,7 @@ export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | 
     if (first === undefined) return false;
     const own = lineages.indexOf(first.mark.lineage);
     if (reached[own]?.isGuess === true) return true;
-    // The line before a recovery belongs to the previous lineage.
+    // If this event starts a recovered lineage, the event before it belongs to the previous lineage.
     const isCreationEvent = first.event.kind === "founded" || isRecoveryLine(first.event, kept);
     const before = lineages[isCreationEvent ? Math.max(0, own - 1) : own] ?? "";
     return first === all[0] && !isRead(before, first.mark.count - 1);
@@ -101,8 +102,8 @@ export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | 
 type Line = Excerpt["lines"][number];
 
 /**
- * Returns the highest line number up to which the reader's lines match `all`. `isGuess` means that they may
- * have diverged before the start of the reader's trail.
+ * Returns the highest event number up to which the client's history matches `all`. `isGuess` means that even
+ * the oldest checksum in the client's mark differs, so the histories may have diverged earlier.
  */
 function reachedIn(all: readonly Line[], mark: LineId | undefined): { count: number; isGuess: boolean } {
   const { lineage, count = 0, trail = "" } = mark ?? {};
@@ -115,9 +116,9 @@ function reachedIn(all: readonly Line[], mark: LineId | undefined): { count: num
 }
 
 /**
- * Returns true for a line that a recovery adds before its `founded` line, about adopted replicas or the
- * directory's spec. These lines have the timestamp of the deployment's creation, whose own lines have
- * different kinds.
+ * Returns whether recovery wrote this event before its `founded` event, to record an adopted replica or a
+ * spec taken from the directory record. Such events have the timestamp `declaredMs`. So do the original
+ * creation events, which are excluded by kind.
  */
 function isRecoveryLine({ atMs, kind, actor }: HistoryEvent, { declaredMs }: KeptHistory): boolean {
   const isFirst = (kind === "declared" && actor === "user") || kind === "steward" || kind === "awarded";
@@ -125,8 +126,8 @@ function isRecoveryLine({ atMs, kind, actor }: HistoryEvent, { declaredMs }: Kep
 }
 
 /**
- * Assigns a mark to each line. Every lineage except the first begins with the recovery's own lines and a
- * `founded` line.
+ * Assigns each event its mark (lineage and number). Every lineage except the first begins with the events
+ * written by the recovery, followed by a `founded` event.
  */
 function marked(kept: KeptHistory): readonly Line[] {
   const { lineages, lines, count, isEnded } = kept;

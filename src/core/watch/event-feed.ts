@@ -1,6 +1,6 @@
 /**
- * One reader's position in each deployment's history. Lines are fetched from the cohorts' members only when
- * the reader can accept them.
+ * One watch client's position in each deployment's event history. Events are fetched from the cohorts'
+ * members only when the client can accept them.
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Bookmark, Excerpt } from "../../model/watch/status-update.ts";
@@ -10,7 +10,7 @@ import { lineageIn } from "./position.ts";
 import type { MemberUpdate, HistoryRead, ReaderId, WatchSubscription } from "./protocol.ts";
 import type { WatchedDeployment } from "./watched-deployment.ts";
 
-/** Maximum number of concurrent history fetches per reader. */
+/** Maximum number of concurrent history fetches per watch client. */
 const readsMax = 16;
 
 export class EventFeed {
@@ -41,8 +41,8 @@ export class EventFeed {
   }
 
   /**
-   * Starts and returns the fetches that are due. `isFirst` means that the reader has not received `synced`
-   * yet.
+   * Starts and returns the fetches that are due. `isFirst` means that the client has not received the
+   * `synced` message yet.
    */
   reads(subjects: ReadonlyMap<DeploymentName, WatchedDeployment>, isFirst: boolean): readonly HistoryRead[] {
     const reads: HistoryRead[] = [];
@@ -64,7 +64,10 @@ export class EventFeed {
     return reads;
   }
 
-  /** W5: applies the result of a fetch, and returns the lines to send. */
+  /**
+   * Applies the result of a history fetch, and returns the messages to send. Any gap in the events is
+   * reported as `missed` (invariant W5 in docs/internals/protocols/watch.md).
+   */
   applyExcerpt(
     read: HistoryRead,
     excerpt: Excerpt | undefined,
@@ -97,10 +100,10 @@ export class EventFeed {
     return lines;
   }
 
-  /** Returns the final lines for a deleted deployment that has no member left to serve its history. */
+  /** Returns the final messages for a deleted deployment that has no member left to serve its history. */
   ended(event: DeploymentName, { wasSighted }: WatchedDeployment): readonly EventLine[] {
     const bookmark = this.#bookmarks.get(event);
-    // A slow reader may not have started on this history at all.
+    // A slow client may not have received any event of this deployment, and then has no bookmark.
     const lacksEnd = bookmark === undefined ? wasSighted && this.due.has(event) : !bookmark.at(-1)?.isEnd;
     this.#bookmarks.delete(event);
     this.due.delete(event);
@@ -111,8 +114,8 @@ export class EventFeed {
   }
 
   /**
-   * Returns the `tail` for a history's first fetch. A new reader has missed nothing, and gets no lines of
-   * deployments that were already deleted.
+   * Returns how many of the latest events a history's first fetch requests. A client that is not resuming
+   * gets no events of deployments that were already deleted.
    */
   #tailOf(name: DeploymentName, { statusUpdate }: MemberUpdate): number | undefined {
     const { have, tail } = this.#request;
@@ -126,13 +129,15 @@ function hasMore({ statusUpdate }: MemberUpdate, bookmark: Bookmark): boolean {
 }
 
 /**
- * Returns the member to fetch from: the one with the most lines in the oldest lineage that has unread lines.
+ * Returns the member to fetch from: the one with the most events in the oldest lineage that has unread
+ * events.
  */
 function unreadSighting(sightings: readonly MemberUpdate[], bookmark: Bookmark): MemberUpdate | undefined {
   const unread = sightings.filter((one) => hasMore(one, bookmark));
   return (
     unread.findLast(({ statusUpdate }) => statusUpdate.group === unread[0]?.statusUpdate.group) ??
-    // An ancestor's own lines may differ from those that the reader got from its successor.
+    // The client may have received this lineage's events from a recovered successor, and the lineage's own
+    // events may differ from those.
     sightings.findLast(
       ({ statusUpdate }) => markOf(bookmark, lineageIn(statusUpdate.group))?.trail !== undefined,
     )

@@ -1,6 +1,6 @@
 /**
  * State machine for the node that serves watch streams. It combines the leaders' status updates with
- * directory lookups, and decides what to send to each reader. The invariants are in
+ * directory lookups, and decides what to send to each watch client (`Reader`). The invariants are in
  * docs/internals/protocols/watch.md.
  */
 import { deploymentOf, type DeploymentId, type DeploymentName, type NodeId } from "../../model/ids.ts";
@@ -20,8 +20,8 @@ import { WatchedDeployment } from "./watched-deployment.ts";
 /** Maximum number of concurrent directory lookups. */
 const lookupsMax = 32;
 /**
- * Maximum number of lookups per heartbeat for names that only readers know. A reader can send any number of
- * such names.
+ * Maximum number of lookups per heartbeat for deployment names that only a client has mentioned. A client can
+ * send any number of such names.
  */
 const claimsMax = 256;
 
@@ -107,7 +107,8 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   }
 
   /**
-   * Removes a reader. Drops the state that no other reader needs, because it would not be kept up to date.
+   * Removes a watch client. Drops the state that no other client needs, because it would not be kept up to
+   * date.
    */
   #removeReader(reader: ReaderId): void {
     this.#readers.delete(reader);
@@ -138,7 +139,9 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     }
   }
 
-  /** Applies `change` to a deployment's state and notifies the readers, unless `change` returns false. */
+  /**
+   * Applies `change` to a deployment's state and notifies the watch clients, unless `change` returns false.
+   */
   #change(name: DeploymentName, now: Instant, change: (subject: WatchedDeployment) => boolean | void): void {
     const subject = this.#subjects.get(name) ?? new WatchedDeployment(now);
     this.#subjects.set(name, subject);
@@ -226,13 +229,13 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   }
 
   /**
-   * Sends a reader its next lines. W6: nothing is built or fetched until the reader has consumed its previous
-   * lines.
+   * Sends a watch client its next messages. Nothing is built or fetched until the client has consumed the
+   * previous ones, so a slow client uses bounded memory.
    */
   #send(reader: Reader, now: Instant): void {
     if (!reader.isWaiting) return;
-    // Wait for the sources, so that a deleted deployment's last lines precede the first lines of its
-    // successor.
+    // Fetch events only after the initial status updates from other nodes have arrived, so that a deleted
+    // deployment's last events precede those of a new deployment with the same name.
     const reads = reader.isGathered ? (reader.events?.reads(this.#subjects, !reader.isSynced) ?? []) : [];
     for (const read of reads) this.#effects.push({ kind: "read", read });
     const lines = reader.take(this.#state, now);

@@ -1,12 +1,12 @@
-/** Ordering of a deployment's states, and its encoding in version strings. */
+/** Positions that order a deployment's states, and their encoding as watch version strings. */
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { GroupId } from "../../model/ids.ts";
 
-/** One cohort of a deployment. */
+/** Identifies one lineage (Raft group) of a deployment. */
 export interface Origin {
   /**
-   * The epoch that ranks the cohort against cohorts that users created. A recovery after quorum loss does not
-   * raise it.
+   * The epoch at which a user created the deployment. Recovered lineages inherit it, so a re-created
+   * deployment sorts after every recovery of the old one.
    */
   readonly firstEpoch: number;
   readonly epoch: number;
@@ -47,8 +47,8 @@ export function comparePositions(a: Position, b: Position): number {
 }
 
 /**
- * W3: returns true if the tombstone applies to this cohort. It never applies to a deployment that was created
- * later. `one` is undefined if the position is unknown.
+ * Returns whether the tombstone applies to the lineage `one`, which is undefined if unknown. A tombstone
+ * never applies to a deployment that was created later (invariant W3 in docs/internals/protocols/watch.md).
  */
 export function isCoveredByTombstone(one: Origin | undefined, tombstone: Tombstone): boolean {
   if (one === undefined) return tombstone.isMajority;

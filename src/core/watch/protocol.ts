@@ -1,4 +1,8 @@
-/** Inputs and effects of the watch machine. The invariants are in docs/internals/protocols/watch.md. */
+/**
+ * Inputs and effects of the state machine that serves watch streams. A reader is a watch client, a line is
+ * one message of its stream, and a source is a node that sends status updates of its cohorts. The invariants
+ * are in docs/internals/protocols/watch.md.
+ */
 import type { DeploymentName, GroupId, NodeId } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
@@ -10,9 +14,15 @@ import type { Origin } from "./position.ts";
 export const watchTimes = {
   /** Debounce delay. Inputs within this time are processed together. */
   sweepMs: 10,
-  /** Time that `synced` waits for an unresponsive node or for the directory. */
+  /**
+   * Longest time that the `synced` message, which ends the initial state, waits for an unresponsive node or
+   * for the directory.
+   */
   patienceMs: 1_000,
-  /** Time without a leader before a deployment is marked `unsure`. Most elections finish sooner. */
+  /**
+   * Time without a leader before a deployment is reported as possibly stale (`unsure`). Most elections finish
+   * sooner.
+   */
   graceMs: 3_000,
   /** Initial delay between directory lookups of one name. The delay doubles up to `maxRetryDelayMs`. */
   firstRetryDelayMs: 100,
@@ -22,8 +32,8 @@ export const watchTimes = {
   /** Delay before the directory is queried after a deployment has lost its leader. */
   electionMs: 2_000,
   /**
-   * Time for which a deleted deployment is remembered. It exceeds the time for which its members stay to
-   * serve its history.
+   * Time for which a deleted deployment is remembered. Longer than its cohort's members keep serving its
+   * history.
    */
   forgetMs: 120_000,
 } as const;
@@ -75,10 +85,10 @@ export interface HistoryRead {
 }
 
 export type WatchInput =
-  /** Carries the wall clock for heartbeat lines. */
+  /** Carries the wall-clock time for heartbeat messages. */
   | { readonly kind: "timeout"; readonly wallMs: number }
   | { readonly kind: "open"; readonly reader: ReaderId; readonly wish: WatchSubscription }
-  /** The reader has consumed its previous lines and is waiting for more. */
+  /** The watch client has consumed its previous messages and is waiting for more. */
   | { readonly kind: "ready"; readonly reader: ReaderId }
   | { readonly kind: "close"; readonly reader: ReaderId }
   | {
@@ -89,7 +99,7 @@ export type WatchInput =
       /** Cohorts for which the node has stopped sending status updates. */
       readonly withdrawn: readonly GroupId[];
     }
-  /** The source is gone, and all its status updates are withdrawn. */
+  /** The connection to a source node is lost, so all its status updates are discarded. */
   | { readonly kind: "source-lost"; readonly node: NodeId }
   /** The deployments that the directory lists. */
   | { readonly kind: "census"; readonly names: readonly DeploymentName[] }
@@ -102,7 +112,7 @@ export type WatchInput =
   | { readonly kind: "usage"; readonly usage: UsageView };
 
 export type WatchEffect =
-  /** Send lines to a reader. Emitted at most once per `ready`. */
+  /** Send messages to a watch client. Emitted at most once per `ready` input. */
   | { readonly kind: "tell"; readonly reader: ReaderId; readonly lines: readonly WatchLine[] }
   | { readonly kind: "ask"; readonly name: DeploymentName }
   | { readonly kind: "read"; readonly read: HistoryRead }

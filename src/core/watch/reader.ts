@@ -1,4 +1,7 @@
-/** The state of one watch client: its permitted namespaces, the versions that it has, and its next lines. */
+/**
+ * The state of one watch client: its permitted namespaces, the versions that it has, and the messages (lines)
+ * to send to it next.
+ */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
@@ -13,7 +16,7 @@ import type { WatchedDeployment } from "./watched-deployment.ts";
 /** Maximum number of deployment states in one batch. */
 const statesMax = 100;
 
-/** The state that the serving node knows. */
+/** The serving node's current view of the fleet. */
 export interface WatchState {
   readonly subjects: ReadonlyMap<DeploymentName, WatchedDeployment>;
   /** Deployments whose state is not confirmed by a leader's stream. */
@@ -28,21 +31,30 @@ export class Reader {
   readonly openedAt: Instant;
   readonly states: StateFeed | undefined;
   readonly events: EventFeed | undefined;
-  /** The deployments in the reader's `have` that it is allowed to see. */
+  /**
+   * The deployments for which the client sent a known version (`request.have`), limited to its permitted
+   * namespaces.
+   */
   readonly named: readonly DeploymentName[];
   /**
-   * Lines waiting to be sent: fetched history lines, and final lines for deployments that the node has
-   * forgotten.
+   * Messages waiting to be sent: fetched events, and the final messages for deleted deployments that the node
+   * has stopped tracking.
    */
   readonly fetched: WatchLine[] = [];
   isWaiting = false;
-  /** True if the set of unsure names may have changed since it was last sent. */
+  /**
+   * True if the set of deployments whose state may be stale (`unsure`) may have changed since it was last
+   * sent.
+   */
   mayBeUnsureOtherwise = false;
-  /** The wall-clock time for a pending heartbeat line. */
+  /** The wall-clock time for a pending heartbeat message. */
   #beat: number | undefined;
   /** Deployments that must be sent before `synced`. Undefined while the node is still collecting them. */
   #first: Set<DeploymentName> | undefined;
-  /** The unsure names that were last sent. Undefined before `synced`. */
+  /**
+   * The deployments last reported to the client as possibly stale. Undefined until the first `synced`
+   * message.
+   */
   #unsure: ReadonlySet<DeploymentName> | undefined;
   readonly #request: WatchSubscription;
   readonly #nodes: Map<string, string>;
@@ -82,7 +94,9 @@ export class Reader {
     return this.#request.kinds.includes(kind);
   }
 
-  /** W7 */
+  /**
+   * Returns whether the client may access this namespace (invariant W7 in docs/internals/protocols/watch.md).
+   */
   sees(namespace: string): boolean {
     return this.#request.namespaces?.includes(namespace) ?? true;
   }
@@ -102,7 +116,7 @@ export class Reader {
     for (const name of this.events?.failed ?? []) this.events?.due.add(name);
   }
 
-  /** Queues the final lines for a deleted deployment that the node is about to forget. */
+  /** Queues the final messages for a deleted deployment that the node is about to stop tracking. */
   ended(name: DeploymentName, subject: WatchedDeployment, now: Instant): void {
     const line = this.states?.take(name, subject, now);
     if (line !== undefined) this.fetched.push(line);
@@ -115,14 +129,14 @@ export class Reader {
     this.#first = new Set([...(this.states?.due ?? []), ...(this.events?.due ?? [])]);
   }
 
-  /** Returns the reader's next lines and records them as sent. */
+  /** Returns the client's next messages and records them as sent. */
   take(state: WatchState, now: Instant): readonly WatchLine[] {
     const lines = [...this.#listed(state), ...this.fetched.splice(0), ...this.#states(state, now)];
     const { usage } = state;
     if (this.wants("usage") && usage !== undefined && usage !== this.#sent.usage)
       lines.push({ usage: this.#usageSeen(usage) });
     this.#sent = { nodes: state.nodes, namespaces: state.namespaces, usage };
-    // Send a deployment's state before removing its name from the unsure list.
+    // Send a deployment's current state before reporting that it is not stale any more.
     if (this.isSynced ? this.mayBeUnsureOtherwise && !this.states?.due.size : this.#isInitialStateSent()) {
       this.mayBeUnsureOtherwise = false;
       const unsure = this.#unsureNames(state, now);
@@ -162,8 +176,8 @@ export class Reader {
     for (const name of this.wantsDeployments ? open : []) {
       const subject = subjects.get(name);
       if (subject?.leaderlessSince === undefined || !this.sees(namespaceIn(name))) continue;
-      // The first list has no grace period, because the reader may come from a node that had marked the name
-      // as unsure.
+      // The first `synced` message reports leaderless deployments without waiting for `graceMs`, because the
+      // client may have reconnected from a node that had already reported them as stale.
       const isDue = (this.#unsure?.has(name) ?? true) || now >= subject.leaderlessSince + watchTimes.graceMs;
       if (isDue && (subject.exists || this.has(name))) unsure.add(name);
     }
@@ -197,7 +211,7 @@ export class Reader {
 
 type Change<View> = { readonly version: string; readonly is: View } | { readonly gone: true };
 
-/** Updates `has` to match the listing, and returns the changes. */
+/** Updates the client's versions in `has` to match the current `items`, and returns the changes. */
 function differences<View>(
   has: Map<string, string>,
   { items, isComplete }: Listing<View>,

@@ -1,4 +1,7 @@
-/** The state of one reader of routes: its unsent lines, and the acks that replica stops must wait for. */
+/**
+ * The state of one client that watches routes, such as the ingress controller: its unsent messages (lines),
+ * and the acks that Muster waits for before it stops a replica.
+ */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Route, RouteLine } from "../../model/watch/route.ts";
 import type { Versions } from "../../model/watch/stream.ts";
@@ -9,18 +12,21 @@ export interface VersionedRoute {
 }
 
 export class RouteFeed {
-  /** The version of each route that the reader has, or will have after the pending lines. */
+  /** The version of each route that the client has, or will have after the pending messages. */
   readonly #versions: Map<DeploymentName, string>;
-  /** The newest unsent line for each name, ordered by line number. */
+  /** The newest unsent message for each deployment, ordered by sequence number. */
   readonly #due = new Map<DeploymentName, RouteLine>();
-  /** The number of each name's newest line, until the reader acks it. */
+  /** The sequence number of each deployment's newest message, until the client acks it. */
   readonly #pendingAck = new Map<DeploymentName, number>();
   #next: number;
   #lastSent: number;
-  /** The line whose ack timed out. Stops do not wait for this reader until it acks that line. */
+  /**
+   * The sequence number whose ack timed out. Replica stops do not wait for this client until it acks that
+   * message.
+   */
   #missed: number | undefined;
 
-  /** `first` is the number of the first line. */
+  /** `first` is the sequence number of the first message. */
   constructor(have: Versions, first: number) {
     this.#versions = new Map(Object.entries(have));
     this.#next = first;
@@ -46,13 +52,14 @@ export class RouteFeed {
   }
 
   /**
-   * Returns the line number whose ack a stop in this deployment must wait for, or undefined if there is none.
+   * Returns the sequence number that the client must ack before a replica of this deployment stops, or
+   * undefined if there is none.
    */
   pendingAck(route: DeploymentName): number | undefined {
     return this.#missed === undefined ? this.#pendingAck.get(route) : undefined;
   }
 
-  /** Acks all lines up to `n`. Returns false if line `n` has not been sent. */
+  /** Acks all messages up to sequence number `n`. Returns false if message `n` has not been sent. */
   ack(n: number): boolean {
     if (n > this.#lastSent) return false;
     for (const [route, awaited] of this.#pendingAck) if (awaited <= n) this.#pendingAck.delete(route);

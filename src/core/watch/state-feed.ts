@@ -1,4 +1,4 @@
-/** The deployment states that one reader has, and the names that still have to be sent to it. */
+/** The deployment states that one watch client has, and the deployments that still have to be sent to it. */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { DeploymentLine } from "../../model/watch/stream.ts";
 import type { Instant } from "../machine.ts";
@@ -6,11 +6,11 @@ import { isCoveredByTombstone, parseVersion, versionOf } from "./position.ts";
 import { positionOf, type HeldPosition, type WatchedDeployment } from "./watched-deployment.ts";
 
 export class StateFeed {
-  /** The reader's version of each deployment. The value is undefined if the version was malformed. */
+  /** The client's version of each deployment. The value is undefined if the version was malformed. */
   readonly #has = new Map<DeploymentName, (HeldPosition & { readonly digest: string }) | undefined>();
-  /** Names with unsent changes. W6: this set is the only memory that a slow reader costs. */
+  /** Deployments with unsent changes. Only names are queued, so a slow client uses bounded memory. */
   readonly due = new Set<DeploymentName>();
-  /** Names for which the reader has a newer state than this node. */
+  /** Deployments for which the client has a newer state than this node. */
   readonly heldBack = new Set<DeploymentName>();
 
   constructor(have: readonly (readonly [DeploymentName, string])[], now: Instant) {
@@ -24,7 +24,7 @@ export class StateFeed {
     return this.#has.has(name);
   }
 
-  /** Returns the reader's next line for a deployment, if any, and records it as sent. */
+  /** Returns the client's next message for a deployment, if any, and records it as sent. */
   take(name: DeploymentName, subject: WatchedDeployment, now: Instant): DeploymentLine | undefined {
     this.due.delete(name);
     const wasHeldBack = this.heldBack.delete(name);

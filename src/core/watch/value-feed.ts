@@ -1,4 +1,4 @@
-/** The versions of store values that one reader has, and the changes to send to it. */
+/** The versions of store values that one watch client has, and the changes to send to it. */
 import type { ValueView } from "../../model/storage/store.ts";
 import type { ValueLine, Versions } from "../../model/watch/stream.ts";
 
@@ -12,7 +12,7 @@ export interface StoreState {
 }
 
 export class ValueFeed {
-  /** The reader's versions, by store and then by key. */
+  /** The client's versions, by store and then by key. */
   readonly #has = new Map<string, Map<string, number>>();
 
   constructor(have: Versions, sees: (namespace: string) => boolean) {
@@ -22,14 +22,15 @@ export class ValueFeed {
     }
   }
 
-  /** The stores from which the reader has values. */
+  /** The stores from which the client has values. */
   get stores(): readonly string[] {
     return [...this.#has.keys()];
   }
 
   /**
-   * Returns the changes in a store for the reader. An unconfirmed snapshot only moves the reader forward,
-   * because its member may be behind the one that served the reader before.
+   * Returns the changes in a store for the client. From an unconfirmed snapshot, only newer versions are sent
+   * and no deletions, because the member that provided it may be behind the one that served the client
+   * before.
    */
   take(store: string, { isSure, version, values }: StoreState): readonly ValueLine[] {
     const has = this.#of(store);

@@ -1,6 +1,6 @@
 /**
- * The serving node's knowledge of one deployment: which members report on it, which state is current, and
- * whether it is deleted.
+ * One deployment as seen by the node that serves watch streams: which cohort members send status updates for
+ * it, which state is current, and whether it is deleted.
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { StatusUpdate } from "../../model/watch/status-update.ts";
@@ -18,7 +18,10 @@ export function positionOf({ firstEpoch, epoch, group, index }: StatusUpdate): P
   return { firstEpoch, epoch, lineage: lineageIn(group), index };
 }
 
-/** A position held by this node or a reader, and the time since which it has had that lineage. */
+/**
+ * The position of the state that this node or a watch client has, and the time since which it has had that
+ * lineage.
+ */
 export interface HeldPosition {
   readonly position: Position;
   readonly since: Instant;
@@ -31,7 +34,7 @@ export class WatchedDeployment {
   /** The current lineage according to a majority of the directory nodes. */
   #named: { readonly lineage: string; readonly requestedAt: Instant } | undefined;
   #isListed = false;
-  /** The status update that the shown state comes from, if a leader sent it. */
+  /** The status update that the current state comes from, if a leader sent it. */
   #lead: MemberUpdate | undefined;
   /** True if a leader reports a lineage other than the current one. */
   #isDisputed = false;
@@ -64,7 +67,8 @@ export class WatchedDeployment {
   }
 
   /**
-   * True if the deployment exists according to a member or the directory. A reader's claim does not count.
+   * True if the deployment exists according to a member or the directory. A watch client's mention of the
+   * name does not count.
    */
   get exists(): boolean {
     if (this.#tombstone !== undefined) return false;
@@ -77,7 +81,7 @@ export class WatchedDeployment {
     return this.#tombstone === undefined ? this.#lead === undefined : this.#isListed;
   }
 
-  /** True if only a reader has named the deployment, and no member or directory record has. */
+  /** True if only a watch client has named the deployment, and no member or directory record has. */
   get isClaim(): boolean {
     return !this.#wasSighted && !this.#isListed && this.#tombstone === undefined;
   }
@@ -92,8 +96,8 @@ export class WatchedDeployment {
   }
 
   /**
-   * W4: the time since which no leader reports on the deployment. Undefined while a leader does, and after
-   * deletion.
+   * The time since which no leader has sent status updates for the deployment. Undefined while a leader does,
+   * and after deletion.
    */
   get leaderlessSince(): Instant | undefined {
     return this.#tombstone === undefined && this.#lead === undefined ? this.#leaderlessSince : undefined;
@@ -111,8 +115,8 @@ export class WatchedDeployment {
   }
 
   /**
-   * W2: returns true if `next` may replace `had`. It must not be older, unless a majority of the directory
-   * nodes has since confirmed its lineage.
+   * Returns true if `next` may replace `had`. `next` must not be older, unless a majority of the directory
+   * nodes has since confirmed its lineage (invariant W2 in docs/internals/protocols/watch.md).
    */
   mayFollow(next: Position, had: HeldPosition): boolean {
     const order = comparePositions(next, had.position);
@@ -147,7 +151,9 @@ export class WatchedDeployment {
     this.#isListed = true;
   }
 
-  /** Resets the lookup backoff, because a new doubt has arisen. */
+  /**
+   * Resets the backoff of directory lookups. Called when there is a new reason to doubt the current state.
+   */
   resetLookupBackoff(): void {
     this.#requestAt = -Infinity;
     this.#retryDelayMs = watchTimes.firstRetryDelayMs;
@@ -175,15 +181,15 @@ export class WatchedDeployment {
     this.#decide(now);
     if (charter?.isDeleted === true) this.#applyTombstone({ ...charter, isMajority }, now);
     if (charter !== undefined || !isMajority || this.updates.length > 0) return;
-    // No member and no directory node knows the deployment. Readers that have it keep it as unsure, and other
-    // readers do not get it.
+    // No member and no directory node knows the deployment. Clients that already have it keep it, marked as
+    // possibly stale (`unsure`). Other clients do not get it.
     this.#shown = undefined;
     this.#requestAt = now + watchTimes.unknownRetryDelayMs;
   }
 
   /**
-   * W3: applies a tombstone, unless a leader still reports. The tombstone is written before the containers
-   * stop, and until then the leader reports the deletion's progress.
+   * Applies a tombstone, unless a leader still sends status updates. The tombstone is written before the
+   * containers stop, and the leader reports the deletion's progress until they have.
    */
   #applyTombstone(tombstone: Tombstone, now: Instant): void {
     if (this.#lead !== undefined) return;

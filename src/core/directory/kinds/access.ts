@@ -1,12 +1,12 @@
 /**
- * User permissions, all in one record. Entries are never removed, so a stale copy cannot restore a revoked
- * grant.
+ * The directory record kind for user permissions. All users are in one record. Entries are never removed, so
+ * a stale copy cannot restore a revoked grant.
  *
- * An entry keeps the last change from each agent that ever changed it. A new change marks the changes known
- * to its agent as replaced. Several changes stay in effect only if they were concurrent, and the user then
- * gets the intersection of their permissions. No clock is involved. Concurrent grants for different tokens,
- * or for a token and an account, allow nothing, because either change may have been meant to revoke the
- * other.
+ * A user's entry keeps the last change from each agent that ever changed it. A new change marks the changes
+ * known to its agent as replaced. Several changes stay in effect only if they were concurrent, and the user
+ * then gets the intersection of their permissions. No clock is involved. Concurrent grants for different
+ * tokens, or for a token and an account, allow nothing, because either change may have been meant to revoke
+ * the other.
  */
 import * as v from "valibot";
 import type { Grant } from "../../../model/permissions/access.ts";

@@ -21,9 +21,9 @@ export const charter: Kind<Charter> = {
 };
 
 /**
- * Returns the canonical text, independent of field order. Omits the fields that nodes of an earlier release
- * drop, because their copies would otherwise never compare equal. This is safe, since each version of the
- * record has only one declaration.
+ * Returns the canonical text, independent of field order. Omits the fields that older Muster releases drop,
+ * because their copies would otherwise never compare equal. No difference is hidden, since the record's
+ * version determines its `declaration`.
  */
 function text({ declaration: _declaration, ancestry: _ancestry, ...rest }: Charter): string {
   return JSON.stringify(Object.entries(rest).sort(([a], [b]) => compareText(a, b)));

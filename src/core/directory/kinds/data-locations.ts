@@ -1,6 +1,6 @@
 /**
- * The nodes that have data of one deployment, keyed by a hash of the deployment ID. Each entry is one replica
- * on one node.
+ * The directory record kind that lists the nodes with data of one deployment, keyed by a hash of the
+ * deployment ID. Each entry is one replica on one node.
  */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";

@@ -1,4 +1,6 @@
-/** The deployment names of one namespace, keyed by a hash of the namespace. */
+/**
+ * The directory record kind that lists the deployments of one namespace, keyed by a hash of the namespace.
+ */
 import * as v from "valibot";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { countSchema, idSchema, nameSchema } from "../../../wire/schemas/scalars.ts";

@@ -13,7 +13,7 @@ export interface Kind<Entry> {
    */
   readonly name: (entry: Entry) => string;
   /**
-   * Merges two entries of the same name. Must be commutative, associative and idempotent (D1), and return `a`
+   * Merges two entries of the same name. Must be commutative, associative and idempotent, and return `a`
    * itself if `b` adds nothing.
    */
   readonly merge: (a: Entry, b: Entry) => Entry;
@@ -24,11 +24,11 @@ export interface Kind<Entry> {
   readonly text: (entry: Entry) => string;
   /** Returns a validation error for an entry that fits the schema but is invalid under this key. */
   readonly fault?: (entry: Entry, key: string) => string | undefined;
-  /** Identifies tombstones, which are dropped when they expire (D5). If omitted, entries are kept forever. */
+  /** Identifies tombstones, which are dropped when they expire. If omitted, entries are kept forever. */
   readonly isTombstone?: (entry: Entry) => boolean;
   /**
-   * Identifies the creation that an entry comes from. Only for kinds that are claimed before they are put
-   * (D8).
+   * Identifies the create operation that an entry comes from. Only for kinds whose first record must be
+   * claimed before it is written (see ../claims.ts).
    */
   readonly creation?: (entry: Entry) => Creation;
 }

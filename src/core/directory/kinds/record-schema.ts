@@ -1,4 +1,4 @@
-/** Checks a record of any kind in the table. */
+/** The schema for a directory record of any kind in table.ts. */
 import * as v from "valibot";
 import { idSchema } from "../../../wire/schemas/scalars.ts";
 import { entriesMax, recordOf, type DirectoryRecord } from "../record.ts";

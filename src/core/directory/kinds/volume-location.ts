@@ -1,4 +1,4 @@
-/** The node that has a shared volume's data, keyed by volume ID. */
+/** The directory record kind that names the node with a shared volume's data, keyed by volume ID. */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";
 import type { SharedVolume } from "../../../model/deployment/template.ts";
