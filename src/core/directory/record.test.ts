@@ -100,7 +100,7 @@ test("the hash does not depend on the order of fields", () => {
 
 test.each([
   [{ kind: "index", key: "short", entries: [] } as const, "the key is not 32 hex digits"],
-  [{ kind: "index", key, entries: [] } as const, "a record has at least one entry"],
+  [{ kind: "index", key, entries: [] } as const, "a directory record must have at least one entry"],
 ])("an invalid record is rejected with a reason", (record, reason) => {
   expect(validateRecord(record)).toBe(reason);
 });

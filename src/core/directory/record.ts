@@ -48,8 +48,8 @@ export function refText(ref: RecordRef): string {
 export function validateRecord<K extends RecordKind>(record: DirectoryRecord<K>): string | undefined {
   const { kind, key, entries } = record;
   if (!idPattern.test(key)) return "the key is not 32 hex digits";
-  if (entries.length === 0) return "a record has at least one entry";
-  if (entries.length > entriesMax) return `a record has at most ${entriesMax} entries`;
+  if (entries.length === 0) return "a directory record must have at least one entry";
+  if (entries.length > entriesMax) return `a directory record may have at most ${entriesMax} entries`;
   const names = namesOf(record);
   if (names.some((name, at) => at > 0 && (names[at - 1] ?? "") >= name))
     return "entry names must be sorted and unique";

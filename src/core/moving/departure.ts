@@ -93,7 +93,7 @@ function afterPass(departure: Departure, elapsedMs: number, now: Instant): Depar
   const passed = { ...departure, passes, dueAt: now };
   if (isWorthAnother) return passed;
   if (elapsedMs <= withinMs) return { ...passed, step: "check" };
-  const reason = `the last pass took ${formatPassTime(elapsedMs)}, over the limit of ${formatPassTime(withinMs)}`;
+  const reason = `the latest copy pass took ${formatPassTime(elapsedMs)}, which exceeds the downtime limit of ${formatPassTime(withinMs)}`;
   return aborted(passed, reason, now);
 }
 
@@ -101,7 +101,8 @@ function afterCheck(departure: Departure, result: StepResult, now: Instant): Dep
   const { move, waiting } = departure;
   if (result.kind === "wait") {
     const since = waiting?.since ?? now;
-    if (now >= since + waitMaxMs) return aborted(departure, `${result.reason}, for 10 minutes`, now);
+    if (now >= since + waitMaxMs)
+      return aborted(departure, `timed out after waiting 10 minutes: ${result.reason}`, now);
     return { ...departure, dueAt: now + retryMs, waiting: { since, reason: result.reason } };
   }
   if (result.kind !== "fit" || !haveSameVolumes(move.cargo, result.cargo))

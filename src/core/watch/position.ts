@@ -48,7 +48,7 @@ export function comparePositions(a: Position, b: Position): number {
 
 /**
  * Returns whether the tombstone applies to the lineage `one`, which is undefined if unknown. A tombstone
- * never applies to a deployment that was created later (invariant W3 in docs/internals/protocols/watch.md).
+ * never applies to a deployment that was created later.
  */
 export function isCoveredByTombstone(one: Origin | undefined, tombstone: Tombstone): boolean {
   if (one === undefined) return tombstone.isMajority;
