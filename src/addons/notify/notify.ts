@@ -67,11 +67,9 @@ export const notify: Addon = {
     durationParameter("patience", "how long a problem or a recovery must last before it is reported", "30s"),
   ],
   fault({ secrets }) {
-    const serviceWithoutUrl = services.find(
-      (one) => secrets.includes(`${one}-token`) && !secrets.includes(one),
-    );
-    if (serviceWithoutUrl !== undefined)
-      return `${serviceWithoutUrl}-token is set without a URL: also set ${serviceWithoutUrl}=URL`;
+    const service = services.find((one) => secrets.includes(`${one}-token`) && !secrets.includes(one));
+    if (service !== undefined)
+      return `${service}-token is set without a URL: also set ${service}=URL`;
     return secrets.length > 0
       ? undefined
       : `no receiver is configured: set a URL in one of ${services.join(", ")}`;

@@ -35,14 +35,14 @@ function formatOf(service: Service, path: string): Service {
 }
 
 export function postOf(
-  { service, url: receiverUrl, token }: Receiver,
+  { service, url: address, token }: Receiver,
   message: Message,
   dropped: number,
 ): Post {
   const { title, items, more, atMs } = message;
   const text = textOf(message, dropped);
   const isBad = items.some(({ state }) => state === "unwell");
-  const url = new URL(receiverUrl);
+  const url = new URL(address);
   const headers: Record<string, string> = { "content-type": "application/json" };
   if (url.username !== "" || url.password !== "") {
     const pair = [url.username, url.password].map(decodeURIComponent).join(":");

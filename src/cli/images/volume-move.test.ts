@@ -23,7 +23,7 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
     await apply("node=n2");
     await shows("misplaced: stays on n1, which has its data; run muster volume move db --to n2 -n default");
     const moved = await muster("volume move db --to n2 -n default");
-    expect(moved.errors).toContain("expect db to be down for a stop, one more such pass and a start");
+    expect(moved.errors).toContain("db will be down while stopping, copying a final pass and restarting");
     expect(moved.out).toStartWith("default/db/data: moved from n1 to n2; db down for ");
     expect((await muster("volume ls")).out).toMatch(
       /data +n1 .* old copy: moved to n2\n.*data +n2 .* in use\n$/,

@@ -293,7 +293,7 @@ function statusMessagesOf(view: MoveView): readonly string[] {
     messages.push(`waiting: ${reason}`);
   if (passMs !== undefined && who !== "")
     messages.push(
-      `pass ${view.passes} took ${formatPassTime(passMs)}: expect ${who} to be down for a stop, one more such pass and a start`,
+      `pass ${view.passes} took ${formatPassTime(passMs)}: ${who} will be down while stopping, copying a final pass and restarting`,
     );
   return messages;
 }
