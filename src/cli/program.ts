@@ -28,7 +28,7 @@ import { registerScale } from "./deployments/scale.ts";
 import { registerStop } from "./deployments/stop.ts";
 import { ingressCommand } from "./ingress/ingress.ts";
 import { registerImage } from "./images/image.ts";
-import { registerVolume } from "./images/volume.ts";
+import { registerVolume } from "./volumes/volume.ts";
 import { registerLock } from "./locks/lock.ts";
 import { registerAccess } from "./machine/access.ts";
 import { registerBackup } from "./machine/backup/backup.ts";

@@ -68,8 +68,7 @@ export const notify: Addon = {
   ],
   fault({ secrets }) {
     const service = services.find((one) => secrets.includes(`${one}-token`) && !secrets.includes(one));
-    if (service !== undefined)
-      return `${service}-token is set without a URL: also set ${service}=URL`;
+    if (service !== undefined) return `${service}-token is set without a URL: also set ${service}=URL`;
     return secrets.length > 0
       ? undefined
       : `no receiver is configured: set a URL in one of ${services.join(", ")}`;

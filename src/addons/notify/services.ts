@@ -34,11 +34,7 @@ function formatOf(service: Service, path: string): Service {
   return service === "slack" && mattermostPath.test(path) ? "mattermost" : service;
 }
 
-export function postOf(
-  { service, url: address, token }: Receiver,
-  message: Message,
-  dropped: number,
-): Post {
+export function postOf({ service, url: address, token }: Receiver, message: Message, dropped: number): Post {
   const { title, items, more, atMs } = message;
   const text = textOf(message, dropped);
   const isBad = items.some(({ state }) => state === "unwell");

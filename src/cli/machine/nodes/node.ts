@@ -18,7 +18,7 @@ import { awaitStores } from "./drain-stores.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { flag, flags as several } from "../../terminal/flags.ts";
 import { formatLabels } from "./nodes.ts";
-import { formatMoved, Mover, parseWithin, withinHelp } from "../../images/volume-move.ts";
+import { formatMoved, Mover, parseWithin, withinHelp } from "../../volumes/volume-move.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 
 const drainTimeoutMs = 5 * 60_000;

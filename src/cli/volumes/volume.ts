@@ -8,7 +8,7 @@ import { volumeNameOf } from "../../manifest/compose/volumes/mount-lists.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { confirm } from "../terminal/confirm.ts";
 import { usageFailure } from "../terminal/failure.ts";
-import { formatSize } from "./image-format.ts";
+import { formatSize } from "../images/image-format.ts";
 import { connect, type Program, show } from "../root.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatTable } from "../terminal/table.ts";

@@ -27,7 +27,7 @@ import type { DiscardOption } from "../../model/storage/unnamed-data.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import { readAll } from "../../client/queries/known-views.ts";
-import { formatSize } from "./image-format.ts";
+import { formatSize } from "../images/image-format.ts";
 import type { VolumeCommand } from "./volume.ts";
 
 export interface MoveOptions extends DiscardOption {
