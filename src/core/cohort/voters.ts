@@ -42,8 +42,8 @@ export function planVoters(situation: VoterSituation): VoterChange | undefined {
   if (voters.length - dead.length <= voters.length / 2) return undefined;
   // Demote a voter that has lost log entries to a learner until it has caught up (invariant H17 in
   // docs/internals/protocols/cohort.md). This costs no availability, because it had already stopped voting.
-  const toLearn = voters.find((node) => forgetful.has(node));
-  if (toLearn !== undefined) return { addLearners: [toLearn], promote: [], remove: [] };
+  const toDemote = voters.find((node) => forgetful.has(node));
+  if (toDemote !== undefined) return { addLearners: [toDemote], promote: [], remove: [] };
   if (state.status !== "active") return undefined;
   const leaving = [...fleet.alive.values()].filter(({ isLeaving }) => isLeaving === true).map(({ id }) => id);
   const going = [...dead, ...leaving.filter((node) => voters.includes(node))];

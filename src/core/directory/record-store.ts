@@ -218,8 +218,8 @@ function updateTombstoneAges(
       goneSince.delete(name);
       continue;
     }
-    const there = ofCopy.get(name) === text ? reportedSince.get(name) : undefined;
-    const here = ofBefore?.get(name) === text ? goneSince.get(name) : undefined;
-    goneSince.set(name, Math.min(now, there ?? now, here ?? now));
+    const remoteSince = ofCopy.get(name) === text ? reportedSince.get(name) : undefined;
+    const localSince = ofBefore?.get(name) === text ? goneSince.get(name) : undefined;
+    goneSince.set(name, Math.min(now, remoteSince ?? now, localSince ?? now));
   }
 }

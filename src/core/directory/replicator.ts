@@ -291,9 +291,9 @@ export class Replicator {
 
   /** Resets the anti-entropy backoff, because copies differ or may differ. */
   #resetBackoff(now: Instant): void {
-    const wasCalm = this.#backoff > 1;
+    const wasBackedOff = this.#backoff > 1;
     this.#backoff = 1;
-    if (wasCalm) this.#compareAt = Math.min(this.#compareAt, now + this.#nextPauseMs());
+    if (wasBackedOff) this.#compareAt = Math.min(this.#compareAt, now + this.#nextPauseMs());
   }
 
   #scheduleCompare(now: Instant): void {

@@ -68,8 +68,8 @@ export function withKeptCopies(
   spec: DeploymentSpec,
 ): DeploymentSpec {
   const kept = (held.configs ?? []).filter((own) => {
-    const brought = copyOf(spec.template.configs, own.name);
-    return brought !== undefined && !isNewerVersion(own, brought);
+    const incoming = copyOf(spec.template.configs, own.name);
+    return incoming !== undefined && !isNewerVersion(own, incoming);
   });
   return kept.length === 0 ? spec : { ...spec, template: withCopies(spec.template, kept) };
 }

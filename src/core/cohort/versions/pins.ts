@@ -59,20 +59,20 @@ export function settlePins(draft: Draft, id: PromiseId): void {
 }
 
 /**
- * Returns the hash and pins that result from a user's change. `given` has the current digests of some tags,
+ * Returns the hash and pins that result from a user's change. `resolvedPins` has the current digests of some tags,
  * and other tags keep their digests from the desired version. If a digest differs from this hash's earlier
  * pin, the result is a new version, as after a restart.
  */
 export function pinnedVersion(
   draft: Draft,
   { template, templateHash }: { readonly template: ReplicaTemplate; readonly templateHash: string },
-  given: readonly Pin[] = [],
+  resolvedPins: readonly Pin[] = [],
 ): { readonly templateHash: string; readonly pins: readonly Pin[] } {
   const tagged = taggedOf(template);
   const isLasting = ({ image, origin }: Pin): boolean =>
     origin === "registry" && tagged.every((one) => one.image !== image || one.pull === "missing");
   const kept = (draft.pins.get(draft.templateHash) ?? []).filter(isLasting);
-  const pins = distinctPins([...given, ...kept]).filter(({ image }) =>
+  const pins = distinctPins([...resolvedPins, ...kept]).filter(({ image }) =>
     tagged.some((one) => one.image === image),
   );
   // If a failed version is applied again, the user may have pushed a fixed image under the same tag.
@@ -99,9 +99,9 @@ export function pinsOfAward(
   return (pins.get(templateHash) ?? []).filter(({ image }) => !unpinned.includes(image));
 }
 
-/** Returns the image references of all versions except `but`. Nodes that have these images keep them. */
-export function keptImages({ pins }: Pick<CohortState, "pins">, but?: string): readonly string[] {
-  const others = [...pins].flatMap(([hash, all]) => (hash === but ? [] : all));
+/** Returns the image references of all versions except `exceptHash`. Nodes that have these images keep them. */
+export function keptImages({ pins }: Pick<CohortState, "pins">, exceptHash?: string): readonly string[] {
+  const others = [...pins].flatMap(([hash, all]) => (hash === exceptHash ? [] : all));
   return [...new Set(others.map(pinnedReference))];
 }
 

@@ -84,8 +84,9 @@ function endOf({ phase, restarts, containers, message }: PromiseRecord): string 
   }
   if (phase !== "backoff") return undefined;
   // A missing image is not a failure of the version.
-  const unfit = containers.find((one) => one.needsChange === true && one.imageDigest !== undefined);
-  if (unfit !== undefined) return `cannot start: ${unfit.message ?? message ?? "its program was not found"}`;
+  const unstartable = containers.find((one) => one.needsChange === true && one.imageDigest !== undefined);
+  if (unstartable !== undefined)
+    return `cannot start: ${unstartable.message ?? message ?? "its program was not found"}`;
   if (restarts < restartsMax) return undefined;
   const end = containers.find(({ lastEnd }) => lastEnd !== undefined)?.lastEnd ?? message;
   return `exited ${restarts + 1} times${end === undefined ? "" : `, most recently: ${end}`}`;

@@ -60,8 +60,8 @@ export function grantOf({ name, changes }: AccessEntry): Grant | undefined {
   if (changes.some(({ says }) => says === "taken-back")) return undefined;
   const [first, ...others] = changes.flatMap(({ says }) => (typeof says === "string" ? [] : [says]));
   if (others.some(({ token }) => token?.sha256 !== first?.token?.sha256)) return undefined;
-  const given = first && others.reduce(intersectGrants, first);
-  return given === undefined || given.namespaces?.length === 0 ? undefined : { name, ...given };
+  const effective = first && others.reduce(intersectGrants, first);
+  return effective === undefined || effective.namespaces?.length === 0 ? undefined : { name, ...effective };
 }
 
 function intersectGrants(a: Given, b: Given): Given {
