@@ -25,7 +25,7 @@ test.each([
       runtimeFailures: 0,
       log: logDefaults,
       trace: (line) => {
-        if (/info admitted .*promise/.test(line)) starts.push(line);
+        if (/info replica admitted .*promise/.test(line)) starts.push(line);
       },
     });
     try {
@@ -69,7 +69,7 @@ test.each(seeds(1, 3))(
   async (seed) => {
     const starts: string[] = [];
     const trace = (line: string): void => {
-      if (/info admitted .*promise/.test(line)) starts.push(line);
+      if (/info replica admitted .*promise/.test(line)) starts.push(line);
     };
     const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults, trace });
     try {

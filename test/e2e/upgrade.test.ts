@@ -344,8 +344,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       const logs = (await fleet.status()).flatMap(({ log }) => readFileSync(log, "utf8").split("\n"));
       const complaints = logs.filter((line) => /"level":"(warn|error)"/.test(line));
       // These warnings are expected on a busy host, and after a requested restart.
-      const expected =
-        /"message":"(this agent's timers ran late: the machine was suspended or is overloaded|(ending|stopping) a container)"/;
+      const expected = /"message":"(this node was paused[^"]*|(ending|stopping) a container)"/;
       expect(complaints.filter((line) => !expected.test(line))).toEqual([]);
       const starts = logs.filter((line) => line.includes('"message":"agent started"'));
       expect(starts.length).toBe(fleet.machines.length + changes);
