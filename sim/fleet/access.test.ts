@@ -44,7 +44,7 @@ const remove = async (node: SimulatedNode, name: string) => done(await tryToRemo
 const wordsAt = (node: SimulatedNode): string =>
   accessAt(node)
     .current()
-    .map((grant) => `${grant.name} ${formatPermission(grant)}`)
+    .map((grant) => `${grant.name} has ${formatPermission(grant)}`)
     .join("; ");
 /**
  * Returns the distinct sets of grants on the nodes, as text. The result has one element if all nodes agree.
@@ -67,14 +67,14 @@ async function heal(): Promise<void> {
 test("a change is in effect on all nodes when it is acknowledged, and survives a fleet-wide power loss", async () => {
   await fleet(7);
   expect(await add(world.node(2), ann)).toMatchObject({ changed: true, unreachable: [] });
-  expect(inForce()).toEqual(["ann editor of blog, shop"]);
+  expect(inForce()).toEqual(["ann has the editor role in blog, shop"]);
   await add(world.node(3), { name: "bob", role: "viewer" });
   expect(await remove(world.node(7), "ann")).toMatchObject({ changed: true, unreachable: [] });
-  expect(inForce()).toEqual(["bob viewer of all namespaces"]);
+  expect(inForce()).toEqual(["bob has the viewer role in all namespaces"]);
   for (const node of world.nodes) world.powerOff(node);
   await world.startAgent(world.node(5));
   await world.run(15_000);
-  expect(inForce()).toEqual(["bob viewer of all namespaces"]);
+  expect(inForce()).toEqual(["bob has the viewer role in all namespaces"]);
 });
 
 test("an offline node is reported, allows nothing until it has synced, and then honours the revocation", async () => {
@@ -90,7 +90,7 @@ test("an offline node is reported, allows nothing until it has synced, and then 
     world.afterEvent = () => void (away.agent && seen.add(wordsAt(away)));
     await world.startAgent(away);
     await world.run(2_000);
-    expect([...seen], attempt).toEqual(["", "bob viewer of all namespaces"]);
+    expect([...seen], attempt).toEqual(["", "bob has the viewer role in all namespaces"]);
     world.powerOff(away);
     away.disk.restore(old);
   }
@@ -122,9 +122,9 @@ test("a revocation wins over concurrent changes across a partition, regardless o
   await add(there, { name: "bob", role: "operator" });
   await add(there, { name: "cy", role: "viewer" });
   await heal();
-  expect(inForce()).toEqual(["cy viewer of shop"]);
+  expect(inForce()).toEqual(["cy has the viewer role in shop"]);
   await add(there, ann);
-  expect(inForce()).toEqual(["ann editor of blog, shop; cy viewer of shop"]);
+  expect(inForce()).toEqual(["ann has the editor role in blog, shop; cy has the viewer role in shop"]);
 });
 
 test("restoring a backup does not restore access that was revoked before or after the backup", async () => {
@@ -143,7 +143,7 @@ test("restoring a backup does not restore access that was revoked before or afte
   await remove(sleeper, "bob");
   await world.settle(defined(fresh.agent, "an agent").fleet.addFormerAddresses([sleeper.address]), 5_000);
   await heal();
-  expect(inForce()).toEqual(["cy viewer of all namespaces"]);
+  expect(inForce()).toEqual(["cy has the viewer role in all namespaces"]);
 });
 
 test.each(seeds(2, 40))(
@@ -202,6 +202,6 @@ test("a concurrent change across a partition does not restore a replaced or revo
   await add(here, { ...editor("both"), token: true });
   for (const name of ["replaced", "removed", "stays", "both"]) await add(there, { name, role: "viewer" });
   await heal();
-  expect(inForce()).toEqual(["stays viewer of all namespaces"]);
+  expect(inForce()).toEqual(["stays has the viewer role in all namespaces"]);
   expect(accessAt(there).current()[0]?.token?.expiresMs).toBeNumber();
 });

@@ -146,13 +146,13 @@ describe("exit codes and failures", () => {
     const { code, errors } = await muster(tooLarge);
     expect(code).toBe(4);
     expect(errors).toContain(
-      "1 of 3 replicas run; not scheduled: 1 node: not enough memory (needs 600Mi, 424Mi free)",
+      "1 of 3 replicas running; not scheduled: not enough memory on 1 node (needs 600Mi, 424Mi free)",
     );
   });
 
   test("on a terminal, a wait shows a progress line and clears it at the end", async () => {
     const { errors } = await muster(tooLarge, { isTerminal: true });
-    expect(errors).toContain("\rdefault/nginx: 1 of 3 replicas run; not\u001b[K\r\u001b[Kmuster: ");
+    expect(errors).toContain("\rdefault/nginx: 1 of 3 replicas running;\u001b[K\r\u001b[Kmuster: ");
     expect((await muster(["scale", "nginx", "3", "--wait", "--timeout", "50ms"])).errors).not.toContain("\r");
   });
 

@@ -6,7 +6,7 @@ import type { PortSpec } from "../model/deployment/spec.ts";
 import { singleContainer } from "../model/deployment/template.ts";
 import { problemsOf, type Circumstances } from "../model/problems/diagnosis.ts";
 import type { ContainerView, DeploymentView, ReplicaView, RolloutView } from "../model/views.ts";
-import { formatStatus, formatProblem } from "./deployment-status.ts";
+import { formatStatus, formatPlainSymptom, formatProblem } from "./deployment-status.ts";
 
 const nowMs = 100_000_000;
 const data = { kind: "volume", volume: "data", target: "/data", readOnly: false } as const;
@@ -104,7 +104,7 @@ test("the diagnosis is linear in the number of replicas, because it runs on the 
 });
 
 test("the status is not ok while an old version runs, or the replica count is wrong", () => {
-  expect(output({ replicas: [old], rollout })).toBe("updating: 0 of 1 replicas are up to date [time]");
+  expect(output({ replicas: [old], rollout })).toBe("updating: 0 of 1 replica up to date [time]");
   expect(output({ desired: 2 })).toBe("changing [time]");
   expect(output({ replicas: [replica(), replica({ phase: "releasing", ready: false })] })).toBe(
     "changing [time]",
@@ -127,7 +127,7 @@ test("an update that a failed prerequisite cancelled is reported as cancelled", 
     wasHeld: true,
   } as const;
   expect(output({ rollout: { ...rollout, failure } })).toBe(
-    "ok; update to version 2 cancelled: shop/migrate has failed [person]",
+    "ok; update to version 2 cancelled: shop/migrate failed [person]",
   );
 });
 
@@ -213,4 +213,26 @@ test("the status reference has a row for every kind of problem", async () => {
   const kinds = [...cases.matchAll(/case "([a-z-]+)":/g)].map(([, kind]) => `\`${kind}\``);
   expect(kinds.length).toBeGreaterThan(20);
   expect(kinds.filter((kind) => !guide.includes(kind))).toEqual([]);
+});
+
+test("the hint after an OOM kill is to raise the memory limit", () => {
+  const killed = replica({}, { restarts: 1, exitCode: 137, lastEnd: "killed: out of memory" });
+  const problems = problemsOf(viewOf({ replicas: [{ ...killed, sinceMs: nowMs }] }), { nowMs });
+  expect(problems.map((one) => formatProblem(spec, one).next)).toEqual([
+    expect.stringMatching(/^raise the container's memory limit and apply again; muster logs /),
+  ]);
+});
+
+test("a replica whose image pull failed is not described as restarting", () => {
+  const message = "cannot get the image: no route";
+  expect(formatPlainSymptom({ kind: "backoff", replica: 0, nodeName: "n2", restarts: 0, message })).toBe(
+    "cannot start: image pull failed: no route (replica 0 on n2)",
+  );
+});
+
+test("without a leader, a lost replica is described in a sentence", () => {
+  const replicas = [replica({ phase: "broken", ready: false, message: "n2 is dead" })];
+  expect(output({ replicas, freshness: { source: "member", node: "a", index: 1 } })).toStartWith(
+    "no leader responds; last known: replica 0 on n2 is lost (n2 is dead)",
+  );
 });

@@ -12,12 +12,29 @@ import { deploymentName } from "../model/deployment/spec.ts";
 import type { Symptom, Help, DeploymentProblem } from "../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../model/views.ts";
 import { formatCycle } from "../model/deployment/start-order.ts";
+import { counted } from "./counting.ts";
 import { formatAge } from "./duration.ts";
 import { listed } from "./connectivity.ts";
 import { formatJobStatus, formatActiveRun } from "./job-status.ts";
 import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
+
+/** A suggested fix, including those that are derived from a problem's text at display. */
+export type SuggestedFix =
+  Help | { readonly kind: "raise-memory" } | { readonly kind: "fix-dependency"; readonly name: string };
+
+/** Returns the problem's suggested fixes, made more specific where its message or cause allows. */
+export function hintsOf(problem: DeploymentProblem): readonly SuggestedFix[] {
+  if (problem.kind === "version-failed") {
+    const name = /^(\S+) (?:has failed|was taken back)/.exec(problem.cause)?.[1];
+    return problem.helps.map((help) =>
+      help.kind === "apply-again" && name !== undefined ? { kind: "fix-dependency", name } : help,
+    );
+  }
+  const isOomKill = "restarts" in problem && problem.message?.endsWith("killed: out of memory") === true;
+  return isOomKill ? [{ kind: "raise-memory" }, ...problem.helps] : problem.helps;
+}
 
 /** Formats a problem and its hint. `next` is empty if there is nothing to do. */
 export function formatProblem(
@@ -26,7 +43,9 @@ export function formatProblem(
 ): { readonly what: string; readonly next: string } {
   return {
     what: formatSymptom(problem),
-    next: problem.helps.map((help) => formatHelp(key, help)).join("; "),
+    next: hintsOf(problem)
+      .map((help) => formatHelp(key, help))
+      .join("; "),
   };
 }
 
@@ -85,8 +104,10 @@ export function formatStatus(
   format = formatSymptom,
 ): string {
   const [first, ...rest] = problems;
-  if (first?.kind === "no-steward")
-    return `${formatSymptom(first)}; last known: ${rest.length === 0 ? "healthy" : formatStatus(view, rest, nowMs, format)}`;
+  if (first?.kind === "no-steward") {
+    const formatLastKnown = (one: Symptom): string => (one.kind === "lost" ? formatLoss(one) : format(one));
+    return `${formatSymptom(first)}; last known: ${rest.length === 0 ? "healthy" : formatStatus(view, rest, nowMs, formatLastKnown)}`;
+  }
   if (view.job !== undefined && first?.kind !== "deleting")
     return (
       [...formatBriefProblems(view, problems, format), ...formatJobStatus(view.job, nowMs)].join("; ") ||
@@ -97,6 +118,11 @@ export function formatStatus(
     ...(problems.every(isAboutVersions) ? [state] : []),
     ...formatBriefProblems(view, problems, format),
   ].join("; ");
+}
+
+/** Formats a lost replica as a sentence, such as `replica 0 on n2 is lost (n2 is dead)`. */
+function formatLoss({ replica, nodeName, message }: Extract<Symptom, { readonly restarts: number }>): string {
+  return `replica ${replica} on ${nodeName} is lost${message === undefined ? "" : ` (${formatReason(message)})`}`;
 }
 
 /** Returns whether the problem concerns only the rollout, and leaves the running replicas healthy. */
@@ -122,13 +148,13 @@ export function formatBriefProblems(
 }
 
 /**
- * Like `formatSymptom`, but says "keeps restarting" instead of `backoff`. Used by the dashboards. `ps` keeps
- * `backoff`, because scripts match it.
+ * Like `formatSymptom`, but says "keeps restarting" instead of `backoff`, or "cannot start" if the image pull
+ * failed. Used by the dashboards. `ps` keeps `backoff`, because scripts match it.
  */
 export function formatPlainSymptom(symptom: Symptom): string {
-  return symptom.kind === "backoff"
-    ? formatReplicaProblem("keeps restarting", symptom)
-    : formatSymptom(symptom);
+  if (symptom.kind !== "backoff") return formatSymptom(symptom);
+  const isPullFailure = /^(\S+: )?cannot get the image/.test(symptom.message ?? "");
+  return formatReplicaProblem(isPullFailure ? "cannot start" : "keeps restarting", symptom);
 }
 
 export function formatSymptom(symptom: Symptom): string {
@@ -178,7 +204,7 @@ export function formatSymptom(symptom: Symptom): string {
     case "cut-off":
       return `its replicas on ${symptom.nodeName} are unreachable from ${listed(symptom.from)}`;
     case "updating":
-      return `updating: ${symptom.updated} of ${symptom.desired} replicas are up to date`;
+      return `updating: ${symptom.updated} of ${counted(symptom.desired, "replica")} up to date`;
     case "version-failed":
       if (symptom.wasHeld === true)
         return `update to version ${symptom.version} cancelled: ${formatReason(symptom.cause)}`;
@@ -249,7 +275,7 @@ function formatReplicaProblem(
   return `${word}${message === undefined ? "" : `: ${formatReason(message)}`} (${which})`;
 }
 
-export function formatHelp(key: Key, help: Help): string {
+export function formatHelp(key: Key, help: SuggestedFix): string {
   const name = deploymentName(key);
   switch (help.kind) {
     case "declare-anew":
@@ -257,7 +283,11 @@ export function formatHelp(key: Key, help: Help): string {
     case "declare-working":
       return "apply a version that works";
     case "apply-again":
-      return "fix the deployment that it waited for, then apply both again";
+      return "fix the dependency, then apply both deployments again";
+    case "fix-dependency":
+      return `fix ${help.name}, then apply both deployments again`;
+    case "raise-memory":
+      return "raise the container's memory limit and apply again";
     case "follow-program":
       return help.text;
     case "make-room":

@@ -87,16 +87,24 @@ test.each<[HistoryKind, string, string]>([
     "founded with 1 of web, after shop/db=ready",
     "created with 1 replica of web, after shop/db=ready",
   ],
+  ["declared", "1 replicas of web:2", "1 replica of web:2"],
+  ["scaled", "1 -> 11 replicas", "1 -> 11 replicas"],
+  ["deleted", "deletion asked for, 1 replicas to release", "deletion requested, 1 replica to stop"],
+  [
+    "unplaceable",
+    "3 nodes: not enough CPU (needs 64, at most 2 free); made room for a/b",
+    "not enough CPU on 3 nodes (needs 64, at most 2 free); preempted by a/b",
+  ],
   ["running", "restart 2: side a restart was asked for", "restart 2: side a restart was requested"],
   [
     "failed",
     "version 2 (web:2) has failed, version 1 (web:1) comes back: shop/web/2 has ended 4 times, the last time: ended with 1",
-    "version 2 (web:2) failed, rolling back to version 1 (web:1): shop/web/2 exited 4 times, most recently: exited with 1",
+    "version 2 (web:2) failed, rolling back to version 1 (web:1): shop/web/2 exited 4 times, most recently with code 1",
   ],
   [
     "founded",
     "founded anew: n1 is lost and n2 has forgotten it, 2 of its 3 voters; n3 knew it up to entry 7",
-    "recovered after quorum loss: n1 is lost and n2 has no copy of the state, 2 of its 3 voters; restored from n3 at log index 7",
+    "recovered after quorum loss: n1 is lost and n2 has no copy of the state (2 of its 3 voters); restored from n3 at log index 7",
   ],
   [
     "conflict",
@@ -164,6 +172,8 @@ test.each([
     "app: cannot create the container: its deployment has no copy of db: declare it anew",
     "app: cannot create the container: its deployment has no copy of db: apply the deployment again",
   ],
+  ["a/b has failed: run 2 failed: ended with 9", "run 2 of the job a/b failed: exited with 9"],
+  ['cannot get the image: there is no image a:1: "unknown"', 'image a:1 not found: "unknown"'],
   ["liveness probe failed: no answer in 500 ms", "liveness probe failed: no response within 500 ms"],
   ["this machine cannot run it: no space left", "the node cannot run the replica: no space left"],
 ])("the replica status %p is reworded", (stored, shown) => {

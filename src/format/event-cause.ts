@@ -80,6 +80,9 @@ const cause: Table = {
     "{purpose} probe failed: no response within {timeout} ms",
   "{purpose} probe failed: no answer in time": "{purpose} probe failed: timed out",
   "cannot run the hook before the stop: {cause}": "cannot run the preStop hook: {cause}",
+  "cannot get the image: there is no image {image}": "image {image} not found",
+  "cannot get the image: there is no image {image}: {*detail}": "image {image} not found: {*detail}",
+  "cannot get the image: {cause}": "image pull failed: {cause}",
   "cannot {*step}: {cause}": "cannot {*step}: {cause}",
   "this machine cannot run it: {cause}": "the node cannot run the replica: {cause}",
   // Jobs.
@@ -100,16 +103,29 @@ const cause: Table = {
   "run {run} begins": "run {run} started",
   "run {run} {result}: {cause}": "run {run} {result}: {cause}",
   // Failed and dropped versions.
+  "{replica} has ended for good: ended with {code}": "{replica} exited with {code} and will not restart",
+  "{replica} exited and will not restart: exited with {code}":
+    "{replica} exited with {code} and will not restart",
   "{replica} has ended for good: {cause}": "{replica} exited and will not restart: {cause}",
   "{replica} exited and will not restart: {cause}": "{replica} exited and will not restart: {cause}",
   "{replica} has ended {count} times": "{replica} exited {count} times",
+  "{replica} has ended {count} times, the last time: ended with {code}":
+    "{replica} exited {count} times, most recently with code {code}",
+  "{replica} has ended {count} times, the last time: exited with {code}":
+    "{replica} exited {count} times, most recently with code {code}",
+  "{replica} exited {count} times, most recently: exited with {code}":
+    "{replica} exited {count} times, most recently with code {code}",
   "{replica} has ended {count} times, the last time: {cause}":
-    "{replica} exited {count} times, most recently: {cause}",
+    "{replica} exited {count} times (last exit: {cause})",
   "{replica} exited {count} times, most recently: {cause}":
-    "{replica} exited {count} times, most recently: {cause}",
+    "{replica} exited {count} times (last exit: {cause})",
   "{replica} cannot start: its program is not there": "{replica} cannot start: its program was not found",
-  "has failed: {cause}": "has failed: {cause}",
-  "{name} has failed: {cause}": "{name} has failed: {cause}",
+  "has failed: {cause}": "failed: {cause}",
+  "{name} has failed": "{name} failed",
+  "{name} has failed: ended with {code}": "{name} failed with exit code {code}",
+  "{name} has failed: exited with {code}": "{name} failed with exit code {code}",
+  "{name} has failed: run {run} failed: {cause}": "run {run} of the job {name} failed: {cause}",
+  "{name} has failed: {cause}": "{name} failed: {cause}",
   "{name} was taken back": "{name} was rolled back",
   "{name} was taken back: {cause}": "{name} was rolled back: {cause}",
   "{name} was declared otherwise meanwhile": "{name} was changed in the meantime",
@@ -127,6 +143,12 @@ const cause: Table = {
   "{cause}; not started again: restartLimit is {limit}":
     "{cause}; not started again: restartLimit is {limit}",
   "{container}: {cause}": "{container}: {cause}",
+};
+
+/** Nodes that lack CPU or memory. */
+const shortages: Table = {
+  "1 node: not enough {resource} {*amounts}": "not enough {resource} on 1 node {*amounts}",
+  "{count} nodes: not enough {resource} {*amounts}": "not enough {resource} on {count} nodes {*amounts}",
 };
 
 /** One item in a list of reasons why replicas are not scheduled. */
@@ -160,6 +182,7 @@ const reasons: Table = {
   "change {node} or the declaration so that they fit, or give the data up: {*list} names it, and {*remove} removes it":
     "change {node} or the spec so that they match, or abandon the data: {*list} lists it, and {*remove} removes it",
   "{*who} data on {node}, which refuses: {reasons}": "{*who} data on {node}, which refuses: {reasons}",
+  ...shortages,
   "{count} node: {reasons}": "{count} node: {reasons}",
   "{count} nodes: {reasons}": "{count} nodes: {reasons}",
   "promise {id} was released here or is another one, or the node leaves":
@@ -214,8 +237,10 @@ const nested = {
     "its replicas here have another guarantee": "the replicas here have a different guarantee",
   },
   losses: {
-    "{*nodes} has forgotten it, {*count}": "{*nodes} has no copy of the state, {*count}",
-    "{*nodes} have forgotten it, {*count}": "{*nodes} have no copy of the state, {*count}",
+    "{*nodes} has forgotten it, {*count}": "{*nodes} has no copy of the state ({*count})",
+    "{*nodes} have forgotten it, {*count}": "{*nodes} have no copy of the state ({*count})",
+    "{*nodes} is lost, {*count}": "{*nodes} is lost ({*count})",
+    "{*nodes} are lost, {*count}": "{*nodes} are lost ({*count})",
   },
   source: {
     "its guardians knew what was declared": "restored from the directory record",
@@ -293,11 +318,15 @@ const kindLabels: Readonly<Partial<Record<HistoryKind, string>>> = {
   placeable: "schedulable",
 };
 
+/** Kinds whose stored cause says "replicas" after any count, including 1. */
+const kindsWithCount: ReadonlySet<string> = new Set(["declared", "scaled", "deleted"]);
+
 const reword = createRewording(nested, [reasons]);
 
 /** Returns an event's cause in plain English. Unknown text, such as a newer release's, is returned unchanged. */
 export function formatCause(event: Pick<HistoryEvent, "kind" | "cause">): string {
-  return reword(event.cause, lookUp(byKind, event.kind) ?? cause);
+  const shown = reword(event.cause, lookUp(byKind, event.kind) ?? cause);
+  return kindsWithCount.has(event.kind) ? shown.replace(/(?<=^| )1 replicas\b/, "1 replica") : shown;
 }
 
 /** Like `formatCause`, for a cause that is stored outside the history: that of a failed version, a run or a replica's exit. */
@@ -308,6 +337,14 @@ export function formatReason(text: string): string {
 /** Joins and rewords the stored reasons why a deployment or its update is not scheduled. */
 export function formatSchedulingReasons(lines: readonly string[]): string {
   return reword(lines.join("; "), reasons);
+}
+
+/**
+ * Rewords only a shortage of CPU or memory. Use it for text that the API has yet to redact, because redaction
+ * matches the stored wording of the other reasons.
+ */
+export function formatShortage(line: string): string {
+  return reword(line, shortages);
 }
 
 /** Returns the label of an event's kind in text output. */

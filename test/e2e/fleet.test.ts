@@ -164,7 +164,9 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     const failed = await write("command: [sh, -c, echo no database; exit 3]\n");
     expect([failed.code, failed.errors]).toEqual([
       1,
-      expect.stringMatching(/version 2 failed and was rolled back: default\/site\/\d .*exited with 3/),
+      expect.stringMatching(
+        /version 2 failed and was rolled back: default\/site\/\d .*(exited with|most recently with code) 3/,
+      ),
     ]);
     await fleet.untilExactly("n1", "site", 3);
     expect(await fleet.text("n3", "rollout", "history", "site")).toMatch(/^2 +.* failed: /m);
@@ -277,7 +279,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await waitFor("all three machines refuse", async () => {
       const big = await fleet.on("n1", "run", fleet.image, "--name", "big", "-r", "2", "--memory", "900Ti");
       expect(big).toMatchObject({ code: 1 });
-      return /3 nodes: not enough memory/.test(big.errors) || notYet(big.errors);
+      return /not enough memory on 3 nodes/.test(big.errors) || notYet(big.errors);
     });
     const late = await fleet.on("n2", "run", fleet.image, "--name", "late", "-p", "8081:80");
     expect(late).toMatchObject({ code: 1 });

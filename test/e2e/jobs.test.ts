@@ -58,7 +58,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
 
   test("a job runs once for each template, and the output of earlier runs stays", async () => {
     const apply = (script: string) => declare("once", { tries: 1 }, script, {}, "--wait");
-    expect(await apply("echo first")).toMatchObject({ code: 0, out: "jobs/once: completed, a job\n" });
+    expect(await apply("echo first")).toMatchObject({ code: 0, out: "jobs/once: job completed\n" });
     expect((await apply("echo first")).out).toContain("unchanged");
     const failed = await apply("echo second; exit 7");
     expect([failed.code, failed.errors]).toEqual([

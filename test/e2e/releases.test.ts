@@ -110,7 +110,10 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
         for (let release = 2; release <= releases; release += 1) {
           const { code, errors } = await apply(release);
           expect(code, errors).toBe(release === broken ? 1 : 0);
-          if (release === broken) expect(errors).toContain(`cancelled: ${namespace}/migrate has failed`);
+          if (release === broken)
+            expect(errors).toMatch(
+              new RegExp(`cancelled: (run \\d+ of the job )?${namespace}/migrate failed`),
+            );
           const serving = release === broken ? release - 1 : release;
           expect(await fleet.inSwitch("curl", "-s", urlOf("n2"))).toContain(`release ${serving}`);
         }

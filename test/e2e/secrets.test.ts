@@ -62,11 +62,14 @@ describe.skipIf(missing.length > 0)("secrets", () => {
 
   test("a password that fails is rolled back, and reapplying the same file does not roll it out again", async () => {
     const ran = await set("secret", "pw", "wrong\n");
-    expect([ran.code, ran.errors]).toEqual([1, expect.stringContaining("exited with 3")]);
+    expect([ran.code, ran.errors]).toEqual([
+      1,
+      expect.stringMatching(/(exited with|most recently with code) 3/),
+    ]);
     expect(ran.errors).toContain("next: set a working value");
     expect((await apply()).out).toContain("secrets/user: unchanged");
     for (const words of [["ps"], ["inspect", "user"], ["secret", "ls"]])
-      expect(await fleet.text("n1", ...words)).toMatch(/stays on .*version 2: version 3 has failed/);
+      expect(await fleet.text("n1", ...words)).toMatch(/stays on .*version 2: version 3 failed/);
     const { replicas } = await fleet.inspect("n1", "user");
     expect(await inside(`user/${replicas[0]?.replica}`, "echo $PW")).toContain("second");
   });

@@ -67,7 +67,10 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     const applied = await ci("apply -n shop -f - --wait", manifest);
     expect(applied.code, applied.errors).toBe(0);
     const refused = await ci("apply -n blog -f -", manifest);
-    expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("ci is editor of shop")]);
+    expect([refused.code, refused.errors]).toEqual([
+      1,
+      expect.stringContaining("ci has the editor role in shop"),
+    ]);
     expect(await root("ps", "-A")).not.toContain("blog");
   });
 

@@ -99,7 +99,7 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
     await untilSockets("n2", socket("ann"));
     expect((await as("ann", "n2", "ps")).out).toContain("web");
     const refused = await as("ann", "n2", "delete", "web");
-    expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("ann is viewer")]);
+    expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("ann has the viewer role")]);
     const stranger = await as("eve", "n2", "ps");
     expect([stranger.code, stranger.errors]).toEqual([3, expect.stringContaining("muster access add eve")]);
     const borrowed = await as("eve", "n2", "ps", "--socket", "/run/muster/people/ann.sock");

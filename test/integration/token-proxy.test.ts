@@ -232,7 +232,10 @@ test("a rejected session gets a response with the reason", async () => {
   const key = "dGhlIHNhbXBsZSBub25jZQ==";
   const upgrade = { upgrade: "websocket", "sec-websocket-key": key, "sec-websocket-version": "13" };
   const answer = await ask(viewer, "/v1/deployments/blog/diary/exec", { headers: upgrade });
-  expect([answer.status, await answer.text()]).toEqual([403, expect.stringContaining("wall is viewer")]);
+  expect([answer.status, await answer.text()]).toEqual([
+    403,
+    expect.stringContaining("wall has the viewer role"),
+  ]);
 });
 
 test("an idle stream gets keepalive lines, never inside a line, and a failure is propagated", async () => {

@@ -25,8 +25,13 @@ export const deploymentKind: Kind<"deployment"> = {
   work: workOfDeployments,
   wait: waitFor,
   formatChange: (change) => `${formatChange(change)}${formatAwaited(change, change.awaits)}`,
-  formatWrite: ({ key, response, awaits, job }, reached) =>
-    `${response.changed ? reached : "unchanged"}, ${job === undefined ? replicas(response.desired) : formatJob(job, "replicas" in key && key.replicas === 0)}${reached === "accepted" ? formatAwaited(key, awaits) : ""}`,
+  formatWrite: ({ key, response, awaits, job }, reached) => {
+    const state = response.changed ? reached : "unchanged";
+    const isStopped = "replicas" in key && key.replicas === 0;
+    const text =
+      job === undefined ? `${state}, ${replicas(response.desired)}` : formatJob(state, job, isStopped);
+    return `${text}${reached === "accepted" ? formatAwaited(key, awaits) : ""}`;
+  },
 };
 
 function formatAwaited({ namespace }: Key, awaits: Prerequisites | undefined): string {
@@ -37,17 +42,19 @@ function formatChange({ action, desired, replaced, images, runs, awaits, job }: 
   if (runs === "again") return "failed, will run again";
   if (runs === "once") return awaits === undefined ? "runs once" : "runs";
   if (job !== undefined && action !== "delete")
-    return `${action === "none" ? "unchanged" : action}, ${formatJob(job, desired === 0)}`;
+    return formatJob(action === "none" ? "unchanged" : action, job, desired === 0);
   if (action === "none") return "unchanged";
   if (action === "delete") return `delete, ${replicas(replaced)} of ${images}`;
   if (action === "create") return `create, ${replicas(desired)} of ${images}`;
   return replaced === 0 ? "change, no replicas replaced" : `change, ${replicas(replaced)} replaced`;
 }
 
-function formatJob(job: JobSpec, isStopped: boolean): string {
-  if (isStopped) return "a stopped job";
+/** `state` is a planned action or the result of a write, such as `create` or `accepted`. */
+function formatJob(state: string, job: JobSpec, isStopped: boolean): string {
+  if (state === "completed") return "job completed";
+  if (isStopped) return `${state} (stopped job)`;
   const next = formatNextRun(job);
-  return next === undefined ? "a job" : `a job, ${next}`;
+  return next === undefined ? `${state} (job)` : `${state} (job, ${next})`;
 }
 
 function replicas(count: number): string {

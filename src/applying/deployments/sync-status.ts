@@ -95,5 +95,5 @@ function failureOf(view: DeploymentView, version: string, isOther: boolean): str
   if (isOther || view.spec.job?.schedule !== undefined || !hasFailed(view)) return undefined;
   return view.job === undefined
     ? "a replica has exited and will not be restarted"
-    : `its run has failed: ${formatReason(view.job.last?.reason ?? "it was stopped")}`;
+    : `its run failed: ${formatReason(view.job.last?.reason ?? "it was stopped")}`;
 }

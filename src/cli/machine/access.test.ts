@@ -13,15 +13,17 @@ const output = async (text: string): Promise<string> => (await node.muster(`acce
 
 test("each response shows the new access and the previous access", async () => {
   expect(await output("ls")).toBe("only root has access\n");
-  expect(await output("add ann --role viewer")).toBe("ann is viewer of all namespaces\n");
+  expect(await output("add ann --role viewer")).toBe("ann has the viewer role in all namespaces\n");
   expect(await output("add ann --role editor -n shop --namespace=blog -nshop")).toBe(
-    "ann is editor of blog, shop (was viewer of all namespaces)\n",
+    "ann has the editor role in blog, shop (had the viewer role in all namespaces)\n",
   );
-  expect(await output("add ann -n blog -n shop --role editor")).toBe("ann is editor of blog, shop already\n");
-  expect(await output("add bob --role viewer -n default")).toBe("bob is viewer of default\n");
+  expect(await output("add ann -n blog -n shop --role editor")).toBe(
+    "ann already has the editor role in blog, shop\n",
+  );
+  expect(await output("add bob --role viewer -n default")).toBe("bob has the viewer role in default\n");
   expect(await output("ls")).toMatch(/\nann +editor +blog,shop +root +\w+\nbob +viewer +default /);
   expect(await output("ls -n shop")).not.toContain("bob");
-  expect(await output("rm ann")).toBe("ann no longer has access (was editor of blog, shop)\n");
+  expect(await output("rm ann")).toBe("ann no longer has access (had the editor role in blog, shop)\n");
   expect(await output("rm ann")).toBe("ann has no access\n");
   expect(JSON.parse(await output("ls --json"))).toMatchObject([{ name: "bob", namespaces: ["default"] }]);
 });
@@ -35,8 +37,8 @@ test("MUSTER_NAMESPACE is neither used for a grant nor silently ignored", async 
     errors: expect.stringContaining("add -n blog, or -A"),
   });
   expect(node.agent.access.current()).toEqual([]);
-  expect((await add("editor -n shop")).out).toBe("ann is editor of shop\n");
-  expect((await add("viewer -A")).out).toStartWith("ann is viewer of all namespaces");
+  expect((await add("editor -n shop")).out).toBe("ann has the editor role in shop\n");
+  expect((await add("viewer -A")).out).toStartWith("ann has the viewer role in all namespaces");
 });
 
 const tooMany = Array.from({ length: grantNamespacesMax + 1 }, (_, at) => `-n team-${at}`).join(" ");

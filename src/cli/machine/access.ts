@@ -117,10 +117,12 @@ function formatGrantChange({ name, grant, before }: AccessChange): string {
   if (grant === undefined)
     return before === undefined
       ? `${name} has no access`
-      : `${name} no longer has access (was ${formatPermission(before)})`;
-  const now = `${name} is ${formatPermission(grant)}`;
+      : `${name} no longer has access (had ${formatPermission(before)})`;
+  const now = `${name} has ${formatPermission(grant)}`;
   if (before === undefined) return now;
-  return isSamePermission(before, grant) ? `${now} already` : `${now} (was ${formatPermission(before)})`;
+  return isSamePermission(before, grant)
+    ? `${name} already has ${formatPermission(grant)}`
+    : `${now} (had ${formatPermission(before)})`;
 }
 
 function formatTokenChange({ grant, before, token }: AccessChange): string {

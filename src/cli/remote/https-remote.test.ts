@@ -134,7 +134,7 @@ test("commands run as the token's user, and every request carries the host and t
     expect(code, errors).toBe(0);
     return out;
   };
-  expect(await must("whoami")).toStartWith("ci is editor of shop");
+  expect(await must("whoami")).toStartWith("ci has the editor role in shop");
   await must("apply -f - --wait", "name: blog\nimage: web\nreplicas: 2");
   expect(await must("events blog")).toMatch(/ ci /);
   const much = "0123456789".repeat(100_000);
@@ -207,8 +207,8 @@ test("a context or $MUSTER_HOST can name the host, and the contexts file stores 
   expect(readFileSync(at("home/.config/muster/contexts.yaml"), "utf8")).toBe(
     `contexts:\n  prod:\n    - ${url}\n`,
   );
-  expect((await run("--context prod whoami")).out).toStartWith("ci is");
-  expect((await run("whoami", { MUSTER_HOST: url.toUpperCase() })).out).toStartWith("ci is");
+  expect((await run("--context prod whoami")).out).toStartWith("ci has");
+  expect((await run("whoami", { MUSTER_HOST: url.toUpperCase() })).out).toStartWith("ci has");
 });
 
 test("client-side errors are reported before anything is sent", async () => {

@@ -275,8 +275,15 @@ export function notesOf(reading: IngressReading | undefined): readonly string[] 
   });
   return [
     ...(spans.length === 0 ? [] : [`${over}; a proxy resets its counters when it reloads or restarts`]),
-    ...[...Map.groupBy(lacking, ({ why }) => why)].map(([why, all]) =>
-      sanitize(`counters do not include ${joined(all.map(({ node }) => node))}: ${why}`),
-    ),
+    ...[...Map.groupBy(lacking, ({ why }) => why)].map(([why, all]) => {
+      const reason = all.length === 1 ? why : (pluralReasons.get(why) ?? why);
+      return sanitize(`counters do not include ${joined(all.map(({ node }) => node))}: ${reason}`);
+    }),
   ];
 }
+
+/** The plural forms of the reasons why a node has no counters. */
+const pluralReasons: ReadonlyMap<string, string> = new Map([
+  ["the machine is dead", "the machines are dead"],
+  ["its proxy reports no counters", "their proxies report no counters"],
+]);

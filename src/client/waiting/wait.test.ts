@@ -178,7 +178,7 @@ test("a wait survives a restart of the agent", async () => {
 test("a scale-down waits for surplus replicas to stop, and a timeout reports them", async () => {
   await muster("run deaf --name web --replicas 3 --stop-timeout 1h --wait");
   const { errors } = await muster("scale web 1 --wait --timeout 300ms");
-  expect(errors).toContain("1 of 1 replicas run; 2 more still to stop");
+  expect(errors).toContain("1 of 1 replica running; 2 more still to stop");
 });
 
 test("a deleted deployment counts as gone once its name is reused", async () => {
@@ -224,7 +224,7 @@ test("a wait fails immediately when the image does not exist", async () => {
   expect({ code, errors }).toEqual({
     code: 1,
     errors:
-      `${note}muster: default/web/0 cannot start with this spec: cannot get the image: there is no image nosuch\n` +
+      `${note}muster: default/web/0 cannot start with this spec: image nosuch not found\n` +
       "next: fix the spec and apply it again; if you built the image yourself, load it on each machine that may run it: docker save nosuch | muster image load -\n",
   });
 });
@@ -272,7 +272,7 @@ test("a paused rollout is reported immediately, and fails the wait", async () =>
 
 test("image load is not suggested for an image that is pulled at every start", async () => {
   const { code, errors } = await muster("apply -f - --wait", "{name: web, image: nosuch, pull: always}");
-  expect([code, errors]).toEqual([1, expect.stringMatching(/there is no image nosuch\n.*apply it again\n$/)]);
+  expect([code, errors]).toEqual([1, expect.stringMatching(/image nosuch not found\n.*apply it again\n$/)]);
 });
 
 test("a failure includes the last output of the process", async () => {
@@ -311,5 +311,5 @@ test("a crash-looping replica does not count as running, and a timeout reports i
   using _clock = holdClockUntilSecondPoll();
   const { code, errors } = await muster("scale job 1 --wait --timeout 1s");
   expect(code).toBe(4);
-  expect(errors).toMatch(/ 0 of 1 replicas run; .*restarted \d+ times\n/);
+  expect(errors).toMatch(/ 0 of 1 replica running; .*restarted \d+ times\n/);
 });

@@ -14,6 +14,7 @@ import {
   formatStatus,
   formatProblem,
 } from "../../format/deployment-status.ts";
+import { counted } from "../../format/counting.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
 /**
@@ -105,8 +106,8 @@ export class WriteProgress {
       ...(restarts === 0 ? [] : [`restarted ${restarts === 1 ? "once" : `${restarts} times`}`]),
     ];
     const running = view.replicas.length - waiting.length;
-    const run = isUpdate ? "are up to date" : "run";
-    return [`${running} of ${view.desired} replicas ${run}`, ...reasons].join("; ");
+    const run = isUpdate ? "up to date" : "running";
+    return [`${running} of ${counted(view.desired, "replica")} ${run}`, ...reasons].join("; ");
   }
 }
 

@@ -50,10 +50,10 @@ test.each([
   [
     "failed-update",
     [
-      "! version 2 (job) failed, rolling back to version 1 (web): default/web/3 exited 4 times, most recently: exited with 3",
+      "! version 2 (job) failed, rolling back to version 1 (web): default/web/3 exited 4 times, most recently with code 3",
     ],
   ],
-  ["scale", ["scaled: 2 -> 4 replicas (0.1 s)", "scaled: 4 -> 1 replicas"]],
+  ["scale", ["scaled: 2 -> 4 replicas (0.1 s)", "scaled: 4 -> 1 replica"]],
 ])("%s", (name, lines) => {
   const [founding, ...rest] = reported(transcript(name));
   expect(founding?.headline).toStartWith("declared: created with");
@@ -118,7 +118,7 @@ test("a crash loop is one incident, even if the process runs for minutes between
   const history = transcript("crash-loop");
   const [loop, ...rest] = reported(history);
   expect([loop?.headline, loop?.steps.length, rest]).toEqual([
-    "replicas 0 and 1 exited with 3, 20 times",
+    "replicas 0 and 1 exited with 3 (20 times)",
     12,
     [],
   ]);
@@ -130,7 +130,7 @@ test("a crash loop is one incident, even if the process runs for minutes between
 test("an exit is counted once, although the following start and run repeat it", () => {
   const history = transcript("crash-loop-of-containers");
   const restarts = history.filter(({ cause }) => cause.startsWith("restart ")).length;
-  expect(reported(history).map(lineOf)).toEqual([`! replica 0 exited with 3, ${restarts + 1} times`]);
+  expect(reported(history).map(lineOf)).toEqual([`! replica 0 exited with 3 (${restarts + 1} times)`]);
 });
 
 function anyHistory(seed: number, length: number, gaps: readonly number[]): readonly HistoryEvent[] {

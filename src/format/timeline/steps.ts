@@ -35,7 +35,7 @@ export function stepsOf(moments: readonly TimedEvent[], names: NodeNames): reado
 }
 
 export function withTimes(words: string, times: number): string {
-  return times === 1 ? words : `${words}, ${times} times`;
+  return times === 1 ? words : `${words} (${times} times)`;
 }
 
 export function formatStep(event: HistoryEvent, names: NodeNames): string {
@@ -79,8 +79,10 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
         : formatExit(`${replica} on ${node}`, event.cause);
     case "completed":
       return `${replica} on ${node} has finished${why}`;
-    case "replacing":
-      return `${replica} on ${node} is being replaced${why}`;
+    case "replacing": {
+      const version = /^replaced by (version \d+) of the spec$/.exec(event.cause)?.[1];
+      return `${replica} on ${node} is being replaced${version === undefined ? why : ` with ${version}`}`;
+    }
     case "kept":
       return `${replica} stays on ${node}${why}`;
     case "releasing":

@@ -75,14 +75,14 @@ export function covers(now: Caller, before: Caller): boolean {
   return hasAll && hasRole(now, before.role);
 }
 
-/** Such as "viewer of blog, shop". */
+/** Such as "the viewer role in blog, shop". */
 export function formatPermission({ role, namespaces }: Omit<Caller, "name">): string {
-  if (role === "operator") return "operator of the whole fleet";
-  return `${role} of ${namespaces?.join(", ") ?? "all namespaces"}`;
+  if (role === "operator") return "the operator role";
+  return `the ${role} role in ${namespaces?.join(", ") ?? "all namespaces"}`;
 }
 
-/** Such as `ann is viewer of shop`, or `shop/web/0 has api: self`. */
+/** Such as `ann has the viewer role in shop`, or `shop/web/0 has api: self`. */
 export function formatCaller(caller: Caller): string {
   if (caller.program !== undefined) return `${caller.name} has api: ${caller.program.api}`;
-  return `${caller.name} is ${formatPermission(caller)}`;
+  return `${caller.name} has ${formatPermission(caller)}`;
 }

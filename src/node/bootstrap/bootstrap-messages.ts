@@ -1,5 +1,6 @@
 /** User-facing errors and notes about creating a deployment. */
 import { counted } from "../../format/counting.ts";
+import { formatShortage } from "../../format/event-cause.ts";
 import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
 import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
@@ -38,7 +39,7 @@ export function unplaceableProblem(
     : "free resources, request less, or add a node";
   return {
     code: "unplaceable",
-    message: `no node can run ${deploymentName(requested.spec)}: ${lines.join("; ")}`,
+    message: `no node can run ${deploymentName(requested.spec)}: ${lines.map(formatShortage).join("; ")}`,
     ...advise`${next}; this deployment was not created`,
   };
 }
@@ -119,5 +120,5 @@ export function waitingNote(
   const { lines } = policy.explain(refusals, offers, placementRequestFor(deployment, spec));
   const away = awaited.length === 0 ? [] : [`suitable but not responding: ${awaited.slice(0, 5).join(", ")}`];
   const unscheduled = spec.replicas - placeable;
-  return `${unscheduled} of ${counted(spec.replicas, "replica")} ${unscheduled === 1 ? "is" : "are"} not scheduled yet: ${[...lines, ...away].join("; ")}`;
+  return `${unscheduled} of ${counted(spec.replicas, "replica")} ${unscheduled === 1 ? "is" : "are"} not scheduled yet: ${[...lines.map(formatShortage), ...away].join("; ")}`;
 }

@@ -70,7 +70,7 @@ test("an editor can run the usual commands in their namespace", async () => {
     const { code, errors } = await editor.muster(`-n shop ${words}`, file);
     expect(code, `${words}: ${errors}`).toBe(0);
   }
-  expect((await editor.muster("whoami")).out).toStartWith("bob is editor of shop (connected to ");
+  expect((await editor.muster("whoami")).out).toStartWith("bob has the editor role in shop (connected to ");
 });
 
 test("a grant for one namespace makes it the default, and -n overrides it", async () => {
@@ -105,7 +105,7 @@ test("a viewer reads a redacted spec, is told that it is redacted, and the spec 
   expect((await viewer.muster("port-forward shop/keyed :80")).errors).toContain("requires the editor role");
   const entered = await viewer.muster("exec shop/keyed exit 0");
   expect(entered.errors).toContain(
-    "ann is viewer of shop, and container access (exec, attach, port-forward, cp) requires the editor role",
+    "ann has the viewer role in shop, and container access (exec, attach, port-forward, cp) requires the editor role",
   );
   expect(entered.errors).toContain("muster access add ann --role editor -n shop");
 });
@@ -232,7 +232,9 @@ test.each<[string, DeploymentSpec]>([
   ["namespace bank", { ...specOf("new"), place: { on: ["runs!=bank/db"] } }],
 ])("an editor may not deploy with: %s", async (words, spec) => {
   for (const asked of [() => editor.client.declare(spec, update), () => editor.client.sealed(spec)])
-    expect(await refusalOf(asked())).toMatch(new RegExp(`^forbidden: bob is editor of shop.*${words}`));
+    expect(await refusalOf(asked())).toMatch(
+      new RegExp(`^forbidden: bob has the editor role in shop.*${words}`),
+    );
   expect(await refusalOf(root.client.inspect(spec))).toStartWith("not-found");
 });
 

@@ -56,7 +56,7 @@ test("a token is shown once, has its grant's name and permissions, and is never 
   const { out, errors } = await node.muster("access add ci --role editor -n shop --token");
   const token = out.slice(0, -1);
   expect(token).toMatch(tokenPattern);
-  expect(errors).toBe("ci is editor of shop, with this token. It is shown only once\n");
+  expect(errors).toBe("ci has the editor role in shop, with this token. It is shown only once\n");
   expect(await holder(token).self()).toMatchObject({ caller: "ci", role: "editor", namespaces: ["shop"] });
   await holder(token).scale(web, 1);
   await holder(token).restart(web);

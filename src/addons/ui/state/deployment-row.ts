@@ -10,6 +10,8 @@ import {
   formatPlainSymptom,
   formatStatus,
   formatProblem,
+  hintsOf,
+  type SuggestedFix,
 } from "../../../format/deployment-status.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
@@ -17,7 +19,6 @@ import {
   needs,
   problemsOfWatched,
   type Circumstances,
-  type Help,
   type Need,
   type DeploymentProblem,
 } from "../../../model/problems/diagnosis.ts";
@@ -89,7 +90,7 @@ export interface ProblemRow {
   /** A hint on how to fix the problem. Empty if there is nothing to do. */
   readonly next: string;
   /** The same hint as structured data, for key bindings and buttons. */
-  readonly helps: readonly Help[];
+  readonly helps: readonly SuggestedFix[];
   /** The command that `next` suggests. Set only for ingress problems, whose `helps` is empty. */
   readonly command?: string;
 }
@@ -181,7 +182,7 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
       needs: problem.needs,
       what: sanitize(what),
       next: sanitize(formatProblem(key, problem).next),
-      helps: problem.helps,
+      helps: hintsOf(problem),
     })),
     images: (is?.images ?? []).map(sanitize),
     ports: is === undefined ? [] : formatPublishedPorts(is.ports, is.replicas).map(sanitize),

@@ -3,10 +3,9 @@
  * copy.
  */
 import type { ComponentChildren } from "preact";
-import { formatHelp } from "../../../format/deployment-status.ts";
+import { formatHelp, type SuggestedFix } from "../../../format/deployment-status.ts";
 import { adviceCommands, commandOf } from "../../../model/problems/advice-text.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
-import type { Help } from "../../../model/problems/diagnosis.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DeploymentRow, ProblemRow } from "../state/deployment-row.ts";
 import { usePropose } from "./changes.tsx";
@@ -46,7 +45,7 @@ function HintText({ text, commands }: { readonly text: string; readonly commands
   return <span>{withCommands(isOpenEnded ? capitalize(text) : sentence(text), commands)} </span>;
 }
 
-function HintAction({ row, help }: { readonly row: DeploymentRow; readonly help: Help }) {
+function HintAction({ row, help }: { readonly row: DeploymentRow; readonly help: SuggestedFix }) {
   const propose = usePropose();
   const aimed = useWithTarget();
   const of = <span class="unseen"> ({row.label})</span>;
@@ -78,9 +77,9 @@ function showTimeline(): void {
   document.querySelector<HTMLElement>(".story summary")?.focus();
 }
 
-const isAdvice = (help: Help): help is Advice => help.kind in adviceCommands;
+const isAdvice = (help: SuggestedFix): help is Advice => help.kind in adviceCommands;
 
-function commandsOf(row: DeploymentRow, help: Help): readonly string[] {
+function commandsOf(row: DeploymentRow, help: SuggestedFix): readonly string[] {
   if (!isAdvice(help)) return [];
   const before: readonly Advice[] =
     help.kind === "recover" ? [{ kind: "show-cohort", deployment: row.name }] : [];

@@ -18,7 +18,7 @@ const statusOf = async (name: string): Promise<string> => {
 test("a deployment reports the dependency that it waits for, and starts when that is ready", async () => {
   const { code, errors } = await node.muster("run web --after db=ready --wait --timeout 300ms");
   expect(code).toBe(4);
-  expect(errors).toContain("0 of 1 replicas run; waits for default/db to be ready");
+  expect(errors).toContain("0 of 1 replica running; waits for default/db to be ready");
   const absent = "waits for default/db to be ready: there is no such deployment yet";
   await waitFor(
     "the output reports that db is missing",

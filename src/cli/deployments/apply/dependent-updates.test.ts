@@ -40,9 +40,9 @@ test("a failed job cancels dependent updates, completed updates are reported, an
   ]);
   const { code, errors } = await node.muster("apply -f - --wait", release(2, 9));
   expect(code).toBe(1);
-  expect(errors).toContain("default/web was rolled back: default/migrate has failed: exited with 9");
-  expect(errors).toContain("default/web: update to version 2 cancelled: default/migrate has failed");
-  expect(errors).toContain("next: fix the deployment that it waited for, then apply both again");
+  expect(errors).toContain("default/web was rolled back: default/migrate failed with exit code 9");
+  expect(errors).toContain("default/web: update to version 2 cancelled: default/migrate failed");
+  expect(errors).toContain("next: fix default/migrate, then apply both deployments again");
   expect(errors).toContain(
     "default/cache was updated and keeps its new version; muster rollout undo cache -n default --to 1 rolls it back",
   );
@@ -77,7 +77,7 @@ test("ending a job's run cancels dependent updates, and the job reruns at the ne
   const endless = withJob(2).replace("image: job", "image: web");
   await node.muster("apply -f -", endless);
   expect(await node.muster("runs end migrate")).toMatchObject({ code: 0 });
-  const output = /update to version 2 cancelled: default\/migrate has failed: run 2 ended: by \w/;
+  const output = /update to version 2 cancelled: default\/migrate failed: run 2 ended: by \w/;
   await waitFor("ps shows the reason", async () => output.test((await node.muster("ps")).out) || undefined);
   expect(await stepsOf("plan -f -", endless)).toContain("1. default/migrate: failed, will run again");
 });

@@ -211,13 +211,15 @@ function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): s
     event.node === undefined ? "" : `on ${names(event.node)}`,
   ].filter((part) => part !== "");
   const actor = event.actor === "user" ? (event.by ?? "user") : names(event.actor);
+  // The kind's column already says "recovered".
+  const cause = event.kind === "founded" ? formatCause(event).replace(/^recovered /, "") : formatCause(event);
   const columns = [
     new Date(event.atMs).toISOString(),
     ...(isNamed ? [event.deployment.padEnd(16)] : []),
     `${event.epoch}.${event.index}`.padEnd(6),
     formatKind(event.kind).padEnd(13),
     actor.padEnd(8),
-    [about.join(" "), formatCause(event)].filter((part) => part !== "").join(": "),
+    [about.join(" "), cause].filter((part) => part !== "").join(": "),
   ];
   return lineOf(columns);
 }

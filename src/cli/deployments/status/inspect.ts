@@ -75,7 +75,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
       "restart",
       template.restartLimit === undefined
         ? template.restart
-        : `${template.restart}, at most ${template.restartLimit} times`,
+        : `${template.restart}, at most ${template.restartLimit === 1 ? "once" : `${template.restartLimit} times`}`,
     ],
     // Scripts parse this line, so its label and the position of the node's name must not change.
     ["steward", view.steward === undefined ? "none" : `${names(view.steward)} (leader)`],

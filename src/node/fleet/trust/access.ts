@@ -139,7 +139,7 @@ export class Access implements AccessApi {
       return ok({ ...change, changed: !isSame, ...omitUndefined({ token: newToken }) });
     return refused({
       code: "conflict",
-      message: `the access of ${name} was also changed on another machine, and the lesser permission wins: ${name} ${change.grant === undefined ? "has no access" : `is ${formatPermission(change.grant)}`}`,
+      message: `the access of ${name} was also changed on another machine, and the lesser permission wins: ${name} ${change.grant === undefined ? "has no access" : `has ${formatPermission(change.grant)}`}`,
       next: "run the command again to override that change",
     });
   }

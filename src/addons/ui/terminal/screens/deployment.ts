@@ -4,7 +4,7 @@ import { counted, joined } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Incident } from "../../../../format/timeline/incident.ts";
-import type { Help } from "../../../../model/problems/diagnosis.ts";
+import type { SuggestedFix } from "../../../../format/deployment-status.ts";
 import type { DeploymentRow, ProblemRow } from "../../state/deployment-row.ts";
 import type { JobRow } from "../../state/job-row.ts";
 import { formatTimeOrDate } from "../format-time.ts";
@@ -95,7 +95,7 @@ function jobLines({ schedule, next, runs }: JobRow, columns: number): readonly L
   return [...(plan.length === 0 ? [] : paragraph([], [span(plan.join("; "))], columns)), ...table(results)];
 }
 
-const helpKeys: Readonly<Partial<Record<Help["kind"], string>>> = {
+const helpKeys: Readonly<Partial<Record<SuggestedFix["kind"], string>>> = {
   "read-logs": "l for its logs",
   "read-events": "enter for its timeline",
   restart: "r to run it again",
