@@ -124,7 +124,7 @@ test("a crash loop is one incident, even if the process runs for minutes between
   ]);
   const ends = history.filter(({ kind, replica }) => kind === "backoff" && replica === 0);
   const slow = ends.map((event, at) => ({ ...event, atMs: at * 600_000 }));
-  expect(reported(slow).map(lineOf)).toEqual(["! replica 0 exited with 3, 9 times"]);
+  expect(reported(slow).map(lineOf)).toEqual(["! replica 0 exited with 3 (9 times)"]);
 });
 
 test("an exit is counted once, although the following start and run repeat it", () => {
