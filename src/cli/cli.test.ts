@@ -179,8 +179,6 @@ describe("exit codes and failures", () => {
     expect(help.code).toBe(0);
     expect(help.out).toContain("cohort");
     expect(help.out).toContain("--socket <path>");
-    expect(help.out).not.toContain("listed by muster --help");
-    expect((await muster(["logs", "--help"])).out).toEndWith("are listed by muster --help.\n");
     expect((await muster(["--version", "--json"])).code).toBe(0);
   });
 });

@@ -4,7 +4,7 @@
  */
 import { createRoot, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
-import { formatExamples, globalOptionsHint, rootHelp } from "./usage/examples.ts";
+import { formatExamples, rootHelp } from "./usage/examples.ts";
 import { groups } from "./usage/groups.ts";
 import { registerChaos } from "../lab/chaos-cli.ts";
 import { registerLab } from "../lab/cli.ts";
@@ -403,6 +403,5 @@ export function createProgram(
   return program
     .commandsGroup(groups.others)
     .helpCommand("help [command]", "show the options and examples of a command")
-    .addHelpText("after", rootHelp)
-    .addHelpText("afterAll", ({ command }) => (command.parent === null ? "" : globalOptionsHint));
+    .addHelpText("after", rootHelp);
 }

@@ -47,6 +47,7 @@ export function createRoot(env: CliContext["env"]) {
       namespaceOf(env),
     )
     .configureHelp({
+      showGlobalOptions: true,
       optionDescription: formatOptionHelp,
       minWidthToWrap: 24,
       subcommandTerm: (command) => withoutAlias(new Help().subcommandTerm(command)),

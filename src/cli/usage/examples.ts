@@ -199,9 +199,6 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   chaos: ["muster chaos web", "muster chaos web --kill majority --rounds 3"],
 };
 
-export const globalOptionsHint =
-  "Global options, such as --json, -n and --host, are listed by muster --help.";
-
 /** Formats a command's examples. `muster add ADD-ON --help` shows only the examples of that add-on. */
 export function formatExamples(command: string, firstArgument?: string): string {
   const addOn = command === "add" ? findAddOn(firstArgument) : undefined;
