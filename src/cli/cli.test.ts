@@ -178,7 +178,7 @@ describe("exit codes and failures", () => {
     const help = await muster(["--help"]);
     expect(help.code).toBe(0);
     expect(help.out).toContain("cohort");
-    expect(help.out).toContain("--socket <path>");
+    expect((await muster(["logs", "--help"])).out).toContain("--socket <path>");
     expect((await muster(["--version", "--json"])).code).toBe(0);
   });
 });
