@@ -15,7 +15,7 @@ export async function* untilInterrupted(
     for (;;) {
       const next = await new Promise<IteratorResult<Uint8Array>>((resolve, reject) => {
         giveUp = () =>
-          reject(new CommandFailure({ code: "interrupted", message: "reading was interrupted" }));
+          reject(new CommandFailure({ code: "interrupted", message: "reading the input was interrupted" }));
         if (interrupted.aborted) giveUp();
         else iterator.next().then(resolve, reject);
       });

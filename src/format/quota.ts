@@ -77,6 +77,6 @@ export function unknownUseProblem(namespace: string, machines: readonly string[]
   return {
     code: "no-quorum",
     message: `${namespace} has a quota, and its usage is not known while ${machines.join(", ")} cannot be reached; nothing was changed`,
-    ...advise`use another machine, or run the command again when these respond; for a machine that is gone for good: ${brieflyForEach("forget-node", machines)}`,
+    ...advise`use another machine, or run the command again when the unreachable machines respond; for a machine that is gone for good: ${brieflyForEach("forget-node", machines)}`,
   };
 }

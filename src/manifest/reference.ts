@@ -11,7 +11,7 @@ const end = "<!-- End of the fields. -->";
 export function withReference(page: string): string {
   const from = page.indexOf(begin);
   const to = page.indexOf(end);
-  if (from < 0 || to < from) throw new Error(`the page has no lines ${begin} and ${end}`);
+  if (from < 0 || to < from) throw new Error(`the page lacks the marker comments ${begin} and ${end}`);
   return `${page.slice(0, from)}${begin}\n\n${referenceOf(manualOfSpec())}\n${page.slice(to)}`;
 }
 

@@ -119,7 +119,7 @@ function rejectUnauthorizedImpersonation(caller: Caller, { headers }: Request): 
   if (header === undefined || caller.through !== undefined) return;
   throw new ProblemError({
     code: "forbidden",
-    message: `${formatCaller(caller)}, and only a program with api: fleet may send ${header}`,
+    message: `only a program with api: fleet may send ${header}; ${formatCaller(caller)}`,
     next: "remove the header",
   });
 }

@@ -336,7 +336,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       });
       const session = await runtime.attach("flood");
       await session.write(Buffer.from("go\n"));
-      await expect(session.exitCode).rejects.toThrow("was not read in time");
+      await expect(session.exitCode).rejects.toThrow("did not read the output in time");
       expect((await runtime.list())[0]?.phase).toBe("running");
     });
 

@@ -135,7 +135,9 @@ describe.skipIf(isSkipped)("the registry client process", () => {
 
   test("prints an error when started by hand", async () => {
     const child = Bun.spawn([...registryCommand, "{}"], { stdio: ["ignore", "ignore", "pipe"] });
-    expect(await child.stderr.text()).toBe("internal-registry is for the agent's own use\n");
+    expect(await child.stderr.text()).toBe(
+      "internal-registry is an internal command that only the agent may run\n",
+    );
     expect(await child.exited).toBe(2);
   });
 });

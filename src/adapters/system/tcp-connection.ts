@@ -9,7 +9,7 @@ const connectTimeoutMs = 5_000;
 
 /** Connects to the first address that accepts. Rejects with the error of the last one. */
 export async function connectTcp(addresses: readonly string[], port: number): Promise<ExecSession> {
-  let failure: unknown = new Error("there is no address to connect to");
+  let failure: unknown = new Error("the peer has no known address to connect to");
   for (const host of addresses) {
     try {
       return sessionOver(await connected(host, port));

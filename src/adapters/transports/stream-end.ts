@@ -68,12 +68,15 @@ export class StreamEnd implements Duplex {
 
   async write(chunk: Uint8Array): Promise<void> {
     if (chunk.byteLength > frameBytesMax)
-      throw new TransportError("the chunk is too large", {
+      throw new TransportError("the chunk exceeds the size limit for one stream write", {
         code: "too-large",
         bytes: chunk.byteLength,
         bytesMax: frameBytesMax,
       });
-    if (this.#finishing) throw new TransportError("the stream is finished", { code: "closed" });
+    if (this.#finishing)
+      throw new TransportError("cannot write to the stream: its sending side is already closed", {
+        code: "closed",
+      });
     await this.#enqueue(chunk);
   }
 

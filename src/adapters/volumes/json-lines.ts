@@ -22,9 +22,11 @@ export class JsonLines<Schema extends v.GenericSchema> {
   /** Returns the next line. Rejects at end of stream, or if the line does not match the schema. */
   async next(): Promise<v.InferOutput<Schema>> {
     while (!this.#text.includes("\n")) {
-      if (this.#text.length > this.#lengthMax) throw new Error("a control message of the copy is too long");
+      if (this.#text.length > this.#lengthMax)
+        throw new Error("a control message of the volume copy is too long");
       const chunk = await this.#chunks.next();
-      if (chunk.done === true) throw new Error("the copy ended unexpectedly, without a status message");
+      if (chunk.done === true)
+        throw new Error("the volume copy ended unexpectedly, without a status message");
       this.#text += this.#decoder.decode(chunk.value, { stream: true });
     }
     const end = this.#text.indexOf("\n");

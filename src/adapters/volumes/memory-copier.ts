@@ -88,7 +88,7 @@ export class MemoryCopier implements VolumeCopier {
     this.#receiving.set(stream, copy.move);
     try {
       checkVolumePath(copy.owner.deployment, copy.volume);
-      if (incoming.has(keyOf(copy))) throw new Error("this move already has a copy on this node");
+      if (incoming.has(keyOf(copy))) throw new Error("this node already has a copy for this volume move");
       incoming.set(keyOf(copy), entry);
       while (!entry.isWhole) {
         const { written, removed, isLast } = await passes.next();

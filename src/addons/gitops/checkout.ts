@@ -139,5 +139,5 @@ async function retryFor<T>(seconds: number, signal: AbortSignal, attempt: () => 
     if (result !== undefined) return result;
     await delay(50, undefined, { signal });
   }
-  throw new Error("the git container does not respond");
+  throw new Error("the add-on's git container does not respond");
 }

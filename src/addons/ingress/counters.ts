@@ -20,7 +20,7 @@ export async function readCounters(send: (command: string) => Promise<string>): 
   const seconds = /^Uptime_sec: (\d+)$/m.exec(info)?.[1];
   const [head = "", ...rows] = stat.trim().split("\n");
   if (seconds === undefined || !head.startsWith("# pxname,"))
-    throw new Error(`the proxy returned no counters: ${head.slice(0, 200)}`);
+    throw new Error(`HAProxy returned no counters: ${head.slice(0, 200)}`);
   const columns = head.slice("# ".length).split(",");
   const byBackend = new Map<string, Counters>();
   for (const row of rows) {

@@ -40,7 +40,9 @@ export async function publishEvents(running: RunContext): Promise<void> {
         machines ??= watchMachines({ ...running, signal }, stream.position, queue).catch((error) =>
           finished.abort(error),
         );
-        const closed = stream.closed.then(() => Promise.reject(new Error("the connection was closed")));
+        const closed = stream.closed.then(() =>
+          Promise.reject(new Error("the connection to the NATS server was closed")),
+        );
         failures = 0;
         reporter.report([]);
         await Promise.race([

@@ -142,7 +142,7 @@ async function readPosition(
         // A message that is not JSON comes from another publisher.
       }
     }
-    if (left === before) throw new Error("timed out reading the stream's last messages");
+    if (left === before) throw new Error("timed out reading the JetStream stream's last messages");
   }
   return position;
 }

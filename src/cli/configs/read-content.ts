@@ -117,7 +117,9 @@ async function* promptWithoutEcho(
     else if (key >= " " || key === "\n" || key === "\t") typed.push(key);
     // Without echo, the user would not notice that an unsupported editing key became part of the value.
     else if (key !== "\x04")
-      throw usageFailure("only Backspace and Ctrl-U can edit the value; nothing was set");
+      throw usageFailure(
+        "an unsupported key was pressed: only Backspace and Ctrl-U can edit the value; nothing was set",
+      );
   }
   yield Buffer.from(bareLine(typed.join("")));
 }

@@ -181,7 +181,7 @@ test("the allowed callers depend on the querying namespace", async () => {
 test("resolve fails for a name that does not exist", async () => {
   const { code, errors } = await node.muster("resolve web");
   expect(code).toBe(1);
-  expect(errors).toContain("web is not a fleet name for replicas in the namespace default\n");
+  expect(errors).toContain("web is not the DNS name of a deployment for replicas in the namespace default\n");
 });
 
 test("applying a published port queries all machines only if a node gossips that it has a firewall", async () => {

@@ -56,9 +56,15 @@ export function registerLogs(program: Program, context: CliContext): void {
       if (options.ofVersion !== undefined && options.previous !== true)
         throw usageFailure("--of-version requires --previous", "add --previous");
       if (options.previous === true && (options.follow === true || name === undefined))
-        throw usageFailure("--previous shows a single finished run", "remove --follow and --all");
+        throw usageFailure(
+          "--previous shows a single finished run, so it cannot be used with --follow or --all",
+          "remove --follow and --all",
+        );
       if (options.run !== undefined && (options.previous === true || name === undefined))
-        throw usageFailure("--run selects one run of one job", "remove --previous and --all");
+        throw usageFailure(
+          "--run selects one run of one job, so it cannot be used with --previous or --all",
+          "remove --previous and --all",
+        );
       const query = {
         signal: context.console.interrupted,
         ...omitUndefined({ tail: options.tail, sinceMs: options.since }),
@@ -101,7 +107,7 @@ async function showOne(
 
 async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFlags): Promise<void> {
   if (flags.container !== undefined)
-    throw usageFailure("--container needs a deployment", "specify a deployment instead of --all");
+    throw usageFailure("--container needs a deployment name", "specify a deployment instead of --all");
   const client = connect(flags, context);
   const output = new BufferedOutput(context.console);
   const report = ({ namespace, name }: DeploymentKey, line: ReplicaLogLine): Promise<void> =>

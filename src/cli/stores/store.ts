@@ -89,7 +89,10 @@ function registerReads(store: StoreCommand, context: CliContext): void {
       const { stores } = connect(flags, context);
       if (name === undefined) {
         if (prefix !== "")
-          throw usageFailure("--prefix applies to the keys of one store", "specify the store");
+          throw usageFailure(
+            "--prefix applies to the keys of one store, so it needs a store name",
+            "specify the store",
+          );
         const isNamed = command.getOptionValueSourceWithGlobals("namespace") === "cli";
         return show(context, flags, await stores.list(isNamed ? flags.namespace : undefined), formatStores);
       }

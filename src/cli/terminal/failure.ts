@@ -83,7 +83,7 @@ function errorForQuestion({ question, message }: OpenQuestion): Error {
   switch (question.kind) {
     case "is-whole":
       return usageFailure(
-        "--prune deletes every deployment that is not in these files, but they may be only part of the application",
+        "--prune deletes every deployment that is not in these files, but the files may be only part of the application",
         `add --application ${question.application ?? "NAME"} if they are the complete application`,
       );
     case "may-give-way":

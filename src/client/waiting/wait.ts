@@ -176,7 +176,7 @@ export async function poll<T>(
     if (options.signal.aborted)
       throw new CommandFailure({
         code: "interrupted",
-        message: `no longer waiting for ${name}: ${state}`,
+        message: `stopped waiting for ${name}: ${state}`,
         next,
       });
     if (performance.now() + againMs > Math.max(beganMs, work?.seenMs ?? 0) + options.timeoutMs)

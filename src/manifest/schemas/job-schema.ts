@@ -52,7 +52,7 @@ function parseJobDuration(text: string): Outcome<number, string> {
   const duration = parseDuration(text);
   return !duration.ok || (duration.value >= jobDurationMsMin && duration.value <= jobDurationMsMax)
     ? duration
-    : refused(`is not from ${formatDuration(jobDurationMsMin)} to ${formatDuration(jobDurationMsMax)}`);
+    : refused(`is not between ${formatDuration(jobDurationMsMin)} and ${formatDuration(jobDurationMsMax)}`);
 }
 
 function upTo(max: number): (text: string) => Outcome<number, string> {

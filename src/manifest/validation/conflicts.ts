@@ -396,7 +396,9 @@ function contentConflicts(files: readonly FileSpec[]): readonly Conflict[] {
         { path, message: "content is missing: only a secret file may omit it to keep its current content" },
       ];
     if (secret !== true && isSealed(content ?? ""))
-      return [{ path, message: "is sealed, but only secret files are unsealed: add secret: true" }];
+      return [
+        { path, message: "is sealed (encrypted), but only secret files are decrypted: add secret: true" },
+      ];
     if (content === undefined || isSealed(content)) return [];
     if (binary === true && !isBase64(content))
       return [{ path, message: "is not valid base64, which binary: true requires" }];

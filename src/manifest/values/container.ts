@@ -63,7 +63,7 @@ export function parseUser(text: string): Outcome<string, string> {
   if (!new RegExp(`^${part}(?::${part})?$`).test(text))
     return refused("is not a user such as 1000, 1000:1000 or app:app");
   const outside = text.split(":").some((id) => /^\d+$/.test(id) && Number(id) > userIdMax);
-  return outside ? refused(`has a number over ${userIdMax}`) : ok(text);
+  return outside ? refused(`has a numeric ID above ${userIdMax}`) : ok(text);
 }
 
 export function parseGroup(text: string): Outcome<string, string> {

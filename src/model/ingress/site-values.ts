@@ -182,7 +182,7 @@ const network = scalar("an address or a network such as 192.0.2.0/24", (text): R
 
 /** Rejects an empty list, which would allow everybody although its author may have meant nobody. */
 function guards<Value>(values: readonly Read<Value>[]): Read<readonly Value[]> {
-  return values.length === 0 ? refused("is empty: omit the field to allow everybody") : all(values, 64);
+  return values.length === 0 ? refused("is empty: omit the field to allow all clients") : all(values, 64);
 }
 
 /** Headers that frame the message. A wrong value would allow request smuggling. */
@@ -276,7 +276,7 @@ export const siteValues = {
   addresses: (given: Json) => guards((isList(given) ? given : [given]).map(network)),
   rateLimit: scalar("a rate such as 100/s or 600/5m", parseRate),
   listen: scalar("a port, 1 to 65535", (text) =>
-    text === "80" ? refused("is the port of plain HTTP") : parsePort(text),
+    text === "80" ? refused("is the port of plain HTTP: choose another port") : parsePort(text),
   ),
   proxyProtocol: scalar("v1, v2, true or false", (text) =>
     proxyVersions.has(text) ? ok(proxyVersions.get(text)) : undefined,

@@ -109,7 +109,7 @@ export class BootstrapDriver {
   #advance(input: BootstrapInput): void {
     if (this.#isClosed) return;
     if (this.#options.isOver?.() === true)
-      this.#fail(new Error("this node is no longer responsible for creating the cohort"));
+      this.#fail(new Error("this node is no longer responsible for creating the deployment's cohort"));
     else this.feed(input);
   }
 

@@ -490,7 +490,7 @@ export class Group {
     this.#requests.fail(reason);
     this.#ports.stepped(this);
     this.#ports.logger.error(
-      "group quarantined after an error, until the agent restarts; its containers keep running, and other members take over",
+      "group quarantined: a deployment's Raft group is disabled on this node after an error, until the agent restarts; its containers keep running, and other members take over",
       {
         group: this.id,
         error: error instanceof Error ? (error.stack ?? error.message) : String(error),

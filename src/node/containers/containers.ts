@@ -95,7 +95,7 @@ export class Containers implements ContainersApi {
     if (query.previous !== true && query.version !== undefined)
       return refused({
         code: "invalid-request",
-        message: "a version can be selected only for previous runs",
+        message: "a version can be selected only for the logs of previous runs",
         next: "add --previous",
       });
     const view = await this.#ports.inspect(key);

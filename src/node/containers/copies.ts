@@ -100,7 +100,7 @@ function frameOf(next: IteratorResult<unknown>): Frame {
   if (next.done === true)
     throw new ProblemError({
       code: "unreachable",
-      message: "lost the connection to the node during the copy",
+      message: "lost the connection to the replica's node during the copy",
     });
   const frame = v.parse(copyFrameSchema, next.value);
   if (frame.kind === "problem") throw new ProblemError(frame.problem);

@@ -76,7 +76,7 @@ export class RegisteredVolumes implements VolumeStore {
     this.#registerAll()
       .catch((error: unknown) => {
         this.#ports.logger.warn(
-          "failed to register this node's volumes with the fleet; retrying in 5 minutes",
+          "failed to record this node's volumes in the fleet's directory; retrying in 5 minutes",
           { error: String(error) },
         );
       })

@@ -31,7 +31,7 @@ export async function openSession(clock: Clock, duplex: Duplex, nodeName: string
     if (first.done === true)
       throw new ProblemError({
         code: "unreachable",
-        message: "the node closed the session before it started",
+        message: "the replica's node closed the session before the session started",
       });
     const started = v.parse(execOutputSchema, first.value);
     if (started.kind === "problem") throw new ProblemError(started.problem);
@@ -130,7 +130,7 @@ function remoteSession(
       }
       throw new ProblemError({
         code: "unreachable",
-        message: "lost the connection to the node during the exec",
+        message: "lost the connection to the replica's node during the exec session",
       });
     } catch (error) {
       const failure = asUnreachable("the command", nodeName, error);

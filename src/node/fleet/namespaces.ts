@@ -168,7 +168,10 @@ export class Namespaces implements NamespacesApi {
     // There is no need to wait: the entry is sent to the directory nodes before the deployment record, and is
     // stored on this node's disk.
     this.#publish(toggled(firstEntryOf(namespace))).catch((error: unknown) => {
-      this.#ports.logger.warn("failed to register a namespace", { namespace, error: String(error) });
+      this.#ports.logger.warn("failed to record a namespace in the fleet's directory", {
+        namespace,
+        error: String(error),
+      });
     });
     return undefined;
   }
@@ -205,7 +208,7 @@ export class Namespaces implements NamespacesApi {
     }
     return refused({
       code: "conflict",
-      message: `other requests are opening and closing ${namespace} at the same time`,
+      message: `other requests are changing the network isolation of the namespace ${namespace} at the same time`,
       ...advise`check its current state with ${{ kind: "list-namespaces" }}`,
     });
   }

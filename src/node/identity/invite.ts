@@ -105,7 +105,7 @@ export function parseInvite(token: string): Invite {
     const parsed: unknown = JSON.parse(Buffer.from(body, "base64url").toString("utf8"));
     const invite = v.parse(inviteSchema, parsed);
     if ((head === singlePrefix) === (invite.admitter !== undefined)) return invite;
-    throw new Error("the token's prefix does not match its body");
+    throw new Error("the invite token is damaged: its prefix does not match its body");
   } catch (cause) {
     throw new IdentityError("bad-token", "the invite is damaged; copy the entire token", { cause });
   }

@@ -34,7 +34,7 @@ export function openKeyring(identity: Identity, dataDirectory: string): OwnKeyri
  */
 async function proofOf({ id, keyPem }: Identity, { changes }: KeyChain): Promise<string> {
   const newest = changes.at(-1);
-  if (newest === undefined) throw new Error("cannot save a key chain that has no key change");
+  if (newest === undefined) throw new Error("cannot save a key chain that contains no key rotation");
   const { rootPem, issuingKeyPem } = newest;
   return issueNodeCertificate({
     id,

@@ -108,7 +108,7 @@ export class Arrivals {
       if (step === "tell" || step === "outlast") return undefined;
       if (step !== "install") return "discarded its copy of the data";
     }
-    throw new Error("its copy is not installed yet");
+    throw new Error("this node has not installed its copy of the volume yet");
   }
 
   async perform(step: ArrivalStep, move: Move): Promise<StepResult> {

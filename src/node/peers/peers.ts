@@ -127,7 +127,7 @@ export class Peers {
   /** Local calls have a timeout too, so that a stalled disk cannot block the caller forever. */
   async #callSelf(method: string, request: unknown, timeoutMs: number): Promise<unknown> {
     const handler = this.#ownHandlers.get(method);
-    if (handler === undefined) throw new Error(`no such method: ${method}`);
+    if (handler === undefined) throw new Error(`no such RPC method: ${method}`);
     const info = { code: "timeout", peer: this.self, timeoutMs } as const;
     const timeoutError = () =>
       new TransportError(`this node did not respond within ${Math.round(timeoutMs)} ms`, info);
@@ -156,7 +156,7 @@ export class Peers {
 
   async receive(from: NodeId, method: string, payload: Uint8Array): Promise<Uint8Array> {
     const handler = this.#handlers.get(method);
-    if (handler === undefined) throw new Error(`no such method: ${method}`);
+    if (handler === undefined) throw new Error(`no such RPC method: ${method}`);
     return handler(from, payload);
   }
 

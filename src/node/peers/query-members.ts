@@ -18,7 +18,7 @@ export async function queryMembers<T>(
   const one = async (member: MemberRecord): Promise<readonly T[]> => {
     if (member.status === "left") return [];
     try {
-      if (member.status === "dead") throw new Error("the member is dead");
+      if (member.status === "dead") throw new Error("the fleet member is dead");
       return [await query(member)];
     } catch {
       unreachable.push(member.name);

@@ -82,7 +82,7 @@ export class LockRequests {
       response === undefined
         ? {
             code: "unreachable",
-            message: `the machine that serves this holder of the lock ${name} does not respond`,
+            message: `the node through which this client holds the lock ${name} does not respond`,
             next: "try again while the lease lasts",
           }
         : {

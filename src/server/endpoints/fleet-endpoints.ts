@@ -182,7 +182,10 @@ export const fleetEndpoints = [
     response: json("empty"),
     async handle({ api, given }) {
       if (given.keep && given.halt === true)
-        throw new ProblemError({ code: "invalid-request", message: "keep and halt are mutually exclusive" });
+        throw new ProblemError({
+          code: "invalid-request",
+          message: "the options keep and halt are mutually exclusive",
+        });
       await api.fleet.down({ force: false, ...given });
       return {};
     },

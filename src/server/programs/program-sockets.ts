@@ -108,7 +108,10 @@ export class ProgramSockets implements SocketServer {
     try {
       rmSync(join(this.#directory, name), { recursive: true, force: true });
     } catch (error) {
-      this.#parts.logger.warn("cannot remove a socket directory", { name, reason: String(error) });
+      this.#parts.logger.warn("cannot remove the directory of a replica's API socket", {
+        name,
+        reason: String(error),
+      });
     }
   }
 }

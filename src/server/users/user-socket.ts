@@ -121,7 +121,7 @@ export class UserSocket {
     if (this.#stage !== "closed") return this.caller;
     throw new ProblemError({
       code: "stopping",
-      message: `the agent is closing this socket of ${this.caller.name}`,
+      message: `the agent is closing this socket of the user ${this.caller.name}`,
       next: "retry on a new connection",
     });
   }

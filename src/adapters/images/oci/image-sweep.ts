@@ -115,7 +115,7 @@ export function notHere(reference: string): ImageError {
 }
 
 export function inUse(reference: string): ImageError {
-  return new ImageError(`the image ${reference} is in use: a deployment of this node runs it`, {
+  return new ImageError(`the image ${reference} is in use by a deployment on this node`, {
     code: "in-use",
     reference,
   });

@@ -42,7 +42,7 @@ const reportIntervalMs = 100;
 export async function registryMain(args: readonly string[]): Promise<number> {
   const options = parseJson(registryOptionsSchema, args[0] ?? "");
   if (options === undefined || process.send === undefined) {
-    writeSync(2, "internal-registry is for the agent's own use\n");
+    writeSync(2, "internal-registry is an internal command that only the agent may run\n");
     return 2;
   }
   // Ctrl-C in a terminal signals the whole process group. Ignore such signals here, so that the agent can

@@ -78,7 +78,7 @@ export class RegistryClient implements ImageSource {
       await this.#session.once(reference, { path, headers, signal }, async (exchange) => {
         if (exchange.response.status === 416) {
           await sink.restart();
-          throw new TransientFailure("the download cannot be resumed");
+          throw new TransientFailure("the registry cannot resume the interrupted download");
         }
         await requireSuccess(exchange, reference.written);
         const range = exchange.response.headers.get("content-range") ?? "";

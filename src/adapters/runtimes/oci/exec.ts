@@ -181,7 +181,7 @@ interface ConfiguredProcess {
 function processOf(config: unknown): ConfiguredProcess {
   const processConfig = fieldOf(config, "process");
   if (typeof processConfig !== "object" || processConfig === null)
-    throw new Error("the container's configuration has no process");
+    throw new Error("the container's OCI configuration has no process section");
   return {
     config: processConfig,
     env: textsOf(fieldOf(processConfig, "env")),

@@ -133,7 +133,7 @@ export class FrameDecoder {
   }
 
   #frame(type: number, id: number, body: Uint8Array): Message | undefined {
-    if (!isFrameType(type)) throw new FrameError(`unknown frame type ${type}`);
+    if (!isFrameType(type)) throw new FrameError(`the peer node sent an unknown frame type ${type}`);
     const assembly = this.#assemblies.get(id);
     if (type === frameTypes.more) {
       const bytes = (assembly?.bytes ?? 0) + body.byteLength;
@@ -190,7 +190,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true });
 /** Encodes the length-prefixed name (at most 255 bytes) that precedes the payload of a post, call or open. */
 export function encodeNamed(name: string): Uint8Array {
   const text = encoder.encode(name);
-  if (text.byteLength > 255) throw new RangeError("a channel or method name has at most 255 bytes");
+  if (text.byteLength > 255) throw new RangeError("a channel or method name exceeds the limit of 255 bytes");
   const prefix = new Uint8Array(1 + text.byteLength);
   prefix[0] = text.byteLength;
   prefix.set(text, 1);
@@ -204,7 +204,7 @@ export function encodeNamed(name: string): Uint8Array {
 export function decodeNamed(body: Uint8Array): { readonly name: string; readonly payload: Uint8Array } {
   const length = body[0];
   if (length === undefined || 1 + length > body.byteLength)
-    throw new FrameError("a channel or method name is truncated");
+    throw new FrameError("received a frame with a truncated channel or method name");
   return { name: decodeText(body.subarray(1, 1 + length)), payload: body.subarray(1 + length) };
 }
 
@@ -217,6 +217,6 @@ export function decodeText(bytes: Uint8Array): string {
   try {
     return decoder.decode(bytes);
   } catch (cause) {
-    throw new FrameError("a text is not valid UTF-8", { cause });
+    throw new FrameError("received a frame whose text is not valid UTF-8", { cause });
   }
 }

@@ -5,7 +5,7 @@ test("refused joins are logged at most once a minute, with a count", () => {
   const warn = mock();
   const refusals = new JoinRefusals({ warn });
   for (let second = 0; second < 60; second += 1) refusals.add("10.0.0.9", `no ${second}`, second * 1_000);
-  const message = "a request to join was refused";
+  const message = "this node refused a machine's request to join the fleet";
   expect(warn.mock.calls).toEqual([[message, { from: "10.0.0.9", error: "no 0", refusedSince: 1 }]]);
   refusals.sweep(60_000);
   refusals.sweep(61_000);

@@ -28,7 +28,10 @@ export class JoinRefusals {
    */
   sweep(nowMs: number): void {
     if (this.#unlogged === 0 || nowMs - this.#loggedAtMs < pauseMs) return;
-    this.#logger.warn("a request to join was refused", { ...this.#last, refusedSince: this.#unlogged });
+    this.#logger.warn("this node refused a machine's request to join the fleet", {
+      ...this.#last,
+      refusedSince: this.#unlogged,
+    });
     this.#unlogged = 0;
     this.#loggedAtMs = nowMs;
   }

@@ -143,10 +143,17 @@ export class PeerLink {
         ? [...this.#unresponsiveSessions]
         : [this.#session, ...this.#unresponsiveSessions];
     for (const session of sessions) {
-      session.fail(new TransportError("the transport is closed", { code: "closed" }));
-      session.connection.close("the transport is closed");
+      session.fail(
+        new TransportError("the transport is closed, because this agent is shutting down", {
+          code: "closed",
+        }),
+      );
+      session.connection.close("the transport is closed, because this agent is shutting down");
     }
-    this.#failWaiters({ kind: "unreachable", detail: "the transport is closed" });
+    this.#failWaiters({
+      kind: "unreachable",
+      detail: "the transport is closed, because this agent is shutting down",
+    });
   }
 
   #use(addresses: readonly Address[]): void {
@@ -313,7 +320,10 @@ export class PeerLink {
 
   #errorOf(failure: DialFailure): TransportError {
     const peer = this.#peer;
-    if (this.#isClosed) return new TransportError("the transport is closed", { code: "closed" });
+    if (this.#isClosed)
+      return new TransportError("the transport is closed, because this agent is shutting down", {
+        code: "closed",
+      });
     switch (failure.kind) {
       case "refused":
         return new TransportError(`the machine refused: ${failure.detail}`, { code: "refused", peer });

@@ -113,7 +113,7 @@ export class ServerSession {
 
   #open(message: Message): void {
     const { name, payload } = decodeNamed(message.body);
-    if (this.#streams.has(message.id)) throw new FrameError("a stream was opened twice");
+    if (this.#streams.has(message.id)) throw new FrameError("the peer opened the same stream twice");
     if (this.#streams.size >= streamsMax) {
       this.#refuse(message.id, `more than ${streamsMax} streams at once`);
       return;

@@ -349,7 +349,10 @@ export class TlsTransport implements Transport {
   }
 
   #check(payload: Uint8Array): void {
-    if (this.#handlers === undefined) throw new TransportError("the transport is closed", { code: "closed" });
+    if (this.#handlers === undefined)
+      throw new TransportError("the transport is closed, because this agent is shutting down", {
+        code: "closed",
+      });
     if (payload.byteLength > frameBytesMax) throw tooLarge(payload.byteLength, frameBytesMax);
   }
 }
@@ -383,5 +386,9 @@ export function reachableAt(bound: Address, inward?: string): Address[] {
 }
 
 function tooLarge(bytes: number, bytesMax: number): TransportError {
-  return new TransportError("the payload is too large", { code: "too-large", bytes, bytesMax });
+  return new TransportError("the payload is too large for one message to a peer", {
+    code: "too-large",
+    bytes,
+    bytesMax,
+  });
 }

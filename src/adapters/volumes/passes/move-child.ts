@@ -27,7 +27,7 @@ interface Calls {
 export function moveMain([direction, root]: readonly string[]): number {
   try {
     if (root === undefined || (direction !== "send" && direction !== "receive"))
-      throw new Error("internal-move is for the agent's own use");
+      throw new Error("internal-move is an internal command that only the agent may run");
     const ports = { tree: new FileSyscalls(), calls: new FileCalls(root) };
     ports.tree.dieWithParent(constants.signals.SIGKILL);
     ports.tree.changeRoot(root);

@@ -112,7 +112,8 @@ export class RecordReader {
   next(): { readonly record: PassRecord; readonly data: Uint8Array } {
     const header = this.#take(headerBytes);
     const [textBytes, dataBytes] = [header.readUInt32BE(0), header.readUInt32BE(4)];
-    if (textBytes > textBytesMax || dataBytes > dataBytesMax) throw new Error("a record is too long");
+    if (textBytes > textBytesMax || dataBytes > dataBytesMax)
+      throw new Error("a record in the volume copy stream is too long");
     const body = this.#take(textBytes + dataBytes);
     const record = v.parse(recordSchema, JSON.parse(body.toString("latin1", 0, textBytes)));
     return { record, data: body.subarray(textBytes) };

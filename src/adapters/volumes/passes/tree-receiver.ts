@@ -93,7 +93,7 @@ export class TreeReceiver {
   }
 
   get #fd(): number {
-    if (this.#file === undefined) throw new Error("no file is open");
+    if (this.#file === undefined) throw new Error("invalid volume copy stream: no file is open");
     return this.#file.fd;
   }
 
@@ -102,7 +102,7 @@ export class TreeReceiver {
   }
 
   #open(name: string): void {
-    if (this.#file !== undefined) throw new Error("another file is open");
+    if (this.#file !== undefined) throw new Error("invalid volume copy stream: another file is open");
     if ((this.#typeOf(name) ?? nodeTypes.file) !== nodeTypes.file)
       throw new Error("it is not a regular file");
     this.#file = {
@@ -155,7 +155,7 @@ export class TreeReceiver {
    */
   #end(end: Extract<PassRecord, { op: "end" }>): void {
     if (this.#above.length > 0 || this.#file !== undefined)
-      throw new Error("the pass ended with a file or directory still open");
+      throw new Error("invalid volume copy stream: the pass ended with a file or directory still open");
     if (end.isLast) {
       removeTree(this.#tree, this.#jail, numberedName);
       const { files, bytes } = this.#count(this.#directory, { files: 0, bytes: 0 });

@@ -74,7 +74,7 @@ test("pruning with manifests requires --application to confirm that they are the
       code: 2,
       out: "",
       errors:
-        "muster: --prune deletes every deployment that is not in these files, but they may be only part of the application\n" +
+        "muster: --prune deletes every deployment that is not in these files, but the files may be only part of the application\n" +
         "next: add --application crm if they are the complete application\n",
     });
   expect(await names("default")).toEqual(["a", "alone", "b"]);

@@ -40,7 +40,7 @@ export async function oneOffOf(
 ): Promise<OneOffRun> {
   if (line.typed(ownFlags.restart).some((policy) => policy !== "never"))
     throw usageFailure(
-      "--restart cannot be used here: a one-off runs once",
+      "--restart cannot be used with a one-off run, which runs only once",
       "omit --restart, or declare a job and set its tries field",
     );
   const run =
@@ -48,7 +48,7 @@ export async function oneOffOf(
       ? await specFromDeployment(line, client(), signal)
       : { spec: await specFromFlags(line, signal), pins: [] };
   if (run.spec.replicas !== 1 || run.spec.place?.everywhere === true)
-    throw usageFailure("a one-off has one replica", "omit --replicas and --everywhere");
+    throw usageFailure("a one-off run cannot have more than one replica", "omit --replicas and --everywhere");
   return run;
 }
 

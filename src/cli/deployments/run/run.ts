@@ -23,7 +23,10 @@ export function registerRun(program: Program, context: CliContext): void {
     if (container !== undefined && from === undefined) throw usageFailure("--container requires --from");
     if (from !== undefined || rm === true) {
       if (options.wait === true)
-        throw usageFailure("--wait is not needed: the command always waits for a one-off", "omit the flag");
+        throw usageFailure(
+          "--wait is not needed: the command always waits for a one-off run",
+          "omit the flag",
+        );
       const positionals = image === undefined ? args : [image, ...args];
       const origin =
         from === undefined

@@ -143,7 +143,7 @@ async function forgetStoppedAgent(directory: string): Promise<void> {
   if (left.length > 0)
     throw new ProblemError({
       code: "conflict",
-      message: `there are still containers in ${directory}`,
+      message: `there are still containers in the data directory ${directory}`,
       next: "run muster up, and then muster down --forget",
     });
   await forget(directory);

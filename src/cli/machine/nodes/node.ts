@@ -44,7 +44,7 @@ export function registerNode(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       if (options.moveData === true && !options.wait)
         throw usageFailure(
-          "--move-data must wait for each move before it starts the next",
+          "--move-data must wait for each move before it starts the next, so it cannot be used with --no-wait",
           "remove --no-wait",
         );
       if (options.moveData !== true && options.within !== undefined)

@@ -82,15 +82,15 @@ export function registerUninstall(program: Program, context: CliContext): void {
 async function checkFlags(flags: readonly string[], context: CliContext): Promise<void> {
   if (flags.length === 0) return;
   if (flags.includes("--detach"))
-    throw usageFailure("a service must run the agent in the foreground", "remove --detach");
+    throw usageFailure("a systemd service must run the agent in the foreground", "remove --detach");
   if (flags.includes("--show-config"))
     throw usageFailure(
-      "a service must run the agent, but --show-config only prints settings",
+      "a systemd service must run the agent, but --show-config only prints settings",
       "remove --show-config",
     );
   if (flags.some((word) => /^--restore(=|$)/.test(word)))
     throw usageFailure(
-      "a service cannot use --restore: it restarts repeatedly, but a fleet is restored only once",
+      "a systemd service cannot use --restore: it restarts repeatedly, but a fleet is restored only once",
       "run muster up --detach --restore FILE, then muster down --keep, then install without --restore",
     );
   const quiet: CliContext = {
@@ -107,7 +107,10 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
     await program.parseAsync(["up", ...flags, "--show-config"], { from: "user" });
     const parsedFlags = program.commands[0]?.opts() ?? {};
     if ((program.opts().host ?? program.opts().context) !== undefined)
-      throw usageFailure("a service can only run the agent of this machine", "remove --host and --context");
+      throw usageFailure(
+        "a systemd service can only run the agent of this machine",
+        "remove --host and --context",
+      );
     if (parsedFlags["invite"] !== undefined)
       throw usageFailure(
         "an invite is a secret, and every user on this machine can read a unit file",
@@ -115,7 +118,10 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
       );
     for (const [flag, path] of Object.entries(parsedFlags))
       if (pathFlags.has(flag) && typeof path === "string" && !isAbsolute(path))
-        throw usageFailure(`a service cannot resolve the relative path ${path}`, "use an absolute path");
+        throw usageFailure(
+          `a systemd service cannot resolve the relative path ${path}`,
+          "use an absolute path",
+        );
   } catch (error) {
     if (errorOutput === "") throw error;
     throw usageFailure(

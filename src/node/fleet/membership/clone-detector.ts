@@ -79,7 +79,7 @@ export class CloneDetector {
   /** Handles the other machine's check. The response says whether the caller is the copy. */
   respond(from: NodeId, payload: Uint8Array): Uint8Array {
     if (from !== this.#self.id)
-      throw new Error("only a machine with the same identity may send this request");
+      throw new Error("only a machine with this node's own identity may request a clone check");
     const other = decodeAs(startSchema, payload);
     const isCopy = isFirst(this.#start(), other);
     this.#settle(!isCopy, other.address);

@@ -21,7 +21,7 @@ export function logMembership(logger: Logger, event: MembershipEvent, nameOf: (i
       });
       return;
     case "member-cut-off":
-      logger.warn("no direct connection to a member: relaying through another one", {
+      logger.warn("no direct connection to a fleet member: relaying through another member", {
         member: event.member.id,
         name: event.member.name,
         through: nameOf(event.through),

@@ -161,7 +161,7 @@ export class ForgottenNodes {
       try {
         const response = await peers.call(id, methods.keys, { chain }, distributeTimeoutMs);
         if (response.chain.changes.length >= chain.changes.length) return;
-        throw new Error("the member did not accept the keys");
+        throw new Error("the fleet member did not accept the fleet's new keys");
       } catch (error) {
         logger.warn("a member has not received the fleet's new keys yet", {
           member: name,

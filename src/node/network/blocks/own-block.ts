@@ -75,7 +75,7 @@ export class OwnBlock {
           : "this node's address block overlaps a host network or is outside the configured range; choosing a new one",
         { block: formatBlock(before) },
       );
-    if (block === undefined) logger.error("no free address block is left for this node's replicas");
+    if (block === undefined) logger.error("no free block of IPv4 addresses is left for this node's replicas");
     else logger.info("claimed an address block for this node's replicas", { block: formatBlock(block) });
     this.#write();
   }

@@ -88,7 +88,7 @@ export function absenceProblem(
   return {
     code: "no-quorum",
     message: `cannot determine whether ${key.namespace}/${key.name} exists: the nodes that would store its record cannot be reached (${names.join(", ")})`,
-    ...advise`try another machine, or run the command again when these respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
+    ...advise`try another machine, or run the command again when the unreachable machines respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
   };
 }
 

@@ -37,7 +37,7 @@ export async function withSource(
   )
     return refused({
       code: "invalid-spec",
-      message: `${deploymentName(spec)} is a one-off, so it can have only one replica and cannot be a job`,
+      message: `${deploymentName(spec)} is a one-off run, so it can have only one replica and cannot be a job`,
     });
   if (from === undefined) return ok(spec);
   const source = await deployments.inspect({ namespace, name: from });

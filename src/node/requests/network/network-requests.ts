@@ -106,7 +106,7 @@ export class NetworkRequests implements NetworkApi {
     if (network?.block === undefined)
       return refused({
         code: "unsupported",
-        message: `replicas on ${this.#self.name} cannot resolve fleet names: ${network === undefined ? localOnlyReason : network.problem}`,
+        message: `replicas on ${this.#self.name} cannot resolve the DNS names of deployments: ${network === undefined ? localOnlyReason : network.problem}`,
         ...advise`${{ kind: "look-at-network" }} shows the network status of each machine`,
       });
     return resolveName({ ...this.#ports, names: network.names }, query, from);

@@ -179,7 +179,7 @@ function unknownProblem(
     };
   return {
     code: "not-found",
-    message: `${query} is not a fleet name for replicas in the namespace ${from}`,
-    ...advise`their query is forwarded to the machine's resolvers; ${{ kind: "list-deployments" }} lists the deployments`,
+    message: `${query} is not the DNS name of a deployment for replicas in the namespace ${from}`,
+    ...advise`a replica's query for it is forwarded to the machine's resolvers; ${{ kind: "list-deployments" }} lists the deployments`,
   };
 }

@@ -122,7 +122,8 @@ export class ChecksumOffload {
     const isDone = ioctl(fd, ethtoolRequest, ptr(request)) === 0;
     const errno = this.#libc.errno();
     close(fd);
-    if (!isDone) throw new SystemCallError(`access the checksum offload setting of ${link}`, errno);
+    if (!isDone)
+      throw new SystemCallError(`ethtool ioctl for the checksum offload setting of ${link}`, errno);
     return value.readUInt32LE(4);
   }
 
@@ -142,7 +143,7 @@ export class ChecksumOffload {
     const name = Buffer.alloc(addressBytes);
     const length = Buffer.from([addressBytes, 0, 0, 0]);
     if (this.#libc.symbols.getsockname(socket, ptr(name), ptr(length)) !== 0)
-      throw new SystemCallError("get a socket's address", this.#libc.errno());
+      throw new SystemCallError("getsockname on the checksum probe's socket", this.#libc.errno());
     return name;
   }
 }

@@ -46,7 +46,7 @@ export class ManagedElements {
   /** Returns the desired elements of a set. */
   of(set: string): ReadonlyMap<string, string> {
     const elements = this.#sets.get(set);
-    if (elements === undefined) throw new Error(`the table has no set ${set}`);
+    if (elements === undefined) throw new Error(`the nftables table has no set ${set}`);
     return elements;
   }
 

@@ -115,7 +115,7 @@ async function* contentOf(handle: FileHandle, size: number, signal: AbortSignal)
     signal.throwIfAborted();
     const buffer = Buffer.allocUnsafe(Math.min(chunkBytes, size - at));
     const { bytesRead } = await handle.read(buffer, 0, buffer.length, at);
-    if (bytesRead === 0) throw new Error(`a blob is shorter than the ${size} bytes it should have`);
+    if (bytesRead === 0) throw new Error(`an image blob is shorter than its expected size of ${size} bytes`);
     at += bytesRead;
     yield buffer.subarray(0, bytesRead);
   }

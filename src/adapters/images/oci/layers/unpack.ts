@@ -27,7 +27,7 @@ const niceness = 5;
 export async function unpackMain(args: readonly string[]): Promise<number> {
   const request = parseJson(unpackRequestSchema, args[0] ?? "");
   if (request === undefined) {
-    writeSync(2, "internal-unpack is for the agent's own use\n");
+    writeSync(2, "internal-unpack is an internal command that only the agent may run\n");
     return 2;
   }
   const report = await unpackReporting(request);

@@ -106,7 +106,7 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachTarg
   const exitCode = output.ended.then(async () => {
     if (isOverrun)
       throw new Error(
-        "the output was not read in time; the session was closed and the program keeps running",
+        "the client did not read the output in time; the session was closed and the program keeps running",
       );
     if (isDetached) throw new Error("the session was closed before the program had exited");
     return exitCodeOf(status, clock);
