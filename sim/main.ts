@@ -53,7 +53,7 @@ async function runTwice(seed: number): Promise<void> {
   if (first.problems.length > 0 || !isReproducible) failures += 1;
 }
 
-/** Runs the simulation for one seed and reports its problems. Returns undefined if it threw. */
+/** Runs the simulation for one seed and reports its problems. Returns undefined if the simulation threw. */
 async function run(seed: number, coverage: Coverage): Promise<StormResult | undefined> {
   currentSeed = seed;
   try {

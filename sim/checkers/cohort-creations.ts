@@ -8,9 +8,9 @@ import type { NodeView } from "../../src/model/views.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 
 /**
- * How long the fleet must have been free of faults before a creation. A leader that is seen now may have
- * queried the directory nodes this long ago: it first reserves the deployment's name there and then publishes
- * its directory record, and each request waits for unresponsive nodes.
+ * How long the fleet must have been free of faults before a cohort's creation. A newly observed leader may
+ * have queried the directory nodes this long ago: the leader first reserves the deployment's name and then
+ * publishes the directory record, and each of the two requests waits for unresponsive nodes.
  */
 const faultFreeMs = 1_000;
 /**
@@ -80,8 +80,8 @@ export class CohortCreations {
   }
 
   /**
-   * Returns whether `other` had a leader when `group` was created, while all live nodes were connected and
-   * saw each other as alive.
+   * Returns whether `other` had a leader when `group` was created, and all live nodes had been connected and
+   * had seen each other as alive for `faultFreeMs`.
    */
   couldHaveKnown(group: GroupId, other: GroupId): boolean {
     return this.#knownAtCreation.get(group)?.includes(other) ?? false;
@@ -92,7 +92,8 @@ export class CohortCreations {
     const up = live.map(({ id }) => id).join();
     const isSame = up === this.#up;
     this.#up = up;
-    // A directory node's response may be lost, and a node with a full disk does not respond at all.
+    // Packet loss counts as a fault because a directory node's response may be lost. A full disk counts
+    // because such a node does not respond at all.
     if (!isSame || net.link.loss > 0 || live.some(({ life, disk }) => life.isStopped || disk.isFull))
       return false;
     return (

@@ -216,13 +216,13 @@ function containersDifference(
 
 /**
  * Returns a text snapshot of all log positions, containers and promise tables. Two equal snapshots mean that
- * the fleet was idle in between.
+ * the fleet was idle between them.
  */
 export function activity(world: World): string {
   const labelsAndTaints: string[] = [];
   for (const node of world.live) {
-    // Skip deleted cohorts. They remain until all members know of the deletion, and dropping them later is
-    // not activity.
+    // Skip deleted cohorts. A node keeps a deleted cohort until all cohort members know of the deletion, and
+    // dropping the cohort later does not count as activity.
     for (const group of node.agent?.cohorts() ?? [])
       if (group.state?.status === "active")
         labelsAndTaints.push(`${node.name} ${group.id} ${group.state.index}`);

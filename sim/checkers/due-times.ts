@@ -16,14 +16,14 @@ export interface JobRecord {
   readonly isExclusive: boolean;
   /** All past due times, computed independently of the product's calendar code. */
   readonly dueTimes: readonly number[];
-  /** The runs as `muster runs` gets them. The list must reach back to the first due time. */
+  /** The run history as `muster runs` receives it. The list must reach back to the first due time. */
   readonly runs: readonly Run[];
   readonly begun: readonly StartedTry[];
 }
 
 /**
- * The outcome of a due time. `twice` means that the run started on both sides of a partition, and `unbegun`
- * that it is listed but no container started.
+ * The outcome of a due time. `twice` means that the run started on both sides of a partition. `unbegun` means
+ * that the run is listed but no container started.
  */
 export type DueTimeOutcome = "once" | "twice" | "unbegun" | "skipped" | "missed";
 

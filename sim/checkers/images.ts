@@ -6,7 +6,10 @@ import { pinFor, taggedOf } from "../../src/model/images/pin.ts";
 import type { World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
 
-/** Describes a replica that runs another image than its version pins. Returns undefined if there is none. */
+/**
+ * Describes a replica whose image differs from the one that its version pins. Returns undefined if there is
+ * no such replica.
+ */
 export function imageDifference(
   world: World,
   ledger: WriteLedger,

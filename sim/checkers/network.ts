@@ -45,7 +45,8 @@ function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly str
       .nodes()
       .flatMap(({ id, name: other, status }) => (status === "dead" ? [[id, other] as const] : [])),
   );
-  // Skip services without endpoint updates since the agent started. They keep the previous agent's routes.
+  // Skip services that have had no endpoint update since the agent started. Such services keep the routes
+  // that the previous agent process installed.
   const advertised = [...routes.services.values()].filter(
     ({ deployment }) => agent.following.current(deployment)?.endpoints !== undefined,
   );

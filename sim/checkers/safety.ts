@@ -24,7 +24,7 @@ export class SafetyChecker {
   readonly #leaders = new Map<string, string>();
   readonly #judged = new WeakSet<CohortState>();
   readonly #histories = new Map<GroupId, string[]>();
-  /** The cohort that first had each promise, keyed by promise ID and node. */
+  /** The first cohort in whose state each promise was seen, keyed by promise ID and node ID. */
   readonly #givers = new Map<string, GroupId>();
   readonly violations: string[] = [];
 
@@ -66,8 +66,8 @@ export class SafetyChecker {
         for (const { id, node: holder } of state.promises.values())
           if (!this.#givers.has(`${id} ${holder}`)) this.#givers.set(`${id} ${holder}`, state.group);
       }
-      // Use Raft's own status, because the cohort learns of a new leader only after the next commit to the
-      // local database.
+      // Use Raft's own status, because the cohort code above Raft learns of a new leader only after the next
+      // commit to the local database.
       const status = group.status();
       if (status.leader !== node.id) continue;
       const term = `${group.id}#${status.term}`;

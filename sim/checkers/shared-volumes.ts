@@ -1,6 +1,6 @@
 /**
- * Returns the shared volumes that exist on more than one node. A second copy is legitimate only if a user has
- * told the fleet to continue without the first.
+ * Returns the shared volumes that exist on more than one node. A volume may legitimately exist twice only if
+ * a user has told the fleet to continue without the original.
  */
 import type { SimulatedNode } from "../world/world.ts";
 

@@ -9,7 +9,7 @@ export class StoreChecker {
   readonly #until = new Map<number, number>();
   readonly #counted = new Set<number>();
   readonly #fenced: { readonly fence: number; readonly version: number }[] = [];
-  /** The greatest count that was acknowledged or read. */
+  /** The greatest counter value that was acknowledged or read. */
   greatest = 0;
 
   get counts() {
@@ -32,7 +32,7 @@ export class StoreChecker {
 
   /**
    * Records an acknowledged write that was conditional on holding the lock (`If-Held`). A write with a
-   * greater fencing token must have a greater version.
+   * greater fencing token must get a greater value version from the store.
    */
   fenced(fence: number, version: number): void {
     if (this.#fenced.some((one) => (one.fence - fence) * (one.version - version) < 0))

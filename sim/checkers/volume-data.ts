@@ -22,7 +22,10 @@ export class VolumeDataChecker {
    */
   readonly #written = new Map<string, number>();
 
-  /** A deployment's own volume must be `perReplica`, or all its replicas must be on one node. */
+  /**
+   * In `specs`, each volume that is not shared must be `perReplica`, or else all replicas of its deployment
+   * must be on one node.
+   */
   constructor(world: World, specs: readonly DeploymentSpec[]) {
     this.#world = world;
     const mountsOf = ({ namespace, name, template }: DeploymentSpec) =>

@@ -1,6 +1,6 @@
 /**
- * Checks the watch API with clients that switch nodes and resume from the last versions that they received.
- * Each client must end with the fleet's true states and events (invariants W1 to W5 in
+ * Checks the watch API with clients that switch nodes and resume from the last watch versions (resume tokens)
+ * that they received. Each client must end with the fleet's true states and events (invariants W1 to W5 in
  * docs/internals/protocols/watch.md).
  */
 import type { WatchQuery } from "../../src/api/watch.ts";
@@ -22,7 +22,7 @@ export class WatchClient {
   readonly missed = new Set<string>();
   /**
    * The deployments whose state may be stale, according to the latest `synced` message. Undefined until the
-   * current node has sent one.
+   * current node has sent a `synced` message.
    */
   unsure: readonly string[] | undefined;
   node: SimulatedNode | undefined;
@@ -86,7 +86,8 @@ export class WatchClient {
 }
 
 /**
- * Returns a label that identifies an event. It omits the index, which recovery after quorum loss rewrites.
+ * Returns a label that identifies an event. The label omits the log index, because recovery after quorum loss
+ * rewrites indexes.
  */
 export function labelOf({
   deployment,
@@ -119,8 +120,8 @@ export class WatchChecker {
   readonly #world: World;
   readonly #rng: Rng;
   /**
-   * Three clients. The first stays until its node is unresponsive, the second switches often, and the third
-   * also reads slowly.
+   * Three clients. The first stays on a node until that node is unresponsive. The second switches nodes
+   * often. The third switches often and also reads slowly.
    */
   readonly #followers: readonly WatchClient[];
   readonly #noted = new WeakSet<CohortState>();
@@ -130,7 +131,9 @@ export class WatchChecker {
    */
   readonly #deleted = new Map<string, number>();
   readonly #lineages = new Map<string, Set<string>>();
-  /** The greatest number of times that each event occurred in any one history. */
+  /**
+   * For each event label, the greatest number of times that the event occurred in any one cohort's history.
+   */
   readonly #written = new Map<string, number>();
   /**
    * Lineages from which a client switched to a lineage that was created earlier. This is allowed only if the
@@ -204,8 +207,8 @@ export class WatchChecker {
             .join();
       if (!isSame) found.push(`W1: ${name} is ${version}, not ${state.group} at ${state.index}`);
       const reported = new Set(events.get(name)?.map(labelOf));
-      // Skip the first event. A cohort that is recovered from its directory record generates it, so the
-      // client may have a different one.
+      // Skip the first event. A cohort that is recovered from its directory record generates a new first
+      // event, so the client may have received a different one.
       const lacked = state.history.slice(1).find((event) => !reported.has(labelOf(event)));
       if (lacked !== undefined)
         found.push(`W5: ${name} lacks ${labelOf(lacked)} (missed: ${missed.has(name)})`);

@@ -92,9 +92,9 @@ export class WriteLedger {
   }
 
   /**
-   * Finds the cohort whose log has the write. Two logs can have it: if two cohorts are created concurrently,
-   * the loser's create request is retried as an update of the winner. The acknowledged index shows which of
-   * them responded.
+   * Sets `write.group` to the cohort whose log has the write. Two logs can have the same write: if two
+   * cohorts are created concurrently, the loser's create request is retried as an update of the winner. The
+   * acknowledged index shows which cohort responded.
    */
   #locate(write: Write): void {
     const { index, epoch } = write;
@@ -106,7 +106,7 @@ export class WriteLedger {
     if (group !== undefined) write.group = group;
   }
 
-  /** Records the state of every member. Cheap if nothing has changed. */
+  /** Records the state of every cohort on every live node. Cheap if nothing has changed. */
   observe(): void {
     this.#beginnings.observe();
     for (const node of this.#world.live) {
@@ -182,8 +182,8 @@ export class WriteLedger {
     const { requestId, group, index = 0, epoch = 0 } = write;
     const matching = `${requestId} (${write.what}), acknowledged at ${write.respondedAt?.toFixed(0)} ms,`;
     if (group === undefined) {
-      // The cohort may have been deposed before it was observed. That can only happen to one of two
-      // concurrent creations.
+      // A write can be in no observed log if its cohort was deposed before the checker observed that cohort.
+      // Only the loser of two concurrent creations can be deposed so early.
       const isTie = (activeCohort === undefined || activeCohort.epoch >= epoch) && index === 1;
       if (!isTie || !this.canTie) this.violations.push(`X1: ${matching} is in no log`);
       return;
@@ -201,8 +201,8 @@ export class WriteLedger {
     const matching = acknowledged.flatMap(({ group }) =>
       group === undefined ? [] : (this.#seen.get(group) ?? []),
     );
-    // Derive the directory record from the current state. The record from when the member joined is outdated
-    // if the cohort has since won a merge, which raises its epoch.
+    // Derive the directory record from the current state. `Seen.charter` dates from when the cohort member
+    // joined, and is outdated if the cohort has since raised its epoch by winning a merge.
     const charterOf = ({ state }: Seen): Charter => charterWithDeclaration(state);
     return matching.toSorted((a, b) => compareCharters(charterOf(b), charterOf(a)))[0]?.state;
   }
@@ -213,7 +213,8 @@ export class WriteLedger {
     const known = this.#knownOf(last, group);
     if (known !== undefined) {
       const version = this.#seen.get(group)?.versions.get(requestId) ?? 0;
-      // The only node that had the version may be permanently gone.
+      // A spec version may legitimately be lost if a node is permanently gone, because that node may have
+      // been the only one to store it.
       const isLost = this.#world.nodes.some(({ isGone }) => isGone);
       if (version > known && !isLost && !this.#isVoidedByDeletion(group, last))
         this.violations.push(
@@ -230,8 +231,8 @@ export class WriteLedger {
   }
 
   /**
-   * Returns whether the winning cohort is deleted, and the losing one is either deleted too or an agent
-   * warned that its change was lost.
+   * Returns whether a deletion explains the lost write: the winning cohort `last` is deleted, and either the
+   * losing cohort `group` is deleted too or an agent warned that the change was lost.
    */
   #isVoidedByDeletion(group: GroupId, last: CohortState): boolean {
     if (last.status === "active") return false;
@@ -265,7 +266,8 @@ export class WriteLedger {
 
   #checkReads(acknowledged: readonly Write[]): void {
     for (const { requestId, group, epoch, index = 0, respondedAt = Infinity } of acknowledged) {
-      // Compare epochs too, because a late acknowledgement has an index from the lineage before the recovery.
+      // Compare epochs too, because an acknowledgement that arrives after a recovery carries a log index from
+      // before the recovery.
       const stale = this.#reads.find(
         (read) =>
           read.group === group &&
@@ -291,8 +293,8 @@ export class WriteLedger {
       ({ charter, state }) =>
         state.spec.name === name && (state.status !== "active" || isAcknowledged(charter.group)),
     );
-    // Group cohorts by the epoch at which a user created them. Deleting a lineage also deletes the lineages
-    // that were recovered from it.
+    // Group cohorts by the epoch at which a user created them, because deleting a lineage also deletes the
+    // lineages that were recovered from that lineage.
     const declared = ({ state: { group, relations } }: Seen): number =>
       creationEpochOf({ group, ...(relations === undefined ? {} : { ancestry: relations }) });
     const newest = Math.max(...groups.map(declared));
@@ -305,8 +307,8 @@ export class WriteLedger {
 
   #mayBeDeleted(name: string, group: GroupId): boolean {
     if (this.#seen.get(group)?.state.status !== "active") return true;
-    // The deletion may not be visible here: the members that applied it may not have been observed since, or
-    // its lineage may be lost.
+    // The checker may have missed the deletion: the cohort members that applied the deletion may not have
+    // been observed since, or the deleted lineage may no longer exist on any node.
     const wasRequested = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
     return this.canTie && wasRequested;
   }
@@ -318,7 +320,8 @@ export class WriteLedger {
  */
 function knownOf({ relations }: CohortState, group: GroupId): number | undefined {
   const all = [...(relations?.line ?? []), ...(relations?.met ?? [])];
-  // Version 0 means that the cohort has seen running replicas of that lineage, but none of its specs.
+  // A `specVersion` of 0 means that the cohort has seen running replicas of that lineage, but none of the
+  // lineage's specs.
   const known = all.filter((one) => one.group === group && one.specVersion > 0);
   return known.length === 0 ? undefined : Math.max(...known.map(({ specVersion }) => specVersion));
 }

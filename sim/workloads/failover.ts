@@ -30,7 +30,7 @@ export async function failover(seed: number, victim: "any" | "steward"): Promise
       return { seed, recoveredAfterMs: undefined };
     if (!(await world.until(() => running(world) === replicas, limitMs, 5)))
       return { seed, recoveredAfterMs: undefined };
-    // Fail at a random phase of the probe and heartbeat periods.
+    // Wait a random time, so that the node fails at a random phase of the probe and heartbeat periods.
     await world.run(2_000 + rng.int(1_000));
     const steward = world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward));
     const node = victim === "steward" ? steward : world.live[rng.int(3)];
