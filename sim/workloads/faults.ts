@@ -51,8 +51,8 @@ export class Faults {
   }
 
   async act(kind: Exclude<keyof Weights, "request">): Promise<void> {
-    // After a disk rollback, inject no serious fault for a while. The node counts as lost until it has caught
-    // up, so another fault could cause a quorum loss.
+    // After a disk rollback, inject no serious fault for a while. The rolled-back node cannot count toward a
+    // quorum until it has caught up, so another fault could cause a quorum loss.
     const isCatchingUp = this.#world.clock.now() < this.#setBackAt + restoreMs;
     if (isCatchingUp && !harmless.has(kind) && !repairActions.has(kind)) return;
     if (!(await this.#carryOut(kind))) return;
@@ -101,7 +101,7 @@ export class Faults {
     const world = this.#world;
     for (const { agent, name } of world.live) {
       if (agent === undefined) continue;
-      // Send the request to the node itself, so that it depends on no other node.
+      // Send the request to the node that is being reopened, so that the request depends on no other node.
       const isOpen = async (): Promise<boolean> => (await agent.fleet.availabilities.set(name, "open")).ok;
       for (let attempt = 0; attempt < 20 && (await world.settle(isOpen(), 5_000)) !== true; attempt++) {
         await world.run(1_000);
@@ -111,7 +111,7 @@ export class Faults {
     }
   }
 
-  /** Performs an action. Returns true if it is a fault and could be injected. */
+  /** Performs an action. Returns true if the action is a fault and the fault was injected. */
   async #carryOut(kind: Exclude<keyof Weights, "request">): Promise<boolean> {
     const world = this.#world;
     const live = this.#pick(world.live);
@@ -166,8 +166,8 @@ export class Faults {
   }
 
   /**
-   * Drains, cordons or reopens a node, by a request to a random node. The request is refused while some nodes
-   * do not support this feature, or if the target does not respond.
+   * Drains, cordons or reopens `node`, by a request to a random node. The request is refused while some nodes
+   * run a release without cordon and drain, or if `node` does not respond.
    */
   #setAvailability(node: SimulatedNode, availability = this.#pick(availabilities) ?? "open"): void {
     const agent = this.#pick(this.#world.live)?.agent;
@@ -278,7 +278,10 @@ export class Faults {
     return lost.length > 0;
   }
 
-  /** Removes a node permanently, only one at a time and only while every cohort can replace it. */
+  /**
+   * Removes a node permanently. Nodes are removed one at a time, and only while every cohort can replace the
+   * chosen node.
+   */
   #losePermanently(kind: "leave" | "destroy"): boolean {
     const world = this.#world;
     const staying = world.nodes.filter(({ isGone }) => !isGone);
@@ -294,8 +297,8 @@ export class Faults {
   }
 
   /**
-   * Rolls a node's disk back by some seconds. Does so for one node at a time and only while every cohort can
-   * spare it, because the node counts as lost until it has caught up.
+   * Rolls a node's disk back by some seconds. The node cannot count toward a quorum until it has caught up,
+   * so only one node is rolled back at a time, and only while every cohort can spare that node.
    */
   #rollBackDisk(): boolean {
     const world = this.#world;

@@ -1,6 +1,6 @@
 /**
- * A workload that pushes new builds to the image tags in use, and prunes and pulls images on nodes. It has
- * its own RNG, so it does not change the storm's other random choices.
+ * A workload that pushes new builds to the image tags in use, and prunes and pulls images on nodes. The
+ * workload has a separate RNG, so that the storm's other random choices do not change.
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import type { Pin } from "../../src/model/images/pin.ts";
@@ -9,7 +9,7 @@ import type { World } from "../world/world.ts";
 
 const tags = ["web", "job"] as const;
 
-/** Pushes a build with the same program and a new digest. */
+/** Pushes a build with the same entrypoint and a new digest. */
 export function pushBuild(world: Pick<World, "registry">, tag: string, build: number): void {
   const config = { entrypoint: [`/${tag}`], command: [], workingDirectory: "/", user: "" };
   world.registry.publish(tag, { ...config, env: [`BUILD=${build}`] });
@@ -21,7 +21,7 @@ export class MovingTags {
   readonly #isMoving: boolean;
   #builds = 0;
 
-  /** The seed decides whether this workload is active, which it is in half of the fleets. */
+  /** The seed decides whether this workload is active. Half of the seeds activate it. */
   constructor(world: World, seed: number) {
     this.#world = world;
     this.#rng = createRng(seed ^ 0x7a65);

@@ -13,8 +13,8 @@ import {
 import type { LogOptions } from "../../src/node/log-options.ts";
 
 /**
- * The probability of each action per simulation step, in percent. If they sum to less than 100, some steps do
- * nothing.
+ * The probability of each action per simulation step, in percent. If the probabilities sum to less than 100,
+ * some steps do nothing.
  */
 export interface Weights {
   readonly request: number;
@@ -65,7 +65,9 @@ export interface Profile {
   readonly weights: Weights;
   /** Maximum number of replicas in a request. */
   readonly replicasMax: number;
-  /** Probability that the agents that store a write are killed at the moment it is acknowledged. */
+  /**
+   * Probability that the agents that store a write are killed at the moment when the write is acknowledged.
+   */
   readonly killOnAckRate: number;
   /** Initial minimum and maximum duration of a disk sync. */
   readonly syncMs: readonly [number, number];

@@ -89,8 +89,9 @@ export async function repairAll(world: World): Promise<void> {
 }
 
 /**
- * Acquires the lock and holds it for a while, as the client's `withLock` does. The client measures the lease
- * on its node's clock, starting before it sends the request, and keeps using the lease if its agent dies.
+ * Acquires the lock and holds it for a while, as the client library's `withLock` does. The simulated client
+ * measures the lease on its node's clock, starting before it sends the request. The client keeps using the
+ * lease even if the node's agent dies.
  */
 async function hold(scenario: Scenario, node: SimulatedNode, agent: Agent): Promise<void> {
   const { world, rng, checker } = scenario;

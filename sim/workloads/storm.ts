@@ -47,8 +47,8 @@ export interface StormResult {
 const stormMs = 25_000;
 /**
  * Matches violations of the invariants that cannot hold once most voters have lost their state: W1, W2, W3
- * and W7 (`checkers/safety.ts`) and X1 to X6 (`checkers/writes.ts`). W1 is among them because promise IDs are
- * then reused.
+ * and W7 (`checkers/safety.ts`) and X1 to X6 (`checkers/writes.ts`). W1 is included because a cohort that has
+ * lost state reuses promise IDs.
  */
 const voidedByDataLoss = /\b(?:W[1237]|X[1-6]):/;
 const drainWeight = 6;
@@ -60,8 +60,8 @@ const recoverAfterMs = 3_000;
  */
 const convergeMs = 130_000;
 /**
- * Time to wait before the fleet must be idle. It covers the longest backoff after which an unschedulable
- * replica is retried, which may still update its status.
+ * Time to wait before the fleet must be idle. The wait covers the longest retry backoff of an unschedulable
+ * replica, because each retry may update the replica's status.
  */
 const settleMs = 34_000;
 const calmMs = 15_000;
@@ -198,8 +198,8 @@ class Storm {
     await this.#faults.end();
     if (this.#profile.badVersions !== undefined) await this.#repairFailingVersions();
     const from = world.clock.now();
-    // Observe after every event. When three lineages merge, one can absorb another and yield to the third
-    // within milliseconds.
+    // Observe after every simulated event, so that no short-lived state is missed. When three lineages merge,
+    // the first can absorb the second and yield to the third within milliseconds.
     const { afterEvent } = world;
     if (partitions !== undefined) world.afterEvent = () => (afterEvent(), this.#ledger.observe());
     const hasConverged = await world.until(() => this.#hasConverged(), convergeMs, stepMs);
@@ -253,8 +253,8 @@ class Storm {
   }
 
   /**
-   * Waits for failing versions to be rolled back, and declares a working version where there is none to roll
-   * back to.
+   * Waits for failing versions to be rolled back. Declares a working version for each deployment that has no
+   * earlier version to roll back to.
    */
   async #repairFailingVersions(): Promise<void> {
     const isOver = (): boolean => {

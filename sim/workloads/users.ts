@@ -94,7 +94,7 @@ export class Users {
     void this.#awaitResponse({ requestId, name }, node, response);
   }
 
-  /** The replica counts of deployments whose version is failing, according to any member. */
+  /** The replica count of each deployment whose version is failing, according to any cohort member. */
   get failing(): ReadonlyMap<string, number> {
     const states = this.#world.live.flatMap(
       ({ agent }) => agent?.cohorts().flatMap(({ state }) => state ?? []) ?? [],

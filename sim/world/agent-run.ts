@@ -1,6 +1,6 @@
 /**
  * One run of a simulated agent process. After the agent is killed, its timers never fire and its calls never
- * return. While it is stopped, all its inputs are queued in order until it resumes.
+ * return. While the agent is paused (`stop`), its inputs are queued in order until it resumes.
  */
 import type { Instant } from "../../src/core/machine.ts";
 import type { Clock } from "../../src/ports/clock.ts";
@@ -35,14 +35,14 @@ export class AgentRun {
     for (const act of backlog) this.deliver(act);
   }
 
-  /** Runs `act` immediately, queues it if the agent is stopped, or drops it if the agent is dead. */
+  /** Runs `act` immediately. Queues `act` if the agent is paused, and drops it if the agent is dead. */
   deliver(act: () => void): void {
     if (this.isOver) return;
     if (this.#isStopped) this.#backlog.push(act);
     else act();
   }
 
-  /** Returns the promise's result once the agent can receive it. Never settles if the agent is dead. */
+  /** Returns the result of `promise` once the agent is not paused. Never settles if the agent is dead. */
   async within<T>(promise: Promise<T>): Promise<T> {
     const outcome = await promise.then(
       (value) => ({ ok: true, value }) as const,
@@ -101,7 +101,7 @@ export interface Traffic {
 }
 
 /**
- * Wraps a transport to count outgoing messages, and to hold back incoming ones while the agent is stopped.
+ * Wraps a transport to count outgoing messages, and to hold back incoming messages while the agent is paused.
  */
 export function mortalTransport(transport: Transport, life: AgentRun, traffic: Traffic): Transport {
   return {
@@ -143,7 +143,10 @@ export interface RuntimeConditions {
   fails(): boolean;
 }
 
-/** Wraps a runtime with delays and injected failures. Its calls never return once the agent is dead. */
+/**
+ * Wraps a runtime with delays and injected failures. Calls to the wrapped runtime never return once the agent
+ * is dead.
+ */
 export function slowRuntime(
   runtime: ContainerRuntime,
   clock: Clock,
@@ -175,7 +178,10 @@ export function slowRuntime(
   };
 }
 
-/** Wraps an overlay so that a dead agent cannot change it, and a stopped agent only after it resumes. */
+/**
+ * Wraps an overlay so that a dead agent's calls are dropped, and a paused agent's calls wait until the agent
+ * resumes.
+ */
 export function mortalOverlay(overlay: Overlay, life: AgentRun): Overlay {
   const call = async <T>(act: () => Promise<T>): Promise<T> => {
     await new Promise<void>((resolve) => life.deliver(resolve));

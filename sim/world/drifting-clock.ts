@@ -1,4 +1,4 @@
-/** A drifting clock: `rate` of its milliseconds pass for each millisecond of the simulation. */
+/** A clock that advances by `rate` milliseconds for each millisecond of simulated time. */
 import type { Instant } from "../../src/core/machine.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 

@@ -1,6 +1,6 @@
 /**
- * Wraps a transport so that it rejects nodes that were removed with `muster node forget`, as the real
- * transport does by their certificates.
+ * Wraps a transport to reject nodes that were removed with `muster node forget`. The real transport does the
+ * same by checking node certificates.
  */
 import type { NodeId } from "../../src/model/ids.ts";
 import type { Keyring } from "../../src/node/identity/keyring.ts";

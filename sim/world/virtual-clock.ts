@@ -16,7 +16,7 @@ const wallOriginMs = 1_767_225_600_000;
 
 /**
  * Limit on events at one instant. A state machine whose deadline is always the current time would stop the
- * clock, and this limit turns that hang into an error.
+ * clock. The limit turns such a hang into an error.
  */
 const eventsPerInstantMax = 100_000;
 

@@ -114,8 +114,8 @@ export function farLink(roundTripMs: number): LinkConditions {
 /** A simulated machine. This object survives power loss, while its agent is replaced on each start. */
 export interface SimulatedNode {
   /**
-   * The node has the fleet's keys, but it knows no other node and none knows it, like a node that restores a
-   * backup.
+   * Set if the node has the fleet's keys but is unknown to all other nodes and knows none of them, like a
+   * node that restores a backup.
    */
   isApart?: true;
   readonly index: number;
@@ -183,7 +183,10 @@ export class World {
   #events = 0;
   #invitesMade = 0;
   readonly failures: string[] = [];
-  /** Deployments for which an agent has warned that a deletion on the other side of a partition won over a change. */
+  /**
+   * Deployments for which an agent has warned that a change was lost, because the deployment had been deleted
+   * on the other side of a partition.
+   */
   readonly deletedElsewhere = new Set<string>();
   /** Probability that a container probe fails. */
   sickness = 0;
@@ -391,7 +394,7 @@ export class World {
     });
   }
 
-  /** Makes the node leave permanently, like `muster down`. The node stays if a deployment needs it. */
+  /** Makes the node leave permanently, like `muster down`. The node stays if a deployment needs that node. */
   leave(node: SimulatedNode): void {
     const { agent, life } = node;
     if (agent === undefined) return;
@@ -503,7 +506,7 @@ export class World {
 
   /**
    * Returns the peers that a starting node contacts: all other nodes that are not gone. A real node that
-   * joins through one peer also learns of all others. The first node gets none, and creates the fleet.
+   * joins through one peer also learns of all others. The first node gets no peers, and creates the fleet.
    */
   #seedsOf(node: SimulatedNode): { id: NodeId; addresses: string[] }[] {
     if (node.index === 1 || node.isApart === true) return [];
@@ -597,7 +600,10 @@ function tokenOf(env: readonly string[]): number | undefined {
   return line === undefined ? undefined : Number(line.slice(tokenVariable.length + 1));
 }
 
-/** Resolves when the microtask queue is empty. Unlike `drain`, this takes no turn of the event loop and no system call. */
+/**
+ * Resolves when the microtask queue is empty. Unlike `drain`, it needs no event loop iteration and no system
+ * call.
+ */
 function drainMicrotasks(): Promise<void> {
   return new Promise<void>((resolve) => process.nextTick(resolve));
 }
