@@ -3,9 +3,10 @@ import type { StoredState } from "./entry-log.ts";
 import { emptyConfState, type MemberId } from "./entry.ts";
 
 /**
- * Returns the initial stored state of each voter in a new group: a snapshot at index 1, term 1. Bootstrapping
- * therefore needs no log entries, and all initial voters agree by construction. If `lead` is given, the state
- * also records a vote for that member, so it leads the first term without an election.
+ * Returns the initial stored state of each voter in a new Raft group: a snapshot at index 1, term 1.
+ * Bootstrapping therefore needs no log entries, and all initial voters agree by construction. If `lead` is
+ * given, the state also records a vote for `lead`, which can therefore lead the first term without an
+ * election.
  */
 export function bootstrapState(voters: readonly MemberId[], data: Uint8Array, lead?: MemberId): StoredState {
   const sorted = [...new Set(voters)].sort();

@@ -23,13 +23,13 @@ export interface ConsensusOptions {
   readonly id: MemberId;
   readonly tickMs: number;
   /**
-   * True if the agent has restarted with existing stored state. The member then withholds its vote for one
-   * election timeout, so that the leader can first detect whether its disk lost entries.
+   * True if the agent has restarted with existing stored state. A restarted member withholds its vote for one
+   * election timeout, which gives the leader time to detect whether the member's disk lost entries.
    */
   readonly isResumed: boolean;
   /**
-   * True if new members always catch up as learners before they become voters. A voter with an empty log has
-   * then lost its state, and must become a learner again.
+   * True if new members always catch up as learners before they become voters. Under that rule, a voter with
+   * an empty log must have lost its state, and has to become a learner again.
    */
   readonly votersLearnFirst: boolean;
   /**
@@ -43,7 +43,7 @@ export interface ConsensusOptions {
   /** Limits on appends in flight to one follower, by count and by payload size. */
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
-  /** Limit on a leader's uncommitted payload. Proposals beyond it are dropped. */
+  /** Limit on a leader's uncommitted payload. Proposals that exceed the limit are dropped. */
   readonly uncommittedBytesMax: number;
   /**
    * Number of applied entries kept before a snapshot's index, so that a slightly lagging follower needs no
@@ -53,8 +53,8 @@ export interface ConsensusOptions {
 }
 
 /**
- * Defaults for a local network. A leader failure is detected after 1 to 2 s, or immediately when membership
- * reports the node dead.
+ * Defaults for a local network. A leader failure is detected after 1 to 2 s, or immediately when the SWIM
+ * failure detector reports the leader's node as dead.
  */
 export const defaultConsensusOptions: Omit<ConsensusOptions, "id"> = {
   tickMs: 100,
@@ -70,9 +70,9 @@ export const defaultConsensusOptions: Omit<ConsensusOptions, "id"> = {
 };
 
 /**
- * One member of a Raft group, as a timer-driven state machine. The machine applies committed membership
- * changes itself, emits storage effects without blocking on them, and needs no timer while it leads a
- * single-member group.
+ * One member of a Raft group, as a timer-driven state machine. This class applies committed configuration
+ * changes itself, and emits storage effects without blocking on them. The leader of a single-member group
+ * needs no timer.
  */
 export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect> {
   readonly #options: ConsensusOptions;
@@ -80,7 +80,10 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   readonly #clock: TickClock;
   #effects: ConsensusEffect[] = [];
   #sequence = 0;
-  /** Ready batches to acknowledge once the writes up to their sequence number are durable. */
+  /**
+   * `Ready` batches that await durability. Each is acknowledged once all writes up to its `sequence` are
+   * durable.
+   */
   #pendingAcks: { sequence: number; ready: Ready }[] = [];
   /**
    * The Raft configuration at recently applied indexes. A snapshot taken at such an index must record the
@@ -125,8 +128,8 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   /**
-   * Returns the messages to send before this member shuts down. They wake quiesced peers, which run no timers
-   * and would otherwise not notice the shutdown.
+   * Returns the messages to send before this member shuts down. The messages wake quiesced peers, which run
+   * no timers and would otherwise not notice the shutdown.
    */
   shutdownMessages(): readonly Message[] {
     return this.#raw.shutdownMessages();
@@ -153,7 +156,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   /**
    * Advances the Raft clock to `now`. For any input other than "timeout", the clock stops one tick before the
    * next timer. After a process pause, the messages queued in the driver are thus handled before this member
-   * concludes that a peer is gone. However long the pause was, only one timer fires, once.
+   * concludes that a peer is gone. Even after a long pause, only the next timer fires, and only once.
    */
   #advanceClock(now: Instant, isTimeout: boolean): void {
     const pending = this.#clock.pending(now);
@@ -234,9 +237,9 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
 
   #processReady(ready: Ready): void {
     const isLeader = this.#raw.role === "leader";
-    // Raft dissertation 10.2.1: a leader may send entries while it writes them to its own disk, and counts
-    // itself only when the write is done. The role is reported before the write, so that proposals made in
-    // the meantime can join the next write.
+    // A leader may send entries while it writes them to its own disk, and counts itself toward the quorum
+    // only when the write is done (Raft dissertation 10.2.1). The leader role is reported before the write,
+    // so that proposals made during the write can join the next write.
     if (isLeader) {
       this.#send(ready.messages);
       this.#emitSoftState(ready);
@@ -266,9 +269,9 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   /**
-   * Emits a persist effect if one is needed, and returns whether it did. A change to the commit index alone
-   * is not written. After a restart, the member uses its applied index as the commit index, and the leader
-   * then advances it.
+   * Emits a persist effect if needed, and returns whether an effect was emitted. A change to the commit index
+   * alone is not written: after a restart, the member starts with its applied index as the commit index, and
+   * learns the current commit index from the leader.
    */
   #persist(ready: Ready): boolean {
     const { entries, snapshot } = ready;

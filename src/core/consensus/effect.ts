@@ -14,24 +14,26 @@ export type ConsensusInput =
    */
   | { readonly kind: "propose"; readonly data: Uint8Array }
   | { readonly kind: "propose-conf-change"; readonly change: ConfChange }
-  /** Every persist effect with a sequence up to this one is durable. */
+  /** All persist effects with a `sequence` up to `upTo` are durable. */
   | { readonly kind: "persisted"; readonly upTo: number }
   /** Starts a campaign. `leaderDead` also marks the leader as dead, like "leader-suspected". */
   | { readonly kind: "campaign"; readonly leaderDead?: boolean }
   /**
    * Makes this member the first leader of a new group without an election, once a majority of the initial
-   * voters has persisted a vote for it. Send this input at most once and never after a restart: a leader that
-   * has lost track of the entries it sent must not lead the same term again.
+   * voters has persisted a vote for this member. Send this input at most once and never after a restart: a
+   * restarted leader may have forgotten entries that it sent, and must not lead the same term again.
    */
   | { readonly kind: "founded" }
   /**
-   * Membership reports the leader's node as dead. The suspicion lasts until a message from a leader arrives.
+   * The SWIM failure detector reports the leader's node as dead. The suspicion lasts until a message from a
+   * leader arrives.
    */
   | { readonly kind: "leader-suspected" }
   /**
-   * The members that support quiescence and whose nodes the driver currently sees as healthy. A quiesced
-   * group sends no heartbeats and relies on this set instead. The driver sends a new set as soon as one of
-   * the nodes is suspect, restarts or stops responding, which it detects in less than an election timeout.
+   * The group members that support quiescence and whose nodes the driver currently sees as healthy. A
+   * quiesced group sends no heartbeats and relies on this set instead. The driver sends a new set as soon as
+   * one of the nodes is suspect, restarts or stops responding. The driver detects such a failure in less than
+   * an election timeout.
    */
   | { readonly kind: "watched"; readonly members: ReadonlySet<MemberId> }
   | { readonly kind: "transfer-leadership"; readonly to: MemberId }
@@ -71,9 +73,9 @@ export interface PersistEffect {
 }
 
 /**
- * Effects that a member asks its driver to perform. Their order must be preserved, also across steps: the
- * driver keeps one queue per member, and starts no effect that follows a "persist" until that write is
- * durable. The driver may step the member again in the meantime.
+ * Effects that a Raft member asks its driver to perform. The order of effects must be preserved, also across
+ * steps: the driver keeps one queue per member, and starts no effect that follows a "persist" until that
+ * write is durable. The driver may step the member again while the write is pending.
  */
 export type ConsensusEffect =
   /** Messages may be lost, duplicated or reordered, but not forged. */

@@ -51,7 +51,7 @@ function requestVotes(raft: RaftState, kind: VoteRequest["kind"]): void {
   raft.events.push({ kind: "campaign-started", term, reason: raft.campaignReason, isPreVote });
   for (const voter of raft.tracker.voters) {
     if (voter === raft.id) {
-      // A vote for oneself counts when it is durable, like any other.
+      // A candidate's vote for itself counts only once the vote is durable, like any other vote.
       raft.respondToVote(`${kind}-response`, raft.id, term);
     } else {
       sendVoteRequest(raft, kind, voter, term);
@@ -91,13 +91,13 @@ export function handleVoteRequest(raft: RaftState, request: VoteRequest): void {
 }
 
 /**
- * Breaks the tie between two pre-candidates, and returns true if this member wins. This differs from
- * etcd/raft.
+ * Breaks the tie between two pre-candidates, and returns true if this member wins. etcd/raft has no such
+ * tie-break.
  *
  * Members that learn of the leader's death at the same moment, or time out on the same tick, would split the
- * vote. The pre-candidate with the more up-to-date log, or else the lower ID, continues. The other steps down
- * and grants. The winner repeats its request, because the first may have reached a voter that still trusted
- * the old leader.
+ * vote. The pre-candidate with the more up-to-date log, or else the lower ID, continues. The loser steps down
+ * and grants the pre-vote. The winner repeats its request, because the earlier request may have arrived while
+ * the loser still trusted the old leader.
  */
 function breakPreVoteTie(raft: RaftState, request: VoteRequest): boolean {
   if (raft.role !== "pre-candidate" || request.reason !== raft.campaignReason) return false;
@@ -144,18 +144,18 @@ export function stepCandidate(raft: RaftState, message: Message): void {
 /**
  * Advances the commit index from a vote rejection, as TiKV's raft-rs does and etcd/raft does not.
  *
- * Without this, a leader that steps down on its own removal can deadlock the group. It rejects the other
- * members because it has entries that they lack, and they still need its vote because they do not know that
- * its removal is committed. The update is safe, because a committed entry is committed in every term and on
- * every member that has it.
+ * Otherwise a leader that steps down on its own removal can deadlock the group. The former leader rejects all
+ * candidates, because it has entries that they lack. The candidates still need its vote, because they do not
+ * know that the removal is committed. Advancing the commit index is safe, because a committed entry is
+ * committed in every term and on every member that stores the entry.
  */
 export function learnCommit(raft: RaftState, response: VoteResponse): void {
   const { commit, commitTerm } = response;
   const before = raft.log.committed;
   if (!response.rejected || commit <= before || !raft.log.matches(commit, commitTerm)) return;
   raft.log.commitTo(commit);
-  // If a configuration change was just committed, abort the campaign: its votes were counted against outdated
-  // voters.
+  // If a configuration change was just committed, abort the campaign, because the campaign counted votes
+  // against an outdated set of voters.
   const isConfChanged = raft.log.slice(before + 1, commit).some((entry) => entry.kind === "conf-change");
   const isCandidate = raft.role === "candidate" || raft.role === "pre-candidate";
   if (isCandidate && isConfChanged) raft.becomeFollower(raft.term, undefined);

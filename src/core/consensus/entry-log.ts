@@ -7,7 +7,8 @@ export interface StoredState {
   /** Undefined for a new member that the leader has not contacted yet. */
   readonly snapshot: Snapshot | undefined;
   /**
-   * Contiguous entries up to the last index. The first has an index of at most the snapshot's index plus one.
+   * Contiguous entries up to the last index. The first entry's index is at most the snapshot's index plus
+   * one.
    */
   readonly entries: readonly Entry[];
   /** The last index applied to the state machine; at least the snapshot's index. */
@@ -102,7 +103,7 @@ export class EntryLog {
     return this.term(index) === term;
   }
 
-  /** Returns whether a candidate's log is at least as up-to-date as this one (Raft paper 5.4.1). */
+  /** Returns whether a candidate's log is at least as up-to-date as the local log (Raft paper 5.4.1). */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex);
   }
@@ -162,8 +163,9 @@ export class EntryLog {
   }
 
   /**
-   * Returns the greatest index at or below `index` whose term is at most `term`. The two logs cannot match
-   * above it. The returned term is 0 if that index is outside this log.
+   * Returns the greatest index at or below `index` whose term is at most `term`. The leader's and the
+   * follower's logs cannot match above the returned index. The returned term is 0 if that index is outside
+   * the local log.
    */
   findConflict(index: number, term: number): Position {
     for (let at = index; at > 0; at--) {

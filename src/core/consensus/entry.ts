@@ -40,7 +40,10 @@ export interface Snapshot {
   readonly data: Uint8Array;
 }
 
-/** The part of a member's state that must survive a crash before anything that depends on it is sent. */
+/**
+ * The part of a member's state that must be durable before the member sends any message that depends on that
+ * state.
+ */
 export interface HardState {
   readonly term: number;
   readonly vote: MemberId | undefined;

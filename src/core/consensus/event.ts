@@ -70,18 +70,18 @@ export type ConsensusEvent =
       readonly error: ChangeError;
     }
   /**
-   * This member's disk lost data: its log ends before an index that it had acknowledged. The member stops
-   * voting, and the driver must reset its state.
+   * This member's disk lost data: the log ends before an index that the member had acknowledged. The member
+   * stops voting, and the driver must reset the member's state.
    */
   | { readonly kind: "self-forgot"; readonly acknowledged: number; readonly lastIndex: number }
   /**
-   * A majority of voters lost the entries starting at `from` and continued without them. This member's log
-   * now conflicts with the group's, so the driver must reset its state.
+   * A majority of voters lost the entries starting at `from` and continued without those entries. This
+   * member's log now conflicts with the group's log, so the driver must reset this member's state.
    */
   | { readonly kind: "self-overruled"; readonly from: number; readonly committed: number }
   /**
-   * Emitted by the leader: a voter lost entries that it acknowledged, or its whole log. Replication to it
-   * resumes once it is a learner.
+   * Emitted by the leader: a voter lost acknowledged entries, or its whole log. Replication to that member
+   * resumes once the member is demoted to a learner.
    */
   | { readonly kind: "voter-forgot"; readonly member: MemberId }
   | { readonly kind: "snapshot-sent"; readonly to: MemberId; readonly index: number }

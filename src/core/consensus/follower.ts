@@ -35,9 +35,9 @@ export function handleAppend(raft: RaftState, message: Append): void {
 
 /**
  * Returns the first locally committed index at which the leader has a different entry, or undefined if there
- * is none. In standard Raft this cannot happen. It does if the disks of a majority were rolled back: they
- * elect a leader that lacks committed entries, and the group continues without them (invariant C12 in
- * docs/internals/protocols/consensus.md).
+ * is none. Standard Raft rules out such a conflict. A conflict can still arise if the disks of a majority
+ * were rolled back: those voters elect a leader that lacks committed entries, and the group continues without
+ * the entries (invariant C12 in docs/internals/protocols/consensus.md).
  */
 function firstCommittedConflict(
   { log }: RaftState,
@@ -62,10 +62,11 @@ export function handleHeartbeat(raft: RaftState, message: Heartbeat): void {
 }
 
 /**
- * Handles a heartbeat whose commit index is beyond this log. A heartbeat only commits entries that this
+ * Handles a heartbeat whose commit index is beyond the local log. A heartbeat only commits entries that this
  * member acknowledged, and entries are durable before they are acknowledged. The disk must therefore have
  * been rolled back, and past votes may be lost too, so the member stops voting (invariant C10 in
- * docs/internals/protocols/consensus.md). A member with an empty log has already been reset.
+ * docs/internals/protocols/consensus.md). A member with an empty log is exempt, because its state has already
+ * been reset.
  */
 function handleLostEntries(raft: RaftState, { from, commit }: Heartbeat): void {
   const { lastIndex } = raft.log;
@@ -92,9 +93,9 @@ function rejectAppend(
 }
 
 /**
- * Returns whether the leader's entry at `index` and `term` conflicts with the locally committed log. This
- * also works for a compacted index: terms never decrease along a log, so an entry at or before the commit
- * index cannot have a later term than the last committed entry.
+ * Returns whether the leader's entry at `index` and `term` conflicts with the locally committed log. The
+ * check also works for a compacted index: terms never decrease along a log, so an entry at or before the
+ * commit index cannot have a later term than the last committed entry.
  */
 function conflictsWithLog(
   log: RaftState["log"],

@@ -34,8 +34,9 @@ export function proposeAsLeader(raft: RaftState, proposal: Proposal): Refusal | 
 }
 
 /**
- * Allows only one membership change at a time, from its append until it is applied (Raft dissertation 4.1).
- * etcd/raft replaces a refused change with an empty entry; this code reports the refusal to the proposer.
+ * Allows only one membership change at a time: a change blocks others from when it is appended until it is
+ * applied (Raft dissertation 4.1). etcd/raft replaces a refused change with an empty entry; this code reports
+ * the refusal to the proposer.
  */
 function checkConfChange(raft: RaftState, wantsToLeave: boolean): Refusal | undefined {
   if (raft.pendingConfIndex > raft.log.applied) return "change-pending";
@@ -73,8 +74,8 @@ function handleAppendResponse(raft: RaftState, progress: Progress, response: App
   } else if (progress.mode === "replicate") {
     progress.inflights.freeUpTo(response.index);
   } else if (progress.match + 1 >= raft.log.firstIndex) {
-    // The entries that the follower needs are in the log again, whether or not the pending snapshot is what
-    // caught it up.
+    // The follower's next entry is in the leader's log, so normal replication can resume, even if the
+    // follower caught up without the pending snapshot.
     progress.becomeReplicate();
   }
   if (maybeCommit(raft)) broadcastAppend(raft);
@@ -86,9 +87,9 @@ function handleAppendResponse(raft: RaftState, progress: Progress, response: App
 }
 
 /**
- * Picks the next index to probe after a rejection. The logs cannot match above the follower's hint index.
- * They also cannot match where the leader's term is greater than the follower's term at the hint, so those
- * entries are skipped too, as in etcd/raft.
+ * Picks the next index to probe after a rejection. The leader's and the follower's logs cannot match above
+ * the follower's hint index. The logs also cannot match at leader entries whose term is greater than
+ * `hintTerm`, so those entries are skipped too, as in etcd/raft.
  */
 function handleRejection(raft: RaftState, progress: Progress, response: AppendResponse): void {
   const { from, index, hintIndex, hintTerm } = response;
@@ -115,9 +116,10 @@ function showsLostEntries(
 }
 
 /**
- * Handles a follower that lost acknowledged entries. A voter's acknowledgements count toward commits, and it
- * may have lost votes too, so it receives no entries until it is a learner. The leader probes again with each
- * heartbeat, because the rejection may be a delayed message.
+ * Handles a follower that lost acknowledged entries. A learner simply restarts replication. A voter receives
+ * no entries until it is demoted to a learner, because its acknowledgements count toward commits and it may
+ * also have forgotten its votes. The leader probes the voter again with each heartbeat, because the rejection
+ * may only be a delayed message.
  */
 function handleLostEntries(raft: RaftState, progress: Progress, from: MemberId): void {
   if (progress.isLearner) {

@@ -31,8 +31,8 @@ export function acksBeyondLog(raft: RaftState, message: Message): boolean {
 }
 
 /**
- * Returns whether the message is from a second leader of this term, while the first leader is unresponsive. A
- * term can have two leaders only if a disk rollback made voters vote twice (invariant C14 in
+ * Returns whether the message is from a second leader of the current term, while the first leader is
+ * unresponsive. A term can have two leaders only if a disk rollback made voters vote twice (invariant C14 in
  * docs/internals/protocols/consensus.md).
  */
 function isFromSecondLeader(raft: RaftState, { kind, term, from }: Message): boolean {
@@ -43,9 +43,9 @@ function isFromSecondLeader(raft: RaftState, { kind, term, from }: Message): boo
 }
 
 /**
- * Returns whether the message is from a second leader of this term, and this member already has entries of
- * this term from the first. The two leaders' entries may differ at the same index and term, which Raft's log
- * matching cannot detect.
+ * Returns whether the message is from a second leader of the current term, and this member already has
+ * entries of that term from the first leader. The two leaders' entries may differ at the same index and term,
+ * which Raft's log matching cannot detect.
  */
 export function conflictsWithSecondLeader(raft: RaftState, message: Message): boolean {
   return raft.log.lastTerm === raft.term && isFromSecondLeader(raft, message);

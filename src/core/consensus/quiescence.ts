@@ -35,8 +35,8 @@ export function maybeQuiesceFollower(raft: RaftState, { rests, commit, from }: H
   const { lastIndex, committed } = raft.log;
   raft.isQuiesced =
     rests === true && commit === lastIndex && committed === lastIndex && raft.watched.has(from);
-  // End the wait after a restart. This member has the leader's whole log, so its disk has lost nothing and it
-  // may vote.
+  // End the period after a restart in which this member withholds its vote. The member has the leader's whole
+  // log, so its disk has lost nothing.
   if (raft.isQuiesced) raft.awakeningTicks = 0;
 }
 
@@ -46,7 +46,10 @@ export function maybeQuiesceLeader(raft: RaftState): void {
   raft.isQuiesced = others.every(([, progress]) => progress.isQuiesced) && canQuiesce(raft);
 }
 
-/** Replaces the set of monitored members, and wakes this member if a peer that it depends on is missing. */
+/**
+ * Replaces the set of monitored members. Wakes this member if the set lacks a peer that this member depends
+ * on: every peer for a leader, and the leader for a follower.
+ */
 export function watch(raft: RaftState, members: ReadonlySet<MemberId>): void {
   raft.watched = members;
   if (!raft.isQuiesced) return;
@@ -55,8 +58,8 @@ export function watch(raft: RaftState, members: ReadonlySet<MemberId>): void {
 }
 
 /**
- * Wakes this member on any message from another member, except a heartbeat that requests quiescence or its
- * response (invariant Q4).
+ * Wakes this member on any message from another group member. Heartbeats and heartbeat responses of the
+ * current term that have `rests` set are exempt (invariant Q4).
  */
 export function wakeOnMessage(raft: RaftState, message: Message): void {
   const isHeartbeatOrResponse = message.kind === "heartbeat" || message.kind === "heartbeat-response";
@@ -70,9 +73,9 @@ export function wakeOnMessage(raft: RaftState, message: Message): void {
 }
 
 /**
- * Wakes a quiesced member and restarts its clock. A leader then has one election timeout to hear from a
- * quorum; earlier contact does not count. A follower also wakes its leader, which may still be quiesced, and
- * campaigns if the leader does not respond within its election timeout.
+ * Wakes a quiesced member and restarts its clock. A woken leader has one election timeout to hear from a
+ * quorum; earlier contact does not count. A woken follower also wakes the leader, which may still be
+ * quiesced, and campaigns if the leader does not respond within an election timeout.
  */
 export function wake(raft: RaftState, isByLeader = false): void {
   if (!raft.isQuiesced) return;

@@ -30,13 +30,13 @@ export interface RaftOptions {
   readonly appendBytesMax: number;
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
-  /** Limit on a leader's uncommitted payload. Proposals beyond it are dropped. */
+  /** Limit on a leader's uncommitted payload. Proposals that exceed the limit are dropped. */
   readonly uncommittedBytesMax: number;
   /** True if the agent has restarted with existing stored state (see `awakeningTicks`). */
   readonly isResumed: boolean;
   /**
-   * True if new members always catch up as learners before they become voters. A voter with an empty log has
-   * then lost its state, and must become a learner again.
+   * True if new members always catch up as learners before they become voters. Under that rule, a voter with
+   * an empty log must have lost its state, and has to become a learner again.
    */
   readonly votersLearnFirst: boolean;
   readonly preVote: boolean;
@@ -79,16 +79,19 @@ export class RaftState {
   heartbeatElapsed = 0;
   electionTimeout: number;
 
-  /** Membership reported the last leader's node as dead, and no leader has been heard from since. */
+  /**
+   * The SWIM failure detector reported the last leader's node as dead, and no leader has been heard from
+   * since.
+   */
   isLeaderSuspected = false;
   /**
-   * True if this member's disk lacks entries that it has acknowledged. It then neither votes nor campaigns
-   * (invariant C10 in docs/internals/protocols/consensus.md).
+   * True if this member's disk lacks entries that the member has acknowledged. Such a member neither votes
+   * nor campaigns (invariant C10 in docs/internals/protocols/consensus.md).
    */
   hasForgotten = false;
   /**
-   * Remaining ticks after a restart during which this member withholds its vote. Its disk may have been
-   * rolled back, and a leader needs time to detect that (invariant C11 in
+   * Remaining ticks after a restart during which this member withholds its vote. The member's disk may have
+   * been rolled back, and a leader needs time to detect a rollback (invariant C11 in
    * docs/internals/protocols/consensus.md).
    */
   awakeningTicks: number;
@@ -108,7 +111,7 @@ export class RaftState {
   readyReads: ReadyRead[] = [];
   droppedReads: string[] = [];
   events: ConsensusEvent[] = [];
-  /** Followers that need a newer snapshot than the log has. */
+  /** Followers that need a newer snapshot than the latest one stored. */
   readonly snapshotWanted = new Set<MemberId>();
 
   constructor(options: RaftOptions, stored: StoredState) {
@@ -213,8 +216,8 @@ export class RaftState {
     own.becomeReplicate();
     own.isRecentlyActive = true;
     this.isLeaderSuspected = false;
-    // Assume that an unapplied entry is a configuration change, so that no new change is accepted until the
-    // whole log is applied.
+    // Any unapplied entry might be a configuration change, so accept no new change until the whole log is
+    // applied.
     this.pendingConfIndex = this.log.lastIndex;
   }
 
@@ -291,8 +294,9 @@ export class RaftState {
   }
 
   /**
-   * Replays the configuration changes between the snapshot and the applied index. They are not delivered
-   * again, because the state machine has already applied them.
+   * Replays the configuration changes between the snapshot and the applied index. The state machine has
+   * already applied those entries, so they are not delivered again and would otherwise be missing from the
+   * configuration.
    */
   #replayConfChanges(from: number, to: number): void {
     for (const entry of this.log.slice(from, to)) {

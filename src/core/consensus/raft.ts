@@ -4,8 +4,8 @@
  * 3.6.
  *
  * Each term has at most one elected leader. Only the leader appends to the log, and the followers replicate
- * it. An entry stored on a majority is committed and is never lost. The numbered invariants are in
- * docs/internals/protocols/consensus.md.
+ * the log. An entry of the leader's term that is stored on a majority is committed and is never lost. The
+ * numbered invariants are in docs/internals/protocols/consensus.md.
  */
 import { validateMessage, conflictsWithSecondLeader, acksBeyondLog } from "./message-check.ts";
 import { handleVoteRequest, campaign, learnCommit, stepCandidate } from "./election.ts";
@@ -27,8 +27,8 @@ export function tick(raft: RaftState): void {
   const isPromotable = raft.isPromotable;
   if (raft.electionElapsed < raft.electionTimeout || (!isPromotable && !needsLeaderWakeTimer(raft))) return;
   if (!isPromotable) {
-    // A learner cannot campaign, but its leader lease must expire like a voter's. It may have been promoted
-    // without knowing it yet, and a candidate may need its vote.
+    // A learner cannot campaign, but its leader lease must expire like a voter's. The learner may have been
+    // promoted without knowing yet, so a candidate may need its vote.
     raft.electionElapsed = raft.options.electionTicks;
     raft.electionTimeout = 2 * raft.options.electionTicks;
     return wakeLeader(raft);
@@ -38,9 +38,9 @@ export function tick(raft: RaftState): void {
 }
 
 /**
- * Makes a leader that has lost entries step down and campaign again. Its new entries then have a later term
- * than the lost ones at the same indexes, so followers can tell them apart (invariant C13 in
- * docs/internals/protocols/consensus.md).
+ * Makes a leader that has lost entries step down and campaign again. After re-election, new entries have a
+ * later term than the lost entries at the same indexes, so followers can tell new and lost entries apart
+ * (invariant C13 in docs/internals/protocols/consensus.md).
  */
 function campaignInNextTerm(raft: RaftState): void {
   raft.becomeFollower(raft.term, undefined);
@@ -111,9 +111,10 @@ function handleHigherTerm(raft: RaftState, message: Message): boolean {
 }
 
 /**
- * Returns whether a vote request overrides the leader lease. Unlike in etcd/raft, it also does when both the
- * candidate and the local driver report the leader's node as dead, so that failover need not wait for the
- * lease to expire. A leader never considers itself dead.
+ * Returns whether a vote request overrides the leader lease. A leadership transfer always does. Unlike in
+ * etcd/raft, a request also overrides the lease when both the candidate and the local driver report the
+ * leader's node as dead, so that failover need not wait for the lease to expire. A leader never considers
+ * itself dead.
  */
 function overridesLease(raft: RaftState, request: VoteRequest): boolean {
   if (request.reason === "transfer") return true;
@@ -121,9 +122,9 @@ function overridesLease(raft: RaftState, request: VoteRequest): boolean {
 }
 
 /**
- * Responds to a message with a stale term if the sender could not learn the current term otherwise. This
- * applies to a leader, whose heartbeats this member would ignore forever, and to a pre-candidate, which never
- * raises its own term.
+ * Responds to a message with a stale term if the sender has no other way to learn the current term. There are
+ * two such senders: a stale leader, whose heartbeats this member would ignore forever, and a pre-candidate,
+ * which never raises its own term.
  */
 function handleLowerTerm(raft: RaftState, message: Message): void {
   const isFromLeader = message.kind === "heartbeat" || message.kind === "append";

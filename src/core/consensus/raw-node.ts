@@ -31,7 +31,7 @@ import { startTransfer } from "./transfer.ts";
 
 /** The work that a member has accumulated since the last call to `ready()`. */
 export interface Ready {
-  /** Set only if it changed. */
+  /** Set only if the soft state changed. */
   readonly softState: SoftState | undefined;
   readonly hardState: HardState | undefined;
   /**
@@ -136,8 +136,8 @@ export class RawNode {
   }
 
   /**
-   * Sets the members whose nodes the driver monitors. This member quiesces only while they include every peer
-   * that it depends on (see quiescence.ts).
+   * Sets the members whose nodes the driver monitors. This member quiesces only while the set includes every
+   * peer that this member depends on (see quiescence.ts).
    */
   watch(members: ReadonlySet<MemberId>): void {
     watch(this.#raft, members);
@@ -246,7 +246,8 @@ export class RawNode {
   }
 
   /**
-   * Returns the pending work and clears it. The caller must carry it out, because it is returned only once.
+   * Returns and clears the pending work. The caller must carry out the work, because it is returned only
+   * once.
    */
   ready(): Ready {
     const raft = this.#raft;
@@ -275,7 +276,7 @@ export class RawNode {
     return ready;
   }
 
-  /** Returns and clears the events since the last call. They need no acknowledgement. */
+  /** Returns and clears the events since the last call. Events need no acknowledgement. */
   takeEvents(): readonly ConsensusEvent[] {
     const { events } = this.#raft;
     this.#raft.events = [];

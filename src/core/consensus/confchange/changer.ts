@@ -27,8 +27,9 @@ export interface ChangeContext {
 }
 
 /**
- * Returns the membership after a change. The input is not modified, so an error leaves the caller's state
- * intact. All members compute the same result, because it depends only on the membership and the change.
+ * Returns the Raft membership after a change. The input is not modified, so an error leaves the caller's
+ * state intact. All group members compute the same configuration, which depends only on the previous
+ * configuration and the change.
  */
 export function applyChange(before: Membership, change: ConfChange, context: ChangeContext): ChangeResult {
   const procedure = procedureOf(change);
@@ -183,8 +184,8 @@ class Draft {
     const known = this.#progress.get(member);
     if (known === undefined) return false;
     known.isLearner = isLearner;
-    // A voter that lost data is being demoted. Reset its progress, so that its old acknowledgements cannot
-    // get it promoted again.
+    // A voter that lost data is being demoted. Reset the voter's progress, so that acknowledgements from
+    // before the loss cannot get the voter promoted again.
     if (isLearner && known.denials > 0) known.resetMatch();
     return true;
   }

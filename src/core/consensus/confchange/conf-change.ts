@@ -1,8 +1,8 @@
 import type { MemberId } from "../entry.ts";
 
 /**
- * One step of a membership change. "update" does not change the configuration; it only carries new
- * information about a member.
+ * One step of a Raft membership change. An "update" step leaves the configuration unchanged, and only carries
+ * new information about a group member.
  */
 export interface MemberChange {
   readonly kind: "add-voter" | "add-learner" | "remove" | "update";
@@ -10,10 +10,10 @@ export interface MemberChange {
 }
 
 /**
- * A membership change as stored in the log. A single step with "auto" takes effect directly (Raft
- * dissertation 4.1). Any other change goes through a joint configuration (Raft paper 6). "auto" and
- * "implicit" leave the joint configuration automatically, and "explicit" keeps it until an empty change is
- * proposed. A change without steps leaves the joint configuration.
+ * A Raft membership change as stored in the log. A single step with the transition "auto" takes effect
+ * directly (Raft dissertation 4.1). Any other change goes through a joint configuration (Raft paper 6). With
+ * "auto" or "implicit", the group exits the joint configuration automatically. With "explicit", the group
+ * exits only when an "auto" change without steps is proposed.
  */
 export interface ConfChange {
   readonly transition: "auto" | "implicit" | "explicit";

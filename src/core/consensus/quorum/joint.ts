@@ -18,7 +18,7 @@ export function jointVote(voters: JointVoters, votes: ReadonlyMap<MemberId, bool
   return incoming === "won" && outgoing === "won" ? "won" : "pending";
 }
 
-/** Returns the voters of both halves, sorted. */
+/** Returns the incoming and outgoing voters, sorted. */
 export function jointMembers(voters: JointVoters): MemberId[] {
   return [...new Set([...voters.incoming, ...voters.outgoing])].sort();
 }

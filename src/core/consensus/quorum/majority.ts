@@ -5,7 +5,8 @@ export type VoteResult = "pending" | "lost" | "won";
 
 /**
  * Returns the greatest index that a majority of `voters` has stored, where `acked` gives each voter's match
- * index. Returns infinity for no voters, so that an empty half of a joint quorum never holds back the other.
+ * index. Returns infinity for no voters, so that in a joint quorum an empty voter set never limits the commit
+ * index.
  */
 export function majorityCommitted(
   voters: ReadonlySet<MemberId>,
@@ -17,8 +18,8 @@ export function majorityCommitted(
 }
 
 /**
- * Returns the outcome of an election among `voters`. An empty set counts as won, so that an empty half of a
- * joint quorum never holds back the other.
+ * Returns the outcome of an election among `voters`. An empty set counts as won, so that in a joint quorum an
+ * empty voter set never blocks an election.
  */
 export function majorityVote(
   voters: ReadonlySet<MemberId>,
