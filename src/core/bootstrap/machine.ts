@@ -1,8 +1,8 @@
 /**
- * State machine that bootstraps one cohort. It runs on the bootstrap node, which received the create request.
- * If that node never confirms the cohort, it also runs on the leader that the voters elect. In both cases it
- * claims the name, publishes the directory record, and then starts the cohort or rolls it back. The voter's
- * side is in voter.ts.
+ * State machine that bootstraps one cohort: it claims the name, publishes the directory record, and then
+ * starts the cohort or rolls the cohort back. The state machine runs on the bootstrap node, which received
+ * the create request. If that node never confirms the cohort, the leader that the voters elect runs another
+ * instance. The voter's side is in voter.ts.
  *
  * The rules F1 to F10 are in docs/internals/protocols/bootstrap.md. This file implements F1 to F4, F6, F7 and
  * F10.
@@ -64,7 +64,10 @@ type Stage =
       readonly againAt: Instant | undefined;
     }
   | { readonly kind: "publishing"; readonly charter: Charter; readonly lead: NodeId }
-  /** The client's response is sent first, and the cohort starts in the next step. */
+  /**
+   * The client gets its response in this step. The cohort starts in the next step, so that the response is
+   * sent first.
+   */
   | { readonly kind: "accepted"; readonly lead: NodeId; readonly at: Instant };
 
 /** The highest number of participating nodes that a lineage id can encode. */
@@ -243,7 +246,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     const founder = this.#self;
     return {
       ...{ deployment, namespace, name, group, epoch, founder, voters, deleted: false },
-      // Matches the version that the first leader computes.
+      // Equals the record version that the cohort's first leader will compute.
       version: 1 + (declaration?.specVersion ?? 0),
       ...omitUndefined({ ancestry, declaration }),
     };
@@ -254,8 +257,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * concurrent bootstrap from a node with a lower ID could displace a cohort that was already acknowledged to
    * the user.
    *
-   * The claim is sent first, because the voters' requests take longer. This node writes to its own disk last,
-   * because it receives no messages during the fsync.
+   * The claim is sent first, because the requests to the voters take longer. This node writes to its own disk
+   * last, because a node receives no messages during its fsync.
    */
   #establish({ charter, lead }: Draft, now: Instant): void {
     const others = charter.voters.filter((node) => node !== this.#self);
@@ -348,8 +351,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   }
 
   /**
-   * Starts the cohort. If this node will lead, it sends the first awards before its first log entries are
-   * durable. As leader, it sends them again and handles the responses.
+   * Starts the cohort. If this node will lead, the first awards are sent before the first log entries are
+   * durable. The leader later sends the same awards again and handles the responses.
    */
   #begin(lead: NodeId): void {
     if (lead === this.#self && this.#elected === undefined) this.#effects.push({ kind: "award" });

@@ -1,5 +1,5 @@
 /**
- * Inputs and effects of the bootstrap machine. Its rules (F1 and following) are in
+ * Inputs and effects of `BootstrapMachine`. The bootstrap rules (F1 and following) are in
  * docs/internals/protocols/bootstrap.md.
  */
 import type { Ancestry, Charter, CharterDeclaration } from "../../model/cohort/charter.ts";
@@ -57,7 +57,10 @@ export type BootstrapInput =
   /** The responses to `found`, one from each voter. */
   | { readonly kind: "durable"; readonly node: NodeId }
   | { readonly kind: "not-durable"; readonly node: NodeId; readonly reason: string }
-  /** The response to `claim`, with the fleet's current members. `claim` is undefined after a timeout. */
+  /**
+   * The response to `claim`, with the nodes that are currently alive or suspect. `claim` is undefined after a
+   * timeout.
+   */
   | {
       readonly kind: "claimed";
       readonly claim: Claim | undefined;
@@ -77,11 +80,11 @@ export type BootstrapFailure =
   | { readonly kind: "unplaceable" }
   /** F10: a node knows an active cohort of the exclusive deployment. */
   | { readonly kind: "exists" }
-  /** F10: the deployment may be running on these unresponsive nodes. */
+  /** F10: the deployment may be running on the unresponsive nodes in `silent`. */
   | { readonly kind: "unwitnessed"; readonly silent: readonly NodeId[] }
   /** No node responded to two requests for offers. */
   | { readonly kind: "nobody" }
-  /** Too few voters persisted the cohort. `reason` is the first voter's error. */
+  /** Too few voters persisted the cohort. `reason` is the first error that a voter reported. */
   | {
       readonly kind: "no-quorum";
       readonly durable: number;
@@ -106,7 +109,7 @@ export type BootstrapEffect =
    */
   | { readonly kind: "admit" }
   | { readonly kind: "claim"; readonly charter: Charter }
-  /** Ask these voters to persist the initial snapshot, together with their vote for `lead`. */
+  /** Ask the voters in `nodes` to persist the initial snapshot, together with their vote for `lead`. */
   | {
       readonly kind: "found";
       readonly charter: Charter;

@@ -8,8 +8,8 @@ import { unreachable } from "../../model/assert.ts";
 
 export type Standing =
   /**
-   * The member was created in this agent run, and no leader has written since. It may lead the first term
-   * when the bootstrap node allows it (F5).
+   * The member was created in this agent run, and no leader has written to its log since. The member may lead
+   * the first term once the bootstrap node allows that (F5).
    */
   | { readonly kind: "founded-here" }
   /**
@@ -21,19 +21,20 @@ export type Standing =
   | { readonly kind: "to-be-confirmed"; readonly of: "founding" | "lineage" }
   | { readonly kind: "confirmed" }
   /**
-   * Another lineage has won, so any change that this one accepted would be lost (R1). `before` is the
-   * standing to restore if this lineage wins after all.
+   * Another lineage has won, so any change that the member's lineage accepted would be lost (R1). `before` is
+   * the standing to restore if the member's lineage wins after all.
    */
   | { readonly kind: "yielding"; readonly before: Standing }
   /**
-   * An operation for this member failed. This agent run does not receive, send or write anything more for it.
+   * An operation for this member failed. Until the agent restarts, the member receives, sends and writes
+   * nothing.
    */
   | { readonly kind: "set-aside"; readonly reason: string };
 
 export type StandingEvent =
   /** The member's log has a leader's command, committed or not. */
   | "written"
-  /** A leader has contacted the member, or the directory has allowed it to lead. */
+  /** A leader has contacted the member, or the directory has allowed the member to lead. */
   | "vouched-for"
   | "yields"
   | "holds";

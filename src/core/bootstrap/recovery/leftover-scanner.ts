@@ -1,7 +1,7 @@
 /**
- * Periodic garbage collection of the Raft members and promises that this node still has for cohorts that were
- * deleted, superseded or continued without it. A scan sends one request at a time and applies the decisions
- * of leftovers.ts. It checks members first, then promises.
+ * Periodic garbage collection of this node's stale Raft members and promises. They belong to cohorts that
+ * were deleted, were superseded, or continued without this node. A scan checks Raft members first, then
+ * promises. The scan sends one request at a time and applies the decisions of leftovers.ts.
  *
  * The numbered rules are in docs/internals/protocols/bootstrap.md.
  */
@@ -35,7 +35,9 @@ export class LeftoverScanner {
   readonly #self: NodeId;
   readonly #promisees = new StalePromiseTracker();
   #turn = 0;
-  /** The phase of the scan that waits for a `survey`, the driver's list of local members and promises. */
+  /**
+   * The phase of the scan that waits for a `survey`, the driver's list of local Raft members and promises.
+   */
   #awaited: "members" | "promises" | undefined;
   /** The remaining steps of this scan. Each step sends a request and ends by calling `#next`. */
   #steps: (() => void)[] = [];
@@ -89,8 +91,8 @@ export class LeftoverScanner {
   }
 
   #stepsForMembers({ members, promised }: Survey): (() => void)[] {
-    // Every member without a leader is checked, because it may be stale. A cohort with a leader is checked
-    // only by that leader, in batches.
+    // Every Raft member without a leader is checked, because it may be stale. A cohort with a leader is
+    // checked only by that leader, in batches.
     const headless = members.filter(({ isHeadless: isLeaderless }) => isLeaderless);
     const leading = this.#batchOf(members.filter(({ isSteward }) => isSteward));
     const reported = promised[this.#turn % Math.max(1, promised.length)]?.promisee.group;
@@ -101,8 +103,8 @@ export class LeftoverScanner {
       ...this.#batchOf(headless).map(
         (kept) => () => this.#lookUp(kept, (member, living) => this.#suspect(member, living)),
       ),
-      // Resend one cohort's replica status on each scan, so that a leader whose log was rolled back learns of
-      // replicas that it does not know (rule L3).
+      // Each scan resends the status of one cohort's local replicas. A leader whose log was rolled back then
+      // learns of replicas that are missing from that log (rule L3).
       ...(reported === undefined
         ? []
         : [() => this.#requesterFor(reported)({ kind: "report-again" }, () => this.#next())]),
@@ -110,7 +112,10 @@ export class LeftoverScanner {
     ];
   }
 
-  /** Looks up a member's directory record. Skips the member if it was removed in the meantime. */
+  /**
+   * Looks up the directory record of a local Raft member's deployment. Skips the member if it was removed in
+   * the meantime.
+   */
   #lookUp(
     { charter, serial }: Survey["members"][number],
     next: (member: Member, living: Charter | undefined) => void,
@@ -156,8 +161,8 @@ export class LeftoverScanner {
   }
 
   /**
-   * Drops the member if at least half of the voters do not know its cohort, which means that the bootstrap
-   * failed (rule F9).
+   * Drops the local Raft member if at least half of the voters do not know the cohort, which means that the
+   * bootstrap failed (rule F9).
    */
   #pollVoters({ charter, serial }: Member): void {
     const { group } = charter;
@@ -172,8 +177,8 @@ export class LeftoverScanner {
   }
 
   /**
-   * Polls the voters one by one until the leader responds, and drops the local member if that leader does not
-   * list it (rules L1 and L4).
+   * Polls the voters one by one until the leader responds. Drops the local Raft member if that leader does
+   * not list this node in the cohort (rules L1 and L4).
    */
   #pollSteward(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
     const { group } = holding;
@@ -195,7 +200,7 @@ export class LeftoverScanner {
     this.#requesterFor(group)({ kind: "drop" }, () => this.#next());
   }
 
-  /** L2: returns the steps that check promises to cohorts without a member on this node. */
+  /** L2: returns the steps that check promises to cohorts that have no Raft member on this node. */
   #stepsForPromises({ members, promised }: Survey): (() => void)[] {
     const joined = new Set(members.map(({ charter }) => charter.group));
     const alone = promised.filter(({ promisee }) => !joined.has(promisee.group));

@@ -1,7 +1,7 @@
 /**
- * Rules for stale state: members of deposed, deleted or half-created cohorts, and promises to such cohorts. A
- * node that was away is not notified of these, so it scans for them (leftover-scanner.ts) and uses this file to
- * decide what to do.
+ * Rules for stale state: the Raft members of superseded, deleted or half-created cohorts, and promises to
+ * such cohorts. A node that was unreachable is not told that a cohort has ended. Each node therefore scans
+ * for stale state (leftover-scanner.ts), and uses this file to decide what to do.
  *
  * The rules L1, L2, L4, F9 and A9 are in docs/internals/protocols/bootstrap.md.
  */
@@ -14,7 +14,7 @@ import {
 } from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 
-/** A local member's view of its cohort. */
+/** A local Raft member's view of its cohort. */
 export interface KeptMember {
   readonly charter: Charter;
   readonly isSteward: boolean;
@@ -41,7 +41,7 @@ export type Verdict =
   /** Poll the leader, and drop the member if `isRemovedFromCohort`. */
   | "ask-steward";
 
-/** Decides what to do with a local member. `living` is the deployment's current directory record. */
+/** Decides what to do with a local Raft member. `living` is the deployment's current directory record. */
 export function judgeMember(member: KeptMember, living: Charter | undefined, self: NodeId): Verdict {
   const { charter, isSteward, isCurrentSteward, isHeadless: isLeaderless, isUntouched } = member;
   if (living === undefined || compareCharters(living, charter) < 0) {
@@ -66,7 +66,8 @@ export function isFailedBootstrap({ charter, isUntouched }: KeptMember, stranger
 }
 
 /**
- * A9: returns true if the cohort is current but has no leader, so its voters must be checked for lost state.
+ * A9: returns true if the directory record names this cohort, but the cohort has no leader. The caller must
+ * then check whether the voters have lost their state.
  */
 export function mayBeForgotten(
   { charter, isHeadless: isLeaderless }: KeptMember,
@@ -85,7 +86,7 @@ export function isRemovedFromCohort(
   return (isLeaderless || isCurrentSteward) && !isMember;
 }
 
-/** A scan's result for a cohort that has a promise but no member on this node. */
+/** A scan's result for a cohort that has a promise but no Raft member on this node. */
 export interface LookedUp {
   readonly promisee: Rank;
   readonly living: Charter | undefined;
@@ -94,9 +95,10 @@ export interface LookedUp {
 }
 
 /**
- * Returns true if the directory names a different cohort that does not supersede `promisee`. The directory
- * may not know `promisee` yet, `promisee` may have ended without the directory's knowledge, or this node may
- * have outdated data about its precedence. Only its voters can tell which.
+ * Returns true if the directory names a different cohort that does not supersede `promisee`. There are three
+ * possible causes: the directory does not know `promisee` yet, `promisee` ended without the directory's
+ * knowledge, or this node's data about the precedence of `promisee` is outdated. Only the voters of
+ * `promisee` can tell which applies.
  */
 export function mayHaveEnded(promisee: Rank, living: Charter | undefined): boolean {
   return living !== undefined && isOtherThan(living, promisee) && !isDeposedBy(living, promisee);
@@ -106,8 +108,8 @@ export function mayHaveEnded(promisee: Rank, living: Charter | undefined): boole
 export interface ReleaseReason {
   readonly living: Charter;
   /**
-   * True if the cohort in `living` supersedes this one. If false, the promises are released without being
-   * offered to that cohort's leader.
+   * True if the cohort in `living` supersedes the cohort that holds the promises. If false, the promises are
+   * released without being offered to the leader of `living`.
    */
   readonly isDeposed: boolean;
 }

@@ -1,13 +1,14 @@
 /**
- * Merges a losing lineage into the winning one. The node hands over its spec and its running replicas, then
- * deletes its Raft member. The directory records decide which lineage wins, except under R4 and R7, where the
- * leader makes its own cohort win with a new epoch. The rules are from docs/internals/protocols/bootstrap.md:
+ * The merge of a losing lineage into the winning one. A node of the losing lineage hands over its spec and
+ * its running replicas, then deletes its Raft member. The directory records decide which lineage wins, except
+ * under R4 and R7, where the leader makes its own cohort win with a new epoch. The rules are from
+ * docs/internals/protocols/bootstrap.md:
  *
- * - R1: A spec is not dropped until the winning lineage's leader has it in its log.
- * - R2: A replica keeps running until that leader decides whether to adopt it.
- * - R4: A leader that has led without interruption does not yield to a cohort that was recovered from its
- *   own.
- * - R7: A cohort does not yield to a cohort whose state most of its voters have lost.
+ * - R1: A spec is not dropped until it is in the log of the winning lineage's leader.
+ * - R2: A replica keeps running until that leader decides whether to adopt the replica.
+ * - R4: A leader that has led without interruption does not yield to a cohort that recovery created from the
+ *   leader's own cohort.
+ * - R7: A cohort does not yield to a rival cohort if most of the rival's voters have lost their state.
  */
 import { branchOf, commonVersion, groupsBefore, isRelated } from "../../../model/cohort/ancestry.ts";
 import {
@@ -49,7 +50,10 @@ export class LineageMerger {
     this.#quorumRecovery = quorumRecovery;
   }
 
-  /** Starts a merge for a group that has state on this node but is not the one in the directory. */
+  /**
+   * Starts a merge for a Raft group that has state on this node but is not the group that the directory
+   * record names.
+   */
   merge(group: GroupId, holding: Charter): void {
     const known = this.#yielding.get(group);
     if (known === undefined || compareCharters(holding, known) > 0) this.#yielding.set(group, holding);
@@ -86,7 +90,8 @@ export class LineageMerger {
       this.#context.after(pauseMs, () => this.#yield(group, Math.min(2 * pauseMs, retryMaxMs)));
     const sendToAny = this.#requesterFor(group, again);
     sendToAny({ kind: "look" }, (first) => {
-      // Start over if the member was replaced, because earlier results do not apply to the new member.
+      // Start over if the local Raft member was replaced, because earlier results do not apply to the new
+      // member.
       const send: SendRequest = (request, next) =>
         sendToAny(request, (here, response) =>
           here.member?.serial === first.member?.serial ? next(here, response) : again(),
@@ -103,8 +108,8 @@ export class LineageMerger {
       return over();
     }
     if (member?.isCurrentSteward === true) {
-      // This leader never lost its quorum, so it does not yield to a cohort that was recovered from its own
-      // (rule R4).
+      // This leader never lost its quorum, so it does not yield to a cohort that recovery created from the
+      // local cohort (rule R4).
       if (isDescendant(holding, group)) return this.#hold(round, member);
       this.#context.emit({ kind: "stand", group, news: "yields" });
     }
@@ -126,7 +131,7 @@ export class LineageMerger {
         else this.#checkWinnerExists(round, now);
       });
     // The winner is deleted, or is unrelated and was created later. Either way a user deleted this
-    // deployment, so its replicas stop (rules R2 and R5).
+    // deployment, so the deployment's replicas stop (rules R2 and R5).
     this.#context.emit({ kind: "release", group, reason: "the deployment was deleted" });
     const state = here.member?.applied;
     if (state !== undefined && hasDiscardedSpec(state, holding))
@@ -169,8 +174,8 @@ export class LineageMerger {
   }
 
   /**
-   * Makes this cohort win, unless the other cohort is gone because it yielded to a third lineage. In that
-   * case, merges into the third.
+   * Makes the local cohort win over the cohort in `holding`, whose voters no longer know it. If that cohort
+   * is gone because it yielded to a third lineage, merges into the third lineage instead.
    */
   #holdUnlessOvertaken(round: Round): void {
     const { group, holding, send, again } = round;
@@ -185,8 +190,8 @@ export class LineageMerger {
   }
 
   /**
-   * Proposes a new epoch so that this cohort wins. Proposes the deletion instead if the other lineage was
-   * deleted and the spec has not changed here.
+   * Proposes a new epoch so that the local cohort wins. Proposes the deletion instead if the deployment was
+   * deleted in the rival lineage and the local spec has not changed since the lineages diverged.
    */
   #hold({ group, holding, send, over, again }: Round, { applied, charter }: Member): void {
     if (holding.deleted && applied?.status !== "active") return over();
@@ -197,8 +202,8 @@ export class LineageMerger {
       charter,
       other: holding.group,
     });
-    // Start from the higher of the two epochs, because the other cohort can take precedence even with a lower
-    // epoch.
+    // Start from the higher of the two epochs, because the cohort in `holding` can take precedence even with
+    // a lower epoch.
     const epoch = Math.max(holding.epoch, applied?.charter.epoch ?? 0);
     const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAfter(epoch);
     const requestId = `hold/${group.slice(-12)}/${holding.group.slice(-12)}/${holding.epoch}`;
@@ -240,7 +245,10 @@ function versionIn({ member }: LocalCohortState): number | undefined {
   return state === undefined ? undefined : branchOf(state).specVersion;
 }
 
-/** Returns true if the spec changed here after the lineages diverged. The deletion discards that change. */
+/**
+ * Returns true if the local spec changed after the lineages diverged. A deletion in the rival lineage
+ * discards that change.
+ */
 function hasDiscardedSpec(state: LineageState, { group, ancestry }: Charter): boolean {
   const theirs = { group, specVersion: Infinity, line: ancestry?.line ?? [] };
   return state.status === "active" && state.specVersion > commonVersion(branchOf(state), theirs);

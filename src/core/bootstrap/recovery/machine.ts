@@ -1,7 +1,7 @@
 /**
  * State machine for quorum loss. It recovers deployments whose cohorts have lost most voters, merges lineages
- * when those voters return, and removes stale state. Each node runs one machine. It persists nothing: after a
- * restart, the periodic scans find any unfinished work.
+ * when those voters return, and removes stale state. Each node runs one `RecoveryMachine`. Nothing is
+ * persisted: after a restart, the periodic scans find any unfinished work.
  */
 import { unreachable } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";

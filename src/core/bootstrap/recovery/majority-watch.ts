@@ -2,11 +2,11 @@
  * Detects that most voters of a cohort are dead, and decides when this node starts to recover the deployment.
  *
  * - A1: Only dead voters count, never suspects, and only if the remaining voters are not a majority.
- * - A2: A death counts only if this agent run has observed it. The first node to boot after a power outage
- *   sees no peers, and waits for minutes.
+ * - A2: A death counts at once only if this agent has seen the node alive since starting. The first node to
+ *   boot after a power outage sees no peers, and so waits for minutes.
  * - A3: Recovery starts only after the configured delay has passed since the death that broke the quorum.
- * - A4: Nodes take turns, members before directory nodes, so that one node has usually finished before the
- *   next one starts.
+ * - A4: Nodes start one after another, Raft members before directory nodes, so that one node has usually
+ *   finished before the next one starts.
  */
 import type { DeploymentId, GroupId, NodeId } from "../../../model/ids.ts";
 import type { Instant, Machine } from "../../machine.ts";
@@ -17,7 +17,7 @@ export interface WatchedCohort {
   readonly group: GroupId;
   /** The voters; in a joint configuration, the new and the old ones. Raft needs a majority of each set. */
   readonly voterSets: readonly (readonly NodeId[])[];
-  /** The nodes that can recover the cohort, including this node, in the order of their turns. */
+  /** The nodes that can recover the cohort, including this node, in the order in which they try. */
   readonly recoveryOrder: readonly NodeId[];
   readonly isMember: boolean;
 }
@@ -30,7 +30,7 @@ export type MajorityInput =
       /** All cohorts that have state on this node and at least one dead voter. */
       readonly cohorts: readonly WatchedCohort[];
     }
-  /** The attempt has ended. If it succeeded, the new cohort has a different group id. */
+  /** The recovery attempt has ended. After a success, the new cohort has a different group ID. */
   | { readonly kind: "tried"; readonly group: GroupId }
   | { readonly kind: "timeout" };
 
@@ -43,9 +43,9 @@ export interface RecoverEffect {
 export interface MajorityOptions {
   /** Delay between the loss of the quorum and recovery. */
   readonly waitMs: number;
-  /** Time after its start at which a node counts peers that it has never seen as dead. */
+  /** Time after the agent's start from which a peer that was never seen alive counts as dead. */
   readonly unseenMs: number;
-  /** Delay between the turns of two nodes. */
+  /** Delay between the recovery attempts of two consecutive nodes in `recoveryOrder`. */
   readonly turnMs: number;
   /** Delay after a failed attempt. */
   readonly retryMs: number;

@@ -58,14 +58,14 @@ export class OutdatedStateHandler {
       if (member.isSteward) this.#reapplySpec(member, living);
     }
     if (!isDescendant(living, charter.group)) return true;
-    // The previous leader appended an entry that raises the epoch above the recovered cohort's, and was then
-    // lost. This leader will commit that entry.
+    // The previous leader appended an entry that raises the epoch above the recovered cohort's, and then
+    // stopped leading. This leader will commit that entry.
     if (newest !== undefined && outranks(newest, living)) return true;
     this.#merger.merge(charter.group, living);
     return false;
   }
 
-  /** R6: applies the directory record's spec, and retries for as long as the member leads. */
+  /** R6: applies the directory record's spec, and retries for as long as the local Raft member leads. */
   #reapplySpec(member: Member, charter: Charter): void {
     const { group, version } = charter;
     const resume = (here: LocalCohortState): void => {
@@ -100,9 +100,9 @@ export class OutdatedStateHandler {
   }
 
   /**
-   * Asks the leader to start a new epoch (rule R8), on a node that has a promise but no Raft member. This is
-   * harmless if that leader was deposed, because it cannot commit the request. If the request is lost, the
-   * next scan for stale state repeats it.
+   * Asks the leader to start a new epoch (rule R8), on a node that has a promise but no Raft member. The
+   * request is harmless if that leader was deposed, because a deposed leader cannot commit. If the request is
+   * lost, the next scan for stale state repeats it.
    */
   outranked({ steward, cohort: { group, epoch } }: InputOf<"outranked">): void {
     this.#context.emit({ kind: "tell-steward", steward, group, ...newEpochAfter(epoch) });

@@ -1,9 +1,9 @@
 /**
- * Inputs and effects of the recovery machine. Its rules (the A, R and L series) are in
+ * Inputs and effects of `RecoveryMachine`. The recovery rules (the A, R and L series) are in
  * docs/internals/protocols/bootstrap.md.
  *
- * The machine keeps no copy of the node's members and promises. Each response includes the node's current
- * state of the cohort, so no decision uses state from before a wait.
+ * The state machine keeps no copy of the node's Raft members and promises. Each response includes the node's
+ * current state of the cohort, so no decision uses state from before a wait.
  */
 import type { BranchState, HeldInstance } from "../../../model/cohort/ancestry.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
@@ -28,12 +28,15 @@ export interface Configuration {
 }
 
 export interface Member extends KeptMember, Configuration {
-  /** Identifies this member object. A member that is dropped and created again gets a new serial. */
+  /** Identifies this Raft member object. A member that is dropped and created again gets a new serial. */
   readonly serial: number;
   readonly isYielding: boolean;
   /** The applied state. Undefined before the member's first snapshot. */
   readonly applied: LineageState | undefined;
-  /** The state after all log entries, committed or not. Undefined if there is none or it cannot be trusted. */
+  /**
+   * The state after all log entries, committed or not. Undefined if there is no such state, or if the state
+   * cannot be trusted.
+   */
   readonly newest: LineageState | undefined;
 }
 
@@ -66,7 +69,7 @@ export interface NodeRemains {
 export interface NewestLog {
   readonly node: NodeId;
   readonly index: number;
-  /** The encoded state, which is opaque to the machine. */
+  /** The encoded cohort state, which is opaque to `RecoveryMachine`. */
   readonly state: Uint8Array;
 }
 
@@ -89,8 +92,8 @@ export type RecoveryRequest =
   /** Return only the local state (`LocalCohortState`). Waits for a member that is still being created. */
   | { readonly kind: "look" }
   /**
-   * Wait until this node has reached its fleet or the attempt has timed out, as long as the group's member
-   * leads.
+   * Wait until this node has reached its fleet or `withinMs` has passed. Stop waiting if the group's local
+   * Raft member no longer leads.
    */
   | { readonly kind: "meet-fleet"; readonly withinMs: number }
   /** Look up the directory record. With `mayBeOwnCopy`, a directory node may use its local copy. */
@@ -120,10 +123,10 @@ export type RecoveryRequest =
   | { readonly kind: "check-link" }
   /**
    * Query the live nodes for their state of the deployment. In a large fleet, query only some nodes plus
-   * these voters.
+   * `voters`.
    */
   | { readonly kind: "gather"; readonly deployment: DeploymentId; readonly voters: readonly NodeId[] }
-  /** Decode this log's state, and include any newer spec from the directory record. */
+  /** Decode the state in `newest`, and include any newer spec from the directory record. */
   | { readonly kind: "read"; readonly charter: Charter; readonly newest: NewestLog }
   /**
    * Bootstrap the new cohort from this node. `request` identifies the user request that receives the outcome,
@@ -193,13 +196,13 @@ export type RecoveryInput =
   | Survey
   /** A member restored from an earlier agent run was elected. The response is `may-lead`. */
   | { readonly kind: "elected"; readonly request: number; readonly group: GroupId; readonly serial: number }
-  /** The directory has the record of another cohort, which outranks the group. */
+  /** The directory's record (`holding`) names another cohort, which outranks `group`. */
   | { readonly kind: "deposed"; readonly group: GroupId; readonly holding: Charter }
   /** Most voters have lost state that the local member had in this epoch. */
   | { readonly kind: "overruled"; readonly cohort: CohortAddress; readonly epoch: number }
   /**
-   * A leader has older state than this node has seen of its cohort. Either it was deposed, or most voters'
-   * disks were rolled back.
+   * A leader has older state than this node has seen of the leader's cohort. Either the leader was deposed,
+   * or most voters' disks were rolled back.
    */
   | { readonly kind: "outranked"; readonly steward: NodeId; readonly cohort: CohortRef }
   /** A user ran `muster recover`. The response is `refuse`, or the outcome of `found-anew`. */
@@ -241,7 +244,9 @@ export type RecoveryEvent =
     };
 
 export type RecoveryEffect =
-  /** Respond with `response` or `failed` and this ticket. Only the first response counts. */
+  /**
+   * Respond with the input `answer` or `failed`, which must carry `ticket`. Only the first response counts.
+   */
   | {
       readonly kind: "ask";
       readonly ticket: number;
@@ -255,7 +260,7 @@ export type RecoveryEffect =
   | { readonly kind: "stand"; readonly group: GroupId; readonly news: "yields" | "holds" }
   /** Release all promises to the group. */
   | { readonly kind: "release"; readonly group: GroupId; readonly reason: string }
-  /** Send the change once, to this node only, without waiting for a response. */
+  /** Send the change once, to the node `steward` only, without waiting for a response. */
   | {
       readonly kind: "tell-steward";
       readonly steward: NodeId;

@@ -53,8 +53,8 @@ export class QuorumRecovery {
   /** Undefined if automatic recovery is disabled. */
   readonly #watch: MajorityWatch | undefined;
   /**
-   * Cohorts for which the reason for waiting has been logged. Avoids repeating it on each retry, every few
-   * seconds.
+   * Cohorts for which the reason for waiting has been logged. Avoids repeating the message on each retry,
+   * every few seconds.
    */
   readonly #logged = new Set<GroupId>();
   /** Cohorts with an A9 attempt in progress. */
@@ -89,8 +89,8 @@ export class QuorumRecovery {
   }
 
   /**
-   * Handles a cohort without a leader. Recovers it if so many voters have lost its state that no leader can
-   * be elected.
+   * Recovers a cohort without a leader, if so many voters have lost the cohort's state that no leader can be
+   * elected.
    */
   recoverIfForgotten({ deployment, group }: Target): void {
     if (this.#watch === undefined || this.#trying.has(group)) return;
@@ -99,7 +99,7 @@ export class QuorumRecovery {
   }
 
   /**
-   * Recovers a deployment at a user's request. The user may know that the lost nodes are not running
+   * Recovers a deployment at a user's request. The user may know that the unreachable nodes are not running
    * anything.
    */
   recoverManually({
@@ -112,7 +112,8 @@ export class QuorumRecovery {
     const send = this.#context.requesterFor(charter.group, (error) => refuse({ kind: "failed", error }));
     const decide = (gathered: Gathered): void => {
       if (gathered === undefined) refuse({ kind: "unanswered" });
-      // An exclusive deployment may still run on the lost nodes, so the user must accept that risk (rule A8).
+      // An exclusive deployment may still run on the unreachable nodes, so the user must accept that risk
+      // (rule A8).
       else if (gathered.isExclusive && !mayRunTwice) refuse({ kind: "exclusive" });
       else send({ kind: "found-anew", left: gathered.left, request }, () => undefined);
     };
@@ -124,7 +125,7 @@ export class QuorumRecovery {
   #stepWatch(input: MajorityInput): void {
     for (const due of this.#watch?.step(input, this.#context.now) ?? [])
       this.#try(due, false, () => this.#stepWatch({ kind: "tried", group: due.group }));
-    // Probe early, so that each attempt knows whether this node is the isolated one.
+    // Probe early, so that each attempt knows whether this node is cut off from the network.
     if (input.kind !== "timeout" && this.deadline() !== undefined)
       this.#context.emit({ kind: "probe-gateways" });
   }
@@ -201,7 +202,8 @@ export class QuorumRecovery {
       };
       if (newest !== undefined)
         return send({ kind: "read", charter, newest }, ({ member }, { known, isExclusive }) => {
-          // A member that left the cohort, or lagged, does not know the later voters.
+          // The newest log may be from a Raft member that left the cohort or lagged, and so may list outdated
+          // voters.
           const isOutdated = compareCharters(known, charter) < 0;
           const left = leftOf(isOutdated ? charter.voters : known.voters);
           // The cohort's state lists new voters only after a voter change completes, so also check this
@@ -233,14 +235,16 @@ function hasLostMajority({ voters, lost }: SurvivingState): boolean {
   return lost.length >= voters.length / 2;
 }
 
-/** Returns the sets of voters of which Raft needs a majority each. A member without a snapshot has none. */
+/**
+ * Returns the voter sets in each of which Raft needs a majority. A Raft member without a snapshot has none.
+ */
 function voterSetsOf({ voters, votersOutgoing }: Configuration): readonly (readonly NodeId[])[] {
   return [voters, votersOutgoing].filter((set) => set.length > 0);
 }
 
 /**
- * Returns the cohorts that have state on this node and at least one dead voter. Each lists the nodes that can
- * recover it, in the order of A4.
+ * Returns the cohorts that have state on this node and at least one dead voter. Each entry lists the nodes
+ * that can recover the cohort, in the order in which they try (rule A4 in majority-watch.ts).
  */
 function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly WatchedCohort[] {
   const [living, lost] = [new Set(alive), new Set(dead)];

@@ -3,7 +3,7 @@
  */
 import type { VoterResponse } from "./protocol.ts";
 
-/** Returns true if the cohort has a leader. Other cohorts must then not adopt its promises. */
+/** Returns true if the cohort has a leader. Other cohorts must then not adopt this cohort's promises. */
 export function anyHasLeader(responses: readonly VoterResponse[]): boolean {
   return responses.includes("leads") || responses.includes("leads-without-asker");
 }
