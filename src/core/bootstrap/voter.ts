@@ -1,7 +1,8 @@
 /**
- * State machine for a node that joins a cohort, from its first disk writes until its member is created or the
- * bootstrap is rolled back. Starting the new replicas has priority, so an initial voter creates its member
- * lazily: after a delay, or when the leader's first message or the first report needs it.
+ * State machine for a node that joins a cohort, from the first disk writes until the node's Raft member is
+ * created or the bootstrap is rolled back. Starting the new replicas has priority, so an initial voter
+ * creates its Raft member lazily: after a delay, or when the leader's first message or the first replica
+ * status report needs the member.
  *
  * The bootstrap rules are in docs/internals/protocols/bootstrap.md. This file implements F1 and F8.
  */
@@ -11,7 +12,7 @@ import type { Instant, Machine } from "../machine.ts";
 export type VoterInput =
   /** The first writes are on disk. */
   | { readonly kind: "durable" }
-  /** A caller needs the member. */
+  /** A caller needs the Raft member. */
   | { readonly kind: "needed" }
   /**
    * A majority has persisted the cohort, and this node is its first leader. With `isUrgent`, the leader has
@@ -28,7 +29,7 @@ export type VoterEffect =
   /** Delete the written state from disk. */
   | { readonly kind: "forget" };
 
-/** Delay before the member is created. It is shorter than any voter's election timeout. */
+/** Delay before the Raft member is created. The delay is shorter than any voter's election timeout. */
 export const createMemberDelayMs = 250;
 
 export class VoterMachine implements Machine<VoterInput, VoterEffect> {
@@ -59,8 +60,8 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
       this.#isNeeded ||= input.isUrgent;
     } else if (input.kind === "taken-back" && this.#isBootstrapping) this.#acceptsRollback = true;
     if (this.#stage !== "waiting") return [];
-    // Delete immediately. If the agent died first, the state on disk would campaign after the restart and
-    // might beat the surviving cohort.
+    // Delete immediately. If the agent died before the deletion, it would load this state after the restart
+    // and start an election. The abandoned cohort might then beat the surviving one.
     if (this.#acceptsRollback) return this.#end({ kind: "forget" });
     // Acknowledge once, when the first writes have become durable (rule F1).
     const acknowledgement = wasWriting ? [{ kind: "acknowledge" } as const] : [];
@@ -78,7 +79,7 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
   }
 }
 
-/** The state that a member checks when it is asked to roll back its bootstrap. */
+/** The state that a Raft member checks when it is asked to roll back its cohort's bootstrap. */
 export interface BootstrappedMember {
   /** True if no leader has written anything. */
   readonly isUntouched: boolean;
@@ -89,7 +90,7 @@ export interface BootstrappedMember {
 
 /**
  * F8: returns true if the member accepts a rollback from node `by`. After a vote, only the elected leader may
- * roll back, because it relies on this voter.
+ * roll back, because that leader relies on this voter.
  */
 export function acceptsRollback({ isUntouched, hasVoted, steward }: BootstrappedMember, by: NodeId): boolean {
   return isUntouched && (!hasVoted || steward === by);

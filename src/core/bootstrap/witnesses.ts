@@ -1,7 +1,7 @@
 /**
  * The witness check before an exclusive deployment is created (rule F10 in
- * docs/internals/protocols/bootstrap.md). Without it, each side of a network partition could create a cohort
- * with the same name, and both would run the deployment.
+ * docs/internals/protocols/bootstrap.md). Without this check, each side of a network partition could create a
+ * cohort with the same name, and both would run the deployment.
  *
  * The witnesses are the nodes that would store the directory record if every node were up. A majority of them
  * must respond. Only one side can have that majority, and a witness knows of any existing cohort.
@@ -11,8 +11,8 @@ import { epochOf, type GroupId, type NodeId } from "../../model/ids.ts";
 
 export type WitnessResponse =
   /**
-   * `new`: the node knows no cohort, but it has just joined and may not have the records yet. It does not
-   * count as a witness.
+   * `new`: the node knows no cohort, but has just joined and may not have the directory records yet. Such a
+   * node does not count as a witness.
    */
   | { readonly node: NodeId; readonly kind: "silent" | "new" | "none" }
   /** The node knows this active cohort. */
@@ -33,10 +33,10 @@ export function missingWitnesses(testimonies: readonly WitnessResponse[], count:
 }
 
 /**
- * Returns true if the witnesses know a rival cohort that was created first, so that this one must be rolled
- * back without asking the directory. Returns false, and lets the directory decide, in two cases:
- * - A witness also knows this cohort, so a user may have been told that it exists.
- * - The other cohort has an earlier epoch, so it was deleted or is this cohort's ancestor.
+ * Returns true if the witnesses know a rival cohort that was created first, so that the given cohort must be
+ * rolled back without asking the directory. Returns false, and lets the directory decide, in two cases:
+ * - A witness also knows the given cohort, so a user may have been told that the creation succeeded.
+ * - The rival has an earlier epoch, so the rival was deleted or is the given cohort's ancestor.
  */
 export function hasEarlierRival({ group, epoch }: Charter, known: readonly GroupId[]): boolean {
   return !known.includes(group) && known.some((other) => epochOf(other) >= epoch);

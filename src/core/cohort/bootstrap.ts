@@ -42,7 +42,10 @@ export interface BootstrapParams {
   readonly places?: readonly NodeId[];
   /** Nodes that have data from an earlier deployment of this name, by slot. */
   readonly homes?: Homes;
-  /** The deployment had already started before it was lost, so it does not wait for its dependencies. */
+  /**
+   * The deployment had already started before its previous cohort was lost, so it does not wait for its
+   * dependencies.
+   */
   readonly hasBegun?: true;
   /** A job's last run, when restoring from a backup. */
   readonly lastRun?: Run;
@@ -50,7 +53,10 @@ export interface BootstrapParams {
   readonly store?: StoreState;
   /** Versions of the dependencies that the deployment waits for. Set only if all nodes support this field. */
   readonly afterVersions?: AwaitedVersions;
-  /** ID of the create request. A retry gets its response from the state. */
+  /**
+   * ID of the create request. The state stores the response under this ID, so that a retry gets the same
+   * response.
+   */
   readonly requestId: string;
   /** The caller's name, for the history. Set only if all nodes support this field. */
   readonly by?: string;

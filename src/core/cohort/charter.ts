@@ -7,8 +7,8 @@ import type { CohortState } from "./state.ts";
 import { isReturn, lastThatRan } from "./versions/versions.ts";
 
 /**
- * Maximum length of a declaration as JSON, in characters. A larger one is stored only by the cohort's
- * members.
+ * Maximum length of a declaration as JSON, in characters. A larger declaration is left out of the directory
+ * record, and is stored only by the cohort's Raft members.
  */
 const declarationMax = 128 * 1024;
 
@@ -33,7 +33,7 @@ export function charterWithDeclaration(state: CohortState): Charter {
   };
 }
 
-/** Returns the declaration for the directory record, or undefined if it is too large. */
+/** Returns the declaration for the directory record, or undefined if the spec is too large. */
 export function declarationOf(state: CohortState): CharterDeclaration | undefined {
   const { job, ...rest } = state;
   const bare = declarationIn({ ...rest, pins: state.pins.get(state.templateHash) ?? [] });
@@ -47,9 +47,9 @@ export function declarationOf(state: CohortState): CharterDeclaration | undefine
 /**
  * Returns the version to roll back to if the update in progress fails.
  *
- * The fallback is part of the directory record, so every voter must support it to compute the same record. It
- * is omitted unless the state has pins: pins and fallbacks came with the same protocol version, so pins show
- * that all voters support both.
+ * The fallback is part of the directory record, which all voters must compute identically, so every voter
+ * must support fallbacks. Pins and fallbacks came with the same protocol version, so pins in the state prove
+ * that support. Without pins, the fallback is omitted.
  */
 export function fallbackOf({
   rollout,
@@ -70,8 +70,8 @@ export function fallbackOf({
 }
 
 /**
- * Builds a declaration from its fields, for a cohort that has no state yet. Returns undefined if it is too
- * large.
+ * Returns only the fields of a declaration, or undefined if the spec is too large. Needs no `CohortState`,
+ * and so also works before the cohort exists.
  */
 export function declarationIn({
   spec,

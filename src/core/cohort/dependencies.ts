@@ -78,8 +78,8 @@ export function versionsOfDependencies(
 }
 
 /**
- * Makes a deployment that has not started wait for these versions, even if earlier versions met the
- * conditions.
+ * Makes a deployment that has not started wait for the given versions of its dependencies, even if earlier
+ * versions met the conditions.
  */
 export function waitForVersions(draft: Draft, versions: AwaitedVersions): void {
   if (Object.keys({ ...versions, ...draft.awaitedVersions }).length === 0) return;
@@ -115,11 +115,13 @@ function waitFor(draft: Draft, awaits: Prerequisites): void {
  */
 export const missingMs = 1_000;
 
-/** The leader's tracker for the dependencies' status during its term. */
+/** Tracks the status of a deployment's dependencies on the leader, for one term. */
 export class DependencyTracker {
   readonly #standings = new Map<DeploymentName, Standing>();
   readonly #missingSince = new Map<DeploymentName, Instant>();
-  /** The dependencies' versions according to their endpoint lists. Held updates use this too. */
+  /**
+   * The dependencies' versions according to their endpoint lists. `HeldUpdateController` reads this map too.
+   */
   readonly versions = new Map<DeploymentName, ReportedVersion | "missing">();
 
   reported(

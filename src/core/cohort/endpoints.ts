@@ -17,8 +17,8 @@ import { portsClaimedField } from "./port-claims.ts";
 import { waitingUpdate } from "./versions/held-update.ts";
 
 /**
- * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that they leave the
- * list before they stop.
+ * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that clients stop
+ * using them before they stop.
  */
 export function endpointsOf(state: CohortState): DeploymentEndpoints {
   const { deployment, group, epoch, index, declaredMs, spec, status } = state;

@@ -1,4 +1,4 @@
-/** A cohort's view of the fleet: the members last reported by the membership protocol, by ID. */
+/** A cohort's view of the fleet: the nodes last reported by the membership protocol, by ID. */
 import { shortId, type NodeId } from "../../model/ids.ts";
 import type { Candidate, Members, NamedNode } from "./messages.ts";
 
@@ -21,8 +21,8 @@ function byId<T extends NamedNode>(nodes: readonly T[]): Map<NodeId, T> {
 }
 
 /**
- * Returns whether the node is neither alive, suspect nor dead: the membership protocol never knew it or has
- * forgotten it.
+ * Returns whether the node is neither alive, suspect nor dead. The membership protocol never knew such a
+ * node, or has forgotten it.
  */
 export function isUnknown(fleet: KnownFleet, node: NodeId): boolean {
   return !fleet.alive.has(node) && !fleet.suspect.has(node) && !fleet.dead.has(node);
@@ -34,7 +34,7 @@ export function supportsProtocol({ protocol }: NamedNode, version: number): bool
 }
 
 /**
- * Returns the names of members that do not support a protocol version. Dead nodes are included, because they
+ * Returns the names of nodes that do not support a protocol version. Dead nodes are included, because they
  * may come back.
  */
 export function outdatedNodeNames(fleet: KnownFleet, version: number): readonly string[] {
@@ -50,7 +50,9 @@ export function nodeName(fleet: KnownFleet, node: NodeId): string {
   return named?.name ?? shortId(node);
 }
 
-/** Returns the fields of the `break` entry for the promises of a lost node. */
+/**
+ * Returns the fields of the `break` log entry for the promises of a node that is dead or has left the fleet.
+ */
 export function lossOf(
   fleet: KnownFleet,
   node: NodeId,

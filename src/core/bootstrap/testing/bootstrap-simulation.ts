@@ -1,7 +1,7 @@
 /**
  * A simulation in virtual time of nodes that create the same deployment concurrently. It uses the production
- * bootstrap, voter and directory machines, and a simplified model of Raft elections. Messages are delayed and
- * one node may lose power. There are no network partitions.
+ * state machines for bootstrap, voters and the directory, and a simplified model of Raft elections. Messages
+ * are delayed and one node may lose power. There are no network partitions.
  */
 import { defined } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
@@ -44,7 +44,7 @@ export interface SimulatedNode {
   life: number;
   directory: DirectoryMachine;
   readonly records: Map<string, DirectoryRecord>;
-  /** The members that this node has persisted. */
+  /** The Raft members that this node has persisted. */
   readonly disk: Map<GroupId, Member>;
   readonly joining: Map<GroupId, Joining>;
   readonly members: Map<GroupId, Member>;
@@ -81,7 +81,7 @@ export class BootstrapSimulation {
   /** Creates the deployment as a user would, retrying while another bootstrap is in progress. */
   declare(node: SimulatedNode, attempts = 15): void {
     if (!node.isUp) return;
-    // A node that already has a member knows that the deployment exists.
+    // A node that already has a Raft member knows that the deployment exists.
     if (node.members.size + node.joining.size > 0) return;
     this.#queryDirectory(node, { kind: "get", ref: { kind: "charter", key: deployment } }, (known) => {
       if (known === undefined)
@@ -210,7 +210,7 @@ export class BootstrapSimulation {
     });
   }
 
-  /** Drives one bootstrap machine. Returns the function that passes inputs to it. */
+  /** Drives one `BootstrapMachine`. Returns the function that passes inputs to that state machine. */
   #drive(
     node: SimulatedNode,
     machine: BootstrapMachine,
@@ -345,7 +345,9 @@ export class BootstrapSimulation {
     if (node.members.has(group) && peers.every(({ hasVoted }) => !hasVoted)) this.#write(group, node.id);
   }
 
-  /** Returns the group's members that are up, or none if they are not a majority of the voters. */
+  /**
+   * Returns the Raft group's members that are up, or an empty list if they are not a majority of the voters.
+   */
   #upIn(group: GroupId): readonly Member[] {
     for (const node of this.nodes) this.#join(node, group, { kind: "needed" });
     const members = this.nodes.flatMap(({ members }) => members.get(group) ?? []);
@@ -353,7 +355,7 @@ export class BootstrapSimulation {
     return first !== undefined && members.length > first.charter.voters.length / 2 ? members : [];
   }
 
-  /** Simulates a leader's write, after which it acts for its cohort. */
+  /** Simulates a leader's log write, which makes every reachable Raft member follow that leader. */
   #write(group: GroupId, steward: NodeId): void {
     for (const member of this.#upIn(group)) {
       member.steward = steward;
@@ -395,7 +397,7 @@ export class BootstrapSimulation {
     feed({ kind: "elected", charter, isExclusive: false });
   }
 
-  /** Runs the periodic scan for stale members on every node. */
+  /** Runs the periodic scan for stale Raft members on every node. */
   #scan(): void {
     this.time.at(10_000, () => this.#scan());
     for (const node of this.nodes)

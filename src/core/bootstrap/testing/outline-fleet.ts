@@ -1,7 +1,7 @@
 /**
- * A simplified model of one deployment's lineages on a few nodes. A leader commits instantly to the voters
- * that it reaches, if they are a majority. Every node is a directory node. The production code in standing.ts
- * decides whether an elected member may lead.
+ * A simplified model of one deployment's lineages on a few nodes. A leader commits instantly if it reaches a
+ * majority of the voters. Every node is a directory node. The production code in standing.ts decides whether
+ * an elected Raft member may lead.
  */
 import { defined } from "../../../model/assert.ts";
 import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
@@ -27,7 +27,7 @@ export interface OutlineNode {
   side: number;
   charter: Charter | undefined;
   readonly members: Map<GroupId, OutlineMember>;
-  /** The cohort of the node's only replica, if it runs one. */
+  /** The cohort of the node's only replica. Undefined if the node runs no replica. */
   promisee: CohortRef | undefined;
 }
 
@@ -136,7 +136,7 @@ export class OutlineFleet {
     };
   }
 
-  /** Recreates a node's members as a restarted agent would load them from disk. */
+  /** Recreates a node's Raft members as a restarted agent would load them from disk. */
   resume(node: OutlineNode): void {
     for (const { log } of node.members.values())
       this.#make(node, log).standing = firstStanding({ isBootstrapping: false, isWritten: true });

@@ -1,5 +1,5 @@
 /**
- * A simplified cohort log, with the fields that the recovery machine sees and the specs that the log has
+ * A simplified cohort log, with the fields that `RecoveryMachine` sees and the specs that the log has
  * accepted.
  */
 import {
@@ -92,8 +92,8 @@ export function changed(log: OutlineLog, change: LineageChange): OutlineLog {
 }
 
 /**
- * Merges `other` into `log`. A change made only in the other lineage is applied. If both changed the spec,
- * the other spec is only recorded.
+ * Merges `other` into `log`. A spec change made only in `other` is applied. If both logs changed the spec,
+ * the spec of `other` is only added to `taken`.
  */
 export function afterMerge(log: OutlineLog, other: OutlineLog): OutlineLog {
   const from = branchOf(other);

@@ -1,7 +1,7 @@
 /**
- * A simulation in virtual time with a production recovery machine on each node of an `OutlineFleet`. Requests
- * and responses are lost, delayed or duplicated, nodes lose power, and the network is partitioned. Violations
- * of the rules in docs/internals/protocols/bootstrap.md are collected in `breaches`.
+ * A simulation in virtual time with a production `RecoveryMachine` on each node of an `OutlineFleet`.
+ * Requests and responses are lost, delayed or duplicated, nodes lose power, and the network is partitioned.
+ * Violations of the rules in docs/internals/protocols/bootstrap.md are collected in `breaches`.
  */
 import { defined, unreachable } from "../../../model/assert.ts";
 import {
@@ -136,7 +136,7 @@ export class RecoverySimulation {
 
   recover(node: OutlineNode, mayRunTwice: boolean): void {
     const charter = this.fleet.lookUp(node);
-    // A negative request number tells the checker that the user set `mayRunTwice`.
+    // A negative request number tells `#checkRecovery` that the user set `mayRunTwice`.
     const request = ++this.#numbers * (mayRunTwice ? -1 : 1);
     if (charter?.deleted === false) this.#feed(node, { kind: "recover", request, charter, mayRunTwice });
   }

@@ -54,9 +54,9 @@ function whyIdle(draft: Draft): string | undefined {
 }
 
 /**
- * Ends all unfinished runs, because the job was stopped, deleted or must wait. If one of them was triggered
- * by applying the spec, the job runs again when it resumes. Scheduled times that pass while the job is
- * suspended are skipped.
+ * Ends all unfinished runs, because the job was stopped or deleted, or must wait for a dependency. If one of
+ * those runs was triggered by applying the spec, the job runs again after resuming. Scheduled times that pass
+ * while the job is suspended are skipped.
  */
 function suspendJob(draft: Draft, why: string): void {
   const open = jobOf(draft).runs.filter(isOpen);
@@ -77,8 +77,8 @@ function followDeclaration(draft: Draft): void {
   const job = jobOf(draft);
   const next = runWithResult(job, "waiting");
   if (job.work === undefined || next?.cause !== "declared") return;
-  // A new template is waiting and may fix the active run's failure. End the active run, unless one of its
-  // attempts has already started and `overlap` does not allow replacing it.
+  // A run of a new template is queued, and may fix the active run's failure. End the active run, unless one
+  // of its attempts has already started and `overlap` is not `replace`.
   const isBusy = job.work.tasks.some(({ isBegun }) => isBegun === true);
   if (!isBusy || settings.overlap === "replace")
     closeRun(draft, job.work.number, "ended", `run ${next.number} took its place`);
@@ -138,7 +138,7 @@ function runOrSkip(draft: Draft, dueMs: number): void {
   queueRun(draft, "schedule", dueMs);
 }
 
-/** Starts or ends a run at a user's request, and returns its number. */
+/** Starts or ends a run at a user's request, and returns the run's number. */
 export function applyRunChange(draft: Draft, change: RunChange): Outcome<number, Problem> {
   const name = deploymentName(draft.spec);
   if (draft.spec.job === undefined) return refused(noJobProblem(name));

@@ -1,15 +1,18 @@
-/** The log entries of a job. They are logged only if the spec has a job, so all members support them. */
+/**
+ * The log entries of a job. They are logged only if the spec has a job, and a Raft member that supports jobs
+ * also supports these entries.
+ */
 
 export type DueChange =
   /**
-   * A scheduled time has come, or the next one is being set. The entry is ignored unless `wasMs` equals the
-   * job's stored next due time (or both are absent), so a duplicate starts no second run.
+   * A scheduled time has come, or the next due time is being set. The entry is ignored unless `wasMs` equals
+   * the job's stored next due time (or both are absent), so a duplicate starts no second run.
    */
   | {
       readonly kind: "due";
       readonly schedule: string;
       readonly wasMs?: number;
-      /** The latest due time that has passed. Absent if the entry only sets the next one. */
+      /** The latest due time that has passed. Absent if the entry only sets the next due time. */
       readonly runMs?: number;
       readonly nextMs?: number;
       /** The current time according to the voters' clocks. */

@@ -18,8 +18,9 @@ import { VotersClock } from "./voters-clock.ts";
 /** Longest wait before the time is read again, because wall clocks can be adjusted. */
 const clockPollMs = 60_000;
 /**
- * If the clocks go back by more than this, the earlier time is assumed to have been wrong, and the schedule
- * restarts from the new time. After a smaller step back, the job waits, so that no due time runs twice.
+ * If the clocks go back by more than this, the time before the jump is assumed to have been wrong, and the
+ * schedule restarts from the new time. After a smaller step back, the job waits, so that no due time runs
+ * twice.
  */
 const correctionMs = 7 * 24 * 3_600_000;
 
@@ -116,8 +117,8 @@ export class JobController {
 }
 
 /**
- * Returns whether the cohort that was lost before a recovery may already have started the run for the next
- * due time. False for a schedule that is never due.
+ * Returns whether the previous lineage, before a recovery from quorum loss, may already have started the run
+ * for the next due time. False for a schedule that is never due.
  */
 function isInDoubt(job: JobState): boolean {
   return job.isInDoubt === true && job.plan?.nextMs !== undefined;
@@ -135,7 +136,8 @@ function startDeadlines(
 }
 
 /**
- * Breaks the promises of lost nodes. The try of an exclusive job counts as lost only after its lease expires.
+ * Breaks the promises of nodes that count as dead (`isLost`). For an exclusive job, a promise is broken only
+ * after its lease expires.
  */
 function breakLost(step: StewardStep, leases: Leases): void {
   const forgotten = leases.advance(step);

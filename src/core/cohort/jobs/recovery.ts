@@ -11,8 +11,8 @@ import type { CohortState } from "../state.ts";
 import { bounded, isPlaceholder, isOpen, revise } from "./runs.ts";
 
 /**
- * Tolerated clock skew when two lineages merge. If the other lineage's last due time is further in the future
- * than this, its clock was wrong and its schedule position is ignored.
+ * Tolerated clock skew when two lineages merge. If the losing lineage's last due time is further in the
+ * future than this, that lineage's clock was wrong and its schedule position is ignored.
  */
 const aheadMaxMs = 60_000;
 
@@ -24,8 +24,8 @@ function lost(run: KeptRun, reason: string, atMs: number): KeptRun {
 
 /**
  * Returns the job's state after recovery from quorum loss. The surviving log may lack the last entries, which
- * may have started more attempts. If the job must not run twice, its unfinished runs are marked as lost,
- * except an active run whose remaining attempts all have a known promise.
+ * may have started more attempts. If the job must not run twice, its unfinished runs therefore get the result
+ * `lost`. The exception is an active run whose remaining attempts all have a known promise.
  */
 export function jobRecovered({ job, spec, promises }: CohortState, atMs: number): JobState | undefined {
   if (job === undefined) return undefined;
@@ -42,8 +42,8 @@ export function jobRecovered({ job, spec, promises }: CohortState, atMs: number)
 }
 
 /**
- * Returns the job's state after a restore. `last` is the latest run in the backup. Due times since the backup
- * may have run, so the schedule continues from the present.
+ * Returns the job's state after a restore. `last` is the latest run in the backup. Runs that were due after
+ * the backup may already have taken place, so the schedule continues from the present.
  */
 export function jobRestored(last: Run, templateHash: string, atMs: number): JobState {
   const isServed = last.templateHash !== undefined && baseHash(last.templateHash) === templateHash;
@@ -57,7 +57,8 @@ export function jobRestored(last: Run, templateHash: string, atMs: number): JobS
 }
 
 /**
- * Merges the runs of a losing lineage into this job's run list, so that work done there is not repeated here.
+ * Merges the runs of a losing lineage into this job's run list, so that the winning lineage does not repeat
+ * them.
  */
 export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined): void {
   const { job } = draft;
@@ -73,7 +74,8 @@ export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined
     (one.begunMs === run.begunMs ||
       (one.begunMs === undefined && !isPlaceholder(one)) ||
       (run.begunMs === undefined && isOpen(run)));
-  // An awarded try may have started, even if its leader never received a report.
+  // An awarded try may have started, even if the losing lineage's leader never received a status report for
+  // it.
   const isForeign = ({ promise }: Task): boolean =>
     promise !== undefined &&
     !draft.promises.has(promise) &&

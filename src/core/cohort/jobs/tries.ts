@@ -1,7 +1,7 @@
 /**
  * Tracks the attempts ("tries") of a job's run. A run needs a number of successful completions, and each
- * promise is one attempt at one of them. Log entries about promises do not mention runs, so after each entry
- * the active run is updated from the state of its promises.
+ * promise is one attempt at one completion. Log entries about promises do not mention runs, so after each
+ * entry the active run is updated from the state of its promises.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { pauseAfterMs, runVariables } from "../../../model/jobs/job.ts";
@@ -25,7 +25,10 @@ type TryEnd =
   | { readonly result: "ok" | "refused" }
   | { readonly result: "failed" | "lost"; readonly reason: string; readonly isFinal?: true };
 
-/** Updates the active run from its promises. `reports` are the reports in the entry that was just applied. */
+/**
+ * Updates the active run from its promises. `reports` are the replica status reports in the entry that was
+ * just applied.
+ */
 export function followTries(draft: Draft, reports: readonly InstanceReport[]): void {
   for (const task of jobOf(draft).work?.tasks ?? []) {
     const { work } = jobOf(draft);
@@ -62,8 +65,8 @@ function follow(draft: Draft, work: ActiveRun, before: Task, reports: readonly I
 }
 
 /**
- * Returns the promise for this task: a new award or, if a service has just become a job, one of its replicas,
- * whose work need not be repeated.
+ * Returns the promise for this task, which is normally a new award. If a service has just become a job, the
+ * promise may be one of the service's replicas, whose work need not be repeated.
  */
 function awardedTo({ promises, base }: Draft, work: ActiveRun, { slot }: Task): PromiseRecord | undefined {
   return promises

@@ -10,7 +10,10 @@ import type { StewardStep } from "../leader/steward-step.ts";
 const responseTimeoutMs = 1_000;
 
 export class VotersClock {
-  /** Adding one of the `offsets` to an Instant gives that voter's wall clock. */
+  /**
+   * The current round of clock queries. Adding a voter's entry in `offsets` to an `Instant` gives that
+   * voter's wall clock time.
+   */
   #round: { readonly id: number; readonly until: Instant; readonly offsets: Map<NodeId, number> } | undefined;
   #nextId = 1;
   #reading: { readonly at: Instant; readonly offsetMs: number } | undefined;
@@ -25,7 +28,10 @@ export class VotersClock {
     return this.#round?.until;
   }
 
-  /** Records a voter's time. Network delay makes the reading slightly late, never early. */
+  /**
+   * Records a voter's time. Network delay makes the reading lag slightly behind that voter's clock, and never
+   * run ahead.
+   */
   record(request: number, node: NodeId, wallMs: number, now: Instant): void {
     if (this.#round?.id === request) this.#round.offsets.set(node, wallMs - now);
   }

@@ -1,7 +1,9 @@
 /**
- * Transfers leadership away from a machine that is nearly full, or much smaller than another voter. Leading
- * needs few resources, but a full machine has none to spare. To prevent flapping, every transfer is delayed,
- * and the successor must have 30% of its CPU and memory free, while a machine counts as full below 10%.
+ * Transfers leadership away from a node that is nearly full, or much smaller than another voter. Leading
+ * needs few resources, but a full node has none to spare.
+ *
+ * Two rules prevent flapping. Every transfer is delayed, and the successor must have 30% of its CPU and
+ * memory free, whereas a node counts as full below 10%.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { Resources } from "../../../model/deployment/spec.ts";
@@ -10,10 +12,10 @@ import type { Candidate } from "../messages.ts";
 import { staggerOf } from "../scheduling/balance.ts";
 import type { StewardStep } from "./steward-step.ts";
 
-/** A machine is nearly full if less than this share of its CPU or memory is free. */
+/** A node is nearly full if less than this share of its CPU or memory is free. */
 const nearlyFullShare = 0.1;
 const successorFreeShare = 0.3;
-/** A machine counts as weak if another one is this many times larger. */
+/** A node counts as weak if another voter has this many times its CPU or memory. See `isWeak`. */
 const weakFactor = 4;
 
 export interface Succession {
@@ -71,7 +73,7 @@ function betterSteward(
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
   const isFull = isNearlyFull(own);
   const able = isFull ? withCapacity : withCapacity.filter((one) => isWeak(own.capacity, one.capacity));
-  // Spread the deployments that one machine leads over several successors.
+  // Spread the deployments that one node leads over several successors.
   const next = able[Math.floor((staggerOf(deployment) * able.length) / 4) % able.length];
   if (next === undefined) return undefined;
   const why = isFull ? "is nearly full" : "is much smaller";
@@ -90,8 +92,8 @@ function freeShare({ free, capacity }: Candidate): number {
 }
 
 /**
- * Returns whether `own` is much smaller in one resource and larger in none, so two machines are never both
- * weak relative to each other.
+ * Returns whether `own` is much smaller than `other` in one resource and larger in none. Two nodes are
+ * therefore never both weak relative to each other.
  */
 function isWeak(own: Resources | undefined, other: Resources | undefined): boolean {
   if (own === undefined || other === undefined) return false;

@@ -1,10 +1,10 @@
 /**
- * The leases under which the replicas of an exclusive deployment run. Nodes renew them periodically. The
- * leader grants a lease only after a quorum has confirmed its leadership. It reassigns a slot only after
- * every lease that it or an earlier leader may have granted for that slot has expired.
+ * The leases under which the replicas of an exclusive deployment run. Nodes renew the leases periodically.
+ * The leader grants a lease only after a quorum has confirmed its leadership. A slot is reassigned only after
+ * every lease that this leader or an earlier one may have granted for that slot has expired.
  *
- * Each side measures time on its own clock, and the node starts counting before it sends its request, so
- * clocks are never compared.
+ * The leader and the node each measure the lease on their own clock, so clocks are never compared. The node
+ * starts counting before it sends its request, so the lease expires on the node first.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { leaseWaitMs } from "../../../model/cohort/lease.ts";
@@ -16,8 +16,9 @@ import { earlier, type StewardStep } from "./steward-step.ts";
 
 export class Leases {
   /**
-   * The latest time at which each promise's lease may have been granted. For leases of earlier leaders, this
-   * is when this leader took over, because they could grant none after that.
+   * The latest time at which each promise's lease may have been granted. For a lease from an earlier leader,
+   * the value is the time at which this leader took over, because no earlier leader could grant a lease after
+   * that.
    */
   readonly #grantedAt = new Map<PromiseId, Instant>();
   /** Promises that their nodes no longer report. */
@@ -34,7 +35,9 @@ export class Leases {
     return this.#deadline;
   }
 
-  /** Called once this leader may act. From then on no other node grants leases. */
+  /**
+   * Starts tracking leases. Called once this leader may act, when no other node can grant leases any more.
+   */
   begin({ state, now }: Pick<StewardStep, "state" | "now">, term: number): void {
     if (this.#hasBegun) return;
     this.#hasBegun = true;
@@ -46,7 +49,9 @@ export class Leases {
       if (term > bootstrapTerm || stage !== "awarded") this.#grantedAt.set(id, now);
   }
 
-  /** Grants leases and returns the promises that got one. A lost node gets none. */
+  /**
+   * Grants leases and returns the promises that got one. A node that counts as dead (`isLost`) gets no lease.
+   */
   grant(
     { state, now, isLost }: StewardStep,
     { node, promises }: { readonly node: NodeId; readonly promises: readonly PromiseId[] },

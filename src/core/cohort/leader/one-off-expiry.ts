@@ -1,6 +1,6 @@
 /**
- * Time for which a one-off run is kept without a running replica. Its caller normally deletes it. If the
- * caller has died, the leader deletes it after this time.
+ * Time for which a one-off run is kept without a running replica. The caller normally deletes the one-off
+ * run. If the caller has died, the leader deletes the run after this time.
  */
 import type { Instant } from "../../machine.ts";
 import type { StewardStep } from "./steward-step.ts";
@@ -8,7 +8,10 @@ import type { StewardStep } from "./steward-step.ts";
 export const oneOffKeptMs = 3_600_000;
 const againMs = 5_000;
 
-/** Deletes an idle one-off. The hour is measured on this leader's clock, so it restarts with a new leader. */
+/**
+ * Deletes a one-off run that has been idle for `oneOffKeptMs`. The time is measured on this leader's clock,
+ * so a new leader starts counting from zero.
+ */
 export class OneOffExpiry {
   #dueAt: Instant | undefined;
 

@@ -25,7 +25,10 @@ interface Sent {
 interface Inquiry {
   readonly id: number;
   readonly dueAt: Instant;
-  /** The node's promises when the inquiry was first sent. Any that are missing from the response are gone. */
+  /**
+   * The node's promises when the inquiry was first sent. The node no longer has any promise that its response
+   * omits.
+   */
   readonly expected: ReadonlySet<PromiseId>;
 }
 
@@ -37,7 +40,10 @@ export class PendingCalls {
   #nextInquiry = 1;
   #deadline: Instant | undefined;
 
-  /** Schedules a request for all of the node's reports. The request also tells the node who the leader is. */
+  /**
+   * Schedules a request for the status of all replicas on the node. The request also tells the node who the
+   * leader is.
+   */
   inquire(node: NodeId): void {
     this.#toInquire.add(node);
     this.#inquiries.delete(node);
@@ -61,8 +67,8 @@ export class PendingCalls {
   }
 
   /**
-   * Restarts the award's timeout while the node preempts other replicas, which can take as long as they need
-   * to stop.
+   * Restarts the award's timeout while the node preempts other replicas, because those replicas may take a
+   * long time to stop.
    */
   preemptionStarted(promise: PromiseId, now: Instant): void {
     const sent = this.#awards.get(promise);
@@ -70,8 +76,8 @@ export class PendingCalls {
   }
 
   /**
-   * Closes the inquiry and returns the promises that a complete response must list. Returns undefined if this
-   * is not the open inquiry.
+   * Closes the inquiry and returns the promises that a complete response must list. Returns undefined if
+   * `inquiry` is not the ID of the node's open inquiry.
    */
   completeInquiry(node: NodeId, inquiry: number): ReadonlySet<PromiseId> | undefined {
     const open = this.#inquiries.get(node);
@@ -215,8 +221,8 @@ const kindsThatChangeCopies: ReadonlySet<string> = new Set([
 
 /**
  * Returns the nodes that need an inquiry after this entry, because an inquiry also delivers the contents of
- * configs that are reloaded without a restart. This includes a node that has just accepted an award, which
- * may have carried older contents.
+ * configs that are reloaded without a restart. A node that has just accepted an award is included, because
+ * the award may have carried older contents.
  */
 export function nodesToReload({ spec, promises }: CohortState, command: CohortCommand): readonly NodeId[] {
   if (!kindsThatChangeCopies.has(command.kind) || reloadedCopies(spec.template).length === 0) return [];
@@ -226,8 +232,8 @@ export function nodesToReload({ spec, promises }: CohortState, command: CohortCo
 }
 
 /**
- * Returns whether the logged status of a replica on this node lacks its network addresses. This happens if
- * Muster 0.1.0 wrote the node's data directory.
+ * Returns whether the logged status of a replica on `node` lacks the replica's network addresses. The
+ * addresses are missing if Muster 0.1.0 wrote the node's data directory.
  */
 function lacksNetworks({ state }: StewardStep, node: NodeId): boolean {
   return [...state.promises.values()].some(

@@ -1,7 +1,7 @@
 /**
  * The reconciler: a pure function that computes the required changes from the replicated state and the set of
- * lost nodes. It returns the same changes until they are applied, so the leader skips those already in
- * flight.
+ * lost nodes (dead, or unknown to the membership protocol for too long). The same changes are returned until
+ * they are applied, so the leader skips changes that are already in flight.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isSpent } from "../run-once.ts";
@@ -36,7 +36,10 @@ export interface Pace {
    * Returns whether a new replica has run for the whole period in which the update monitors it for failure.
    */
   readonly isWatched: (promise: PromiseRecord) => boolean;
-  /** Returns whether a replica on a lost node may still be running under its lease. If omitted, none is. */
+  /**
+   * Returns whether a replica on a lost node may still be running under its lease. If this function is
+   * omitted, no replica has a lease.
+   */
   readonly isLeased?: (promise: PromiseId) => boolean;
 }
 
@@ -75,9 +78,9 @@ export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean,
 }
 
 /**
- * Returns the next outdated promise to replace, or undefined while `parallel` slots are empty or have a new
- * replica that is not yet available and monitored. Outdated replicas that are not available are replaced
- * first, even before the new template has passed its trial period.
+ * Returns the next outdated promise to replace. Returns undefined while `parallel` slots are in progress:
+ * empty, or holding a new replica that is not yet available or is still being monitored. Outdated replicas
+ * that are not available are replaced first, even before the new template has passed its trial period.
  */
 function nextOutdated(
   state: CohortState,

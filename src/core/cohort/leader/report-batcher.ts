@@ -1,7 +1,7 @@
 /**
- * Batches the nodes' replica reports into log entries. One batch is in flight at a time, and only the newest
- * report on each promise waits for the next. A report is acknowledged once it is committed, or immediately if
- * it has nothing to log.
+ * Batches the nodes' replica status reports into log entries. One batch is in flight at a time, and only the
+ * newest report on each promise is queued for the next batch. A report is acknowledged once it is committed,
+ * or immediately if it has nothing to log.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { areSameCounts } from "../../../model/problems/limit-hits.ts";

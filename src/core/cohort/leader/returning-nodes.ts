@@ -1,13 +1,13 @@
 /**
- * Detects nodes that may have forgotten their promises because their disk may be an older copy: nodes that
- * were down, or whose agent has restarted.
+ * Detects nodes that were down or whose agent has restarted. Such a node may have forgotten its promises,
+ * because its disk may have been restored to an older state.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { KnownFleet } from "../fleet.ts";
 import type { CohortState } from "../state.ts";
 
 export class ReturningNodes {
-  /** The last known boot ID of each node. A node gossips it only for a while after it starts. */
+  /** The last known boot ID of each node. A node gossips its boot ID only for a while after starting. */
   readonly #bootIds = new Map<NodeId, number>();
 
   /**

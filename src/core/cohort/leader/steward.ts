@@ -1,7 +1,7 @@
 /**
- * The deployment's leader: the one member that reconciles during a term. It acts only after its own entry is
- * committed, because its state then includes everything that earlier leaders wrote. All state in this class
- * is soft: losing it only causes messages to be resent.
+ * The deployment's leader: the one Raft member that reconciles during a term. The leader acts only after its
+ * own `steward` log entry is committed, because the applied state then includes everything that earlier
+ * leaders wrote. Nothing in this class is persisted: losing its fields only causes messages to be resent.
  */
 import { LockManager } from "../locks/lock-manager.ts";
 import type { Calendar } from "../../../model/jobs/job.ts";
@@ -106,7 +106,8 @@ export class Steward {
   }
 
   /**
-   * Returns whether this leader's own entry has been applied, so that its state is complete and it may act.
+   * Returns whether this leader's own `steward` log entry has been applied, so that the state is complete and
+   * the leader may act.
    */
   isActive(state: CohortState): boolean {
     return state.steward === this.self && state.stewardTerm === this.term;
@@ -263,7 +264,7 @@ export class Steward {
       this.#scheduler.reconsider(step.now);
       this.#preparation.reconsider(step.now);
     }
-    // Query the node, so that each of its replicas is adopted by this cohort or released.
+    // Query the node, so that each of the node's replicas is adopted by this cohort or released.
     if (command.kind === "met") {
       this.#pendingCalls.inquire(command.node);
       this.#returns.met(command.node, step.fleet);

@@ -1,6 +1,6 @@
 /**
- * The leader's controller for the Raft group's membership. It keeps one configuration change in flight at a
- * time and logs the result.
+ * The leader's controller for the Raft group's membership. The controller keeps one configuration change in
+ * flight at a time, and writes the resulting voters to the cohort's log.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
@@ -24,7 +24,10 @@ export class VoterController {
   #transfer: { readonly to: NodeId; readonly until: Instant } | undefined;
 
   readonly #leadership = new Leadership();
-  /** The voter that receives leadership once the reason is logged. */
+  /**
+   * The voter that receives leadership once the `hand-over` entry, which records the reason, is no longer in
+   * flight.
+   */
   #successor: NodeId | undefined;
   /**
    * The deadline for the operation that the last step is waiting on. Other deadlines are left out, because no
@@ -122,9 +125,9 @@ export class VoterController {
   }
 
   /**
-   * Makes a leaving leader transfer leadership first, so that its successor removes it from the group. A
-   * leader that removed itself would leave the group leaderless until an election timeout. Returns false if
-   * this node is staying or has no possible successor.
+   * Makes a leader whose node is leaving transfer leadership first, so that the successor removes this node
+   * from the group. A leader that removed itself would leave the group leaderless until an election timeout.
+   * Returns false if this node is staying or has no possible successor.
    */
   #handOver({ now, fleet, options, emit }: StewardStep, voters: readonly NodeId[]): boolean {
     const successors = successorsOf(this.#self, voters, fleet);

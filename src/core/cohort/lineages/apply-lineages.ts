@@ -1,6 +1,5 @@
 /**
- * Applies the log entries that merge a losing lineage of the deployment into this one: its spec changes and
- * its running replicas.
+ * Applies the log entries that merge a losing lineage's spec changes and running replicas into this lineage.
  */
 import type { JobState } from "../../../model/jobs/job-state.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
@@ -27,7 +26,7 @@ import { isAutoscaled, formatScale } from "../../../model/deployment/autoscaling
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
-/** The spec according to a member of another lineage. */
+/** The spec according to a Raft member of another lineage. */
 export interface OtherDeclaration {
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
@@ -48,8 +47,8 @@ export function applyLineageMerge(
   if (declared !== undefined && isNews) {
     const isOnlyThere = draft.specVersion <= common;
     const isForgotten = from.group === draft.base.group;
-    // The spec comes from this cohort's own directory record, after the voters lost it. Continue from that
-    // record's version number.
+    // The spec comes from this cohort's own directory record, because the voters have lost the spec. Continue
+    // from the spec version in that record.
     if (isForgotten) draft.specVersion = from.specVersion;
     const where = isForgotten ? "last, as its guardians know" : "where this cohort was not heard";
     const settings = comparesSettings === true ? otherFieldChanges(draft.spec, declared.spec) : [];
@@ -67,9 +66,9 @@ export function applyLineageMerge(
 }
 
 /**
- * Raises this cohort's epoch to `epoch`, so that its state takes precedence. This is needed when other nodes
- * know a competing cohort, or a later state that most voters have lost. Returns false if the epoch is already
- * that high.
+ * Raises this cohort's epoch to `epoch`, so that the cohort's state takes precedence. A raise is needed when
+ * other nodes know a competing cohort, or a later state that most voters have lost. Returns false if the
+ * epoch is already that high.
  */
 export function applyEpochRaise(draft: Draft, { epoch }: Change<"hold">): boolean {
   if (epoch <= draft.epoch) return false;
@@ -88,13 +87,16 @@ interface MergeContext {
   readonly isOnlyThere: boolean;
   readonly where: string;
   readonly node: NodeId;
-  /** The other side's settings that differ from these, as text. Empty for an entry without `comparesSettings`. */
+  /**
+   * The losing lineage's settings that differ from this lineage's, as text. Empty for an entry without
+   * `comparesSettings`.
+   */
   readonly settings: readonly string[];
 }
 
 /**
- * Adopts the other lineage's spec. If both sides changed the spec, records a conflict and keeps the other
- * spec as a version to roll back to, so that no change is lost silently.
+ * Adopts the losing lineage's spec. If both lineages changed the spec, records a conflict instead, and keeps
+ * the losing spec as a version to roll back to, so that no change is lost silently.
  */
 function adoptDeclaration(
   draft: Draft,
@@ -135,8 +137,8 @@ function adoptDeclaration(
 }
 
 /**
- * Returns the commands that restore the other lineage's spec. Adds its template to the version history if
- * necessary.
+ * Returns the commands that restore the losing lineage's spec. Adds that spec's template to the version
+ * history if necessary.
  */
 function restoreCommands(
   draft: Draft,
@@ -167,8 +169,8 @@ function restoreCommands(
 }
 
 /**
- * Adopts a running replica of the other lineage if it matches the spec and no older replica has its slot. The
- * node removes any replica that is not adopted.
+ * Adopts a running replica of the losing lineage if the replica matches the spec and no older replica
+ * occupies the same slot. The node removes any replica that is not adopted.
  */
 function adoptReplica(draft: Draft, node: NodeId, { replica, templateHash, report }: HeldInstance): void {
   const known = draft.promises.get(report.promise);
@@ -199,8 +201,8 @@ function adoptReplica(draft: Draft, node: NodeId, { replica, templateHash, repor
 }
 
 /**
- * Returns whether `rival` yields its slot to the reported replica, which wins if it has served longer.
- * Usually the older replica predates the partition and the newer one replaced it.
+ * Returns whether `rival` yields its slot to the reported replica. The replica that has served longer wins.
+ * Usually the older replica predates the partition, and the newer one is its replacement.
  */
 function yieldsSlot(
   { spec }: Draft,

@@ -1,6 +1,6 @@
 /**
- * Rebuilds a cohort's state from the spec in its directory record, when the members are lost or have lost
- * their data.
+ * Rebuilds a cohort's state from the spec in its directory record, when the Raft members are dead or have
+ * lost their data.
  */
 import { defined } from "../../../model/assert.ts";
 import type { Charter, Fallback } from "../../../model/cohort/charter.ts";
@@ -39,8 +39,8 @@ function onTrial(state: CohortState, fallback: Fallback): Pick<CohortState, "rol
 }
 
 /**
- * Returns the log entry that restores the directory record's spec, or its deletion, to a cohort that has lost
- * it (see `lacksDeclared`).
+ * Returns the log entry that restores the directory record's spec, or the deployment's deletion, in a cohort
+ * whose log has lost that change (see `lacksDeclared`).
  */
 export function restoreChangeOf(charter: Charter, node: NodeId): UserChange {
   const { group, deleted } = charter;

@@ -1,6 +1,6 @@
 /**
- * Builds the initial state of a cohort that is recovered after quorum loss. It continues the newest surviving
- * state of the previous cohort. Promises stay on their nodes, and the new leader breaks those of lost nodes
+ * Builds the initial state of a cohort that is recovered after quorum loss, from the newest surviving state
+ * of the previous cohort. Promises stay on their nodes, and the new leader breaks the promises of dead nodes
  * as usual.
  */
 import type { Ancestry } from "../../../model/cohort/charter.ts";

@@ -1,8 +1,8 @@
 /**
  * Avoids a false conflict when two lineages merge and differ only in the versions of their secrets or
- * configs. That is no real conflict, because the store of secrets and configs decides which version is
- * current. The template hashes can still differ, because each rotation puts the spec version into the hash,
- * and the lineages may have rotated in different steps.
+ * configs. Such a difference is harmless, because the store of secrets and configs decides which version is
+ * current. The template hashes can still differ, because each rotation of a secret or config puts the spec
+ * version into the hash, and the lineages may have rotated at different spec versions.
  */
 import { commonVersion } from "../../../model/cohort/ancestry.ts";
 import { newerCopiesFor } from "../../../model/storage/config.ts";
@@ -15,16 +15,16 @@ import type { CohortState } from "../state.ts";
 type Met = Extract<UserChange, { readonly kind: "met" }>;
 
 /**
- * Returns the merge entry. If the other lineage's spec differs only in its config or secret versions, this
- * lineage's own spec is substituted. Every release applies that entry without a conflict, and the leader then
- * fetches the newest config versions.
+ * Returns the merge entry. If the losing lineage's spec differs only in its config or secret versions, this
+ * lineage's own spec is substituted. Every Muster release applies such an entry without a conflict, and the
+ * leader then fetches the newest config versions.
  */
 export function withoutRotation(met: Met, state: CohortState): Met {
   const { from, declared } = met;
   const { spec, templateHash, specVersion, group, relations } = state;
   if (declared === undefined || declared.isDeleted || spec.template.configs === undefined) return met;
   const common = commonVersion({ group, specVersion, line: relations?.line ?? [] }, from);
-  // A change made only on the other side is adopted.
+  // A change made only in the losing lineage is adopted.
   if (specVersion <= common) return met;
   const { pins = [], ...other } = declared;
   const ownPins = state.pins.get(templateHash) ?? [];
@@ -35,8 +35,9 @@ export function withoutRotation(met: Met, state: CohortState): Met {
     ) &&
     otherFieldChanges(spec, other.spec).length === 0 &&
     pins.every(({ image, digest }) => (pinFor(ownPins, image)?.digest ?? digest) === digest);
-  // Substitute only if this lineage has replaced its replicas since the split, or is about to for newer
-  // configs. Otherwise the other hash comes from a user's restart, which would be lost silently.
+  // Substitute only if this lineage has replaced its replicas since the split, or is about to replace them
+  // for newer configs. Otherwise the losing lineage's hash comes from a user's restart, which would be lost
+  // silently.
   const isReplacedHere =
     numberInHash(templateHash) > common ||
     newerCopiesFor(spec.template, other.spec.template.configs ?? []).length > 0;

@@ -15,8 +15,9 @@ export function applySized(
   if (to === from && isOverloaded === draft.isOverloaded) return;
   if (to !== from) {
     changeSpec(draft, { ...spec, replicas: to }, draft.templateHash, { keepsRunning: to < from });
-    // An autoscaling step is not a spec change: it uses no version number and causes no conflict when
-    // lineages merge. The directory nodes still receive it.
+    // An autoscaling step is not a spec change: it uses no spec version and causes no conflict when lineages
+    // merge. Raise the directory record's version, so that the directory nodes still receive the new replica
+    // count.
     draft.specVersion = specVersion;
     draft.charterVersion += 1;
   }

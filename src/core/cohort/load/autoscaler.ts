@@ -12,7 +12,7 @@ import { decide, type Recommendations } from "./decide.ts";
 
 /** Number of samples in one minute. */
 const steps = 6;
-/** Minimum number of samples. One late reading on a busy machine loses two. */
+/** Minimum number of samples. On a busy node, one late reading invalidates two samples. */
 const samplesMin = steps - 2;
 
 export class Autoscaler {
@@ -77,7 +77,10 @@ export class Autoscaler {
     for (const to of this.#responses.keys()) emit({ kind: "ask-load", to, namespace, name, steps });
   }
 
-  /** A replica counts once it has been ready in its present run: under load it may be too busy for its readiness probe. */
+  /**
+   * A replica is measured once it has been ready since its last start. Current readiness is not required,
+   * because a replica under load may be too busy to pass its readiness probe.
+   */
   #isMeasured(promise: PromiseRecord): boolean {
     return isStarted(promise) && this.#ready.get(promise.id)?.restarts === promise.restarts;
   }
