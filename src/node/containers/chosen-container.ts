@@ -41,9 +41,9 @@ export function chosenContainer(
 }
 
 /**
- * Returns a problem if only an operator may access the replica, because its template gives it access to the
- * machine. The caller then addresses the replica by its promise, whose template is immutable, so a later spec
- * change cannot bypass the check.
+ * Returns a problem if only an operator may access the replica, because the replica's template grants access
+ * to the host. The check cannot be bypassed by a later spec change: the caller addresses the replica by its
+ * promise, and a promise's template is immutable.
  */
 export function accessProblem(view: DeploymentView, replica: ReplicaView): Problem | undefined {
   const isItsVersion = ({ templateHash }: { readonly templateHash: string }): boolean =>
@@ -56,8 +56,8 @@ export function accessProblem(view: DeploymentView, replica: ReplicaView): Probl
 }
 
 /**
- * Returns a problem if only an operator may start a one-off from this deployment. Such a one-off writes to
- * the deployment's volumes and gets the same access as the deployment.
+ * Returns a problem if only an operator may start a one-off run from this deployment. The check is needed
+ * because a one-off run writes to the deployment's volumes and has the deployment's privileges.
  */
 export function sourceProblem(view: DeploymentView): Problem | undefined {
   return (
@@ -122,7 +122,7 @@ export function runOf(
   return containers?.find((one) => (container === undefined ? !one.isInit : one.name === container))?.id;
 }
 
-/** Like `runOf`, but throws if the replica has left this node since the lookup. */
+/** Like `runOf`, but throws if the replica has left this node since the caller looked up the deployment. */
 export function requireRunOf(
   promiseTable: Pick<PromiseTableDriver, "get">,
   promise: PromiseId,

@@ -139,8 +139,8 @@ async function* dataOf(messages: AsyncGenerator<unknown>): AsyncGenerator<Uint8A
  */
 async function sendAll(stream: MessageStream, archive: AsyncIterable<Uint8Array>): Promise<void> {
   const response = stream.messages().next().then(frameOf);
-  // Send errors are ignored, because the response carries the reason. A node that has failed stops reading,
-  // so a send may block forever.
+  // Send errors are ignored, because the response carries the reason. A receiver whose copy has failed stops
+  // reading, so a send may block forever. The race below then settles with the response.
   const isSent = (frame: object): Promise<boolean> =>
     stream.send(frame).then(
       () => true,

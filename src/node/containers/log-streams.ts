@@ -38,8 +38,8 @@ const openTimeoutMs = 2_000;
 const linesInFlightMax = 1_024;
 const linesPerMessageMax = 64;
 /**
- * A line longer than this counts as several, which bounds the buffered bytes and keeps a batch below the
- * message size limit.
+ * A line longer than this counts as several lines toward the two limits above. That bounds the buffered bytes
+ * and keeps a batch below the message size limit.
  */
 const lineLength = 16 * 1024;
 const weigh = ({ text }: LogLine): number => Math.max(1, text.length / lineLength);
@@ -202,8 +202,8 @@ export class LogStreams {
   }
 
   /**
-   * Yields the lines of a local container, then any further lines from a job's saved output. That output is
-   * saved when the container is removed, which can happen during a read.
+   * Yields the lines of a local container, then any further lines from a job's saved output. A job's
+   * container can be removed during the read, and its remaining lines are then only in the saved output.
    */
   async *#localLines(
     promise: PromiseId,

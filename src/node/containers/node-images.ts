@@ -36,7 +36,7 @@ export interface NodeImagesPorts {
   readonly clock: Clock;
   readonly promiseTable: { entries(): Iterable<HeldImages> };
   /**
-   * Returns the cohorts that this node is a member of. The images of their deployments' versions are
+   * Returns the cohorts that this node is a member of. The images of those deployments' retained versions are
    * protected from automatic removal.
    */
   readonly cohorts: () => readonly { readonly state: CohortState | undefined }[];
@@ -157,9 +157,9 @@ export class NodeImages implements ImagesApi {
 }
 
 /**
- * Returns the images that must not be removed: the images of all promises, and images that containers still
- * run although their tag has moved. The latter are also listed as `name@digest`, the name under which the
- * image store keeps them. Other names of the same image do not count as in use.
+ * Returns the images that must not be removed: the images of all promises, and the images that containers
+ * run, even if the tag now points to another image. A container's image is also listed as `name@digest`, the
+ * name under which the image store keeps it. Other names of the same image do not count as in use.
  */
 function imagesInUse(
   entries: Iterable<HeldImages>,

@@ -1,8 +1,8 @@
 /**
  * Samples this node's resource usage at a fixed interval, and collects the usage history of all nodes on
- * request. The intervals are numbered, and called steps. They follow the monotonic clock, and a node reports
- * the age of its last step instead of a timestamp, so a wrong or adjusted wall clock cannot shift samples
- * against each other.
+ * request. The intervals are numbered, and called steps. Steps follow the monotonic clock, and a node reports
+ * the age of its last step instead of a timestamp. A wrong or adjusted wall clock therefore cannot misalign
+ * the samples.
  */
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import {
@@ -125,7 +125,8 @@ function requestOf(
 ): PastUsageRequest {
   if (!containers) return { namespaces: [], steps, containersMax: 0 };
   const namespaces = namespace === undefined ? within : [namespace];
-  // Count at least 30 samples per container, because its names also take space in the response.
+  // Each container counts as at least 30 samples, because the names that identify it also take space in the
+  // response.
   const containersMax = Math.ceil(responseStepsMax / Math.max(steps, 30) / machines);
   return {
     ...omitUndefined({ namespaces, name }),

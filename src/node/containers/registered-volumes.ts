@@ -23,8 +23,9 @@ export interface DataPorts extends DataLocationsPorts, VolumeHomesPorts {
 }
 
 /**
- * Creates this node's volume store, and the two fleet-wide registers of which node has which data:
- * `dataPlaces` for the volumes of a deployment's replicas, and `volumeHomes` for shared volumes.
+ * Creates this node's volume store, and two indexes in the fleet's directory that map volumes to nodes:
+ * `dataPlaces` for per-replica volumes, and `volumeHomes` for volumes that the deployments of a namespace
+ * share.
  */
 export function openData(
   ports: DataPorts,
@@ -68,9 +69,9 @@ export class RegisteredVolumes implements VolumeStore {
   }
 
   /**
-   * Registers all local volumes, immediately and then periodically. Repeating it restores entries that were
-   * lost because all their directory nodes failed together, and adds volumes that older releases created
-   * without registering them.
+   * Registers all local volumes, immediately and then periodically. The repetition restores index entries
+   * whose directory nodes all failed together. It also adds volumes that older releases created without
+   * registering them.
    */
   start(): void {
     this.#registerAll()
@@ -105,8 +106,8 @@ export class RegisteredVolumes implements VolumeStore {
     user: VolumeUser,
   ): Promise<{ readonly path: string; readonly sinceMs: number }> {
     if (owner.name === undefined) {
-      // Before creating a shared volume here, check the register: another node may already have created it. A
-      // volume that exists locally needs no check.
+      // Before creating a shared volume here, check the fleet's index (`volumeHomes`): another node may
+      // already have created the volume. A volume that exists locally needs no check.
       if (!(await this.#has(owner.deployment)))
         await this.#homes.beforeCreate(`${owner.namespace}/${volume}`);
       return this.#store.directory(owner, volume, user);
@@ -159,7 +160,10 @@ export class RegisteredVolumes implements VolumeStore {
     return (await this.#store.owners()).some((one) => one.owner.deployment === owner);
   }
 
-  /** Runs `change`, and removes the deployment from the register if none of its data is left on this node. */
+  /**
+   * Runs `change`. If this node has no data of the deployment afterwards, removes this node's entries for the
+   * deployment from `dataPlaces`.
+   */
   async #unregisterIfEmptyAfter(deployment: DeploymentId, change: () => Promise<boolean>): Promise<boolean> {
     const isOf = ({ owner }: OwnedData): boolean => owner.deployment === deployment;
     const before = (await this.#store.owners()).find(isOf);

@@ -1,5 +1,5 @@
 /**
- * Streams the output of a job's run. Queries the nodes on which the run executed for their attempts, then
+ * Streams the output of a job's run. Asks each node that executed the run for its list of attempts, then
  * reads each attempt like a replica's log. If a node does not respond, falls back to the last few KiB of
  * output, which are stored in the job's replicated state.
  */
@@ -221,8 +221,8 @@ function missingOutputNote(
 }
 
 /**
- * Yields the last `tail` lines. Muster's own explanatory lines (`isNote`) do not count, and only the last of
- * them is kept.
+ * Yields the last `tail` lines. Muster's own explanatory lines (`isNote`) do not count toward `tail`, and
+ * only the last such note is yielded.
  */
 async function* lastOf(
   lines: AsyncIterable<ReplicaLogLine>,

@@ -12,8 +12,8 @@ import { MessageStream } from "../peers/message-stream.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";
 
 /**
- * Time to wait for a kill message to take effect, because it queues behind pending input. Afterwards the
- * stream is aborted, which also kills the process.
+ * Time to wait for a kill message to take effect. The message queues behind pending input, so it may be
+ * delayed. After this timeout the stream is aborted, which also kills the process.
  */
 const killTimeoutMs = 2_000;
 /**
@@ -85,9 +85,10 @@ async function feedSession(clock: Clock, stream: MessageStream, session: ExecSes
 }
 
 /**
- * Waits until the process has consumed a write. As with a pipe, input that it never reads is lost. The stream
- * is not read during the wait, so a disconnected client would go unnoticed. Empty messages are therefore sent
- * periodically, and the process is killed if one fails.
+ * Waits until the process has consumed a write. As with a pipe, input that the process never reads is
+ * discarded.
+ * The stream is not read during the wait, so a disconnected client would go unnoticed. Empty messages are
+ * therefore sent to the client periodically, and the process is killed if a send fails.
  */
 async function awaitWrite(
   clock: Clock,

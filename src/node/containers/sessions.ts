@@ -23,7 +23,9 @@ const openTimeoutMs = 2_000;
 
 export class Sessions {
   readonly #ports: SessionsPorts;
-  /** IDs of one-off containers whose stdin is owned by a session. */
+  /**
+   * IDs of the one-off containers whose stdin has a session attached. Only one session may be attached to it.
+   */
   readonly #inputOwners = new Set<string>();
 
   constructor(ports: SessionsPorts) {
@@ -55,8 +57,8 @@ export class Sessions {
   }
 
   /**
-   * Attaches to a local container. For a one-off, attaching starts the run, and the client may send it
-   * signals.
+   * Attaches to a local container. For a one-off run, attaching starts the run and lets the client send
+   * signals to the container.
    */
   async #attachLocal(
     promise: PromiseId,

@@ -1,6 +1,7 @@
 /**
- * Ring buffers with one hour of usage samples, for this node and for each container of each replica on it. A
- * step is the sequence number of a sampling interval. The caller supplies it, so this module needs no clock.
+ * Ring buffers with one hour of usage samples, for this node and for each container of each replica on this
+ * node. A step is the sequence number of a sampling interval. The caller supplies the step, so this module
+ * needs no clock.
  */
 import {
   pastSteps,
@@ -56,11 +57,11 @@ class Ring {
 export class UsageRings {
   readonly #machine = new Ring(0);
   /**
-   * Keyed by replica and container name instead of by container ID, so a crash loop uses one ring. The
-   * container that stopped running earliest comes first.
+   * Keyed by replica and container name instead of by container ID, so a crash loop uses one ring. Ordered by
+   * the time at which each container last ran, oldest first.
    */
   readonly #rings = new Map<string, { readonly place: ContainerKey; readonly ring: Ring }>();
-  /** Running containers for which no ring was free. */
+  /** Running containers that have no ring buffer, because `ringsMax` was reached. */
   #untracked: readonly ContainerKey[] = [];
   #before: { readonly step: number; readonly reading: Reading } | undefined;
 

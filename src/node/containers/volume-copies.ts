@@ -1,7 +1,7 @@
 /**
- * Sends volumes to other nodes, and receives volumes from them, when a replica moves with its data. Each
- * volume has its own stream. A volume is sent in several copy passes, each of which transfers the changes
- * since the previous one.
+ * Sends volumes to other nodes, and receives volumes from other nodes, when a replica moves with its data.
+ * Each volume has its own stream. A volume is sent in several copy passes, and each pass transfers the
+ * changes since the previous pass.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -84,7 +84,7 @@ export class VolumeCopies {
     try {
       const copy = decodeAs(movingVolumeSchema, header);
       if (!expects(from, copy)) throw new Error("this node has not agreed to receive the volume");
-      // The copier closes the stream itself, after sending the error to the sender.
+      // On failure, the copier itself sends the error to the sending node and closes the stream.
       await copier.receive(copy, stream).catch((error: unknown) => {
         logger.info("stopped receiving a volume from another node", {
           volume: copy.volume,
@@ -135,7 +135,10 @@ export class Transfer {
     }
   }
 
-  /** Closes the transfer, which rejects a running pass. Complete copies remain on the target. */
+  /**
+   * Closes the transfer, which makes a running copy pass reject. Volumes that were copied completely remain
+   * on the target node.
+   */
   close(): void {
     for (const sender of this.#senders) sender.close();
   }

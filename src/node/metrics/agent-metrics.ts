@@ -48,8 +48,8 @@ export function agentMetrics({ status, fleet, promiseTable, groups }: AgentParts
 }
 
 /**
- * Returns `muster_member_dead`. Only dead members get a sample, because a sample for every member on every
- * node would grow quadratically with the fleet.
+ * Returns the metric `muster_member_dead`. Only dead nodes get a sample: if every node exported a sample for
+ * every node, the number of samples would grow quadratically with the fleet.
  */
 export function deadMembers(nodes: readonly Pick<NodeView, "name" | "status">[]): MetricFamily {
   return {
