@@ -1,6 +1,6 @@
 /**
- * Metrics about the state of deployments. A deployment's leader reports them, or every cohort member while
- * there is no leader.
+ * Metrics about the state of deployments. A deployment's leader exports them. While there is no leader, every
+ * member of the cohort does.
  */
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
@@ -32,8 +32,8 @@ export function deploymentMetrics(
     const view = withProblems(deploymentView(state, fleet, steward, freshness), { nowMs });
     return { ...view, runs: state.job?.runs ?? [] };
   });
-  // These metrics can rely on the run history, because it always keeps the last successful and the last
-  // failed run.
+  // The two `last_..._timestamp` metrics can be computed from the run history, because the history always
+  // keeps the last successful run and the last failed run.
   const lastRunTimestamp = (name: string, help: string, fits: (run: Run) => boolean): MetricFamily => ({
     type: "gauge",
     name,
@@ -112,8 +112,8 @@ export function deploymentMetrics(
 }
 
 /**
- * Returns `muster_deployment_declared`. Directory nodes report it even when the deployment's cohort is
- * unresponsive, so that alerts can distinguish an outage from a deletion.
+ * Returns the metric `muster_deployment_declared`. Directory nodes export it even when the deployment's
+ * cohort is unresponsive, so that alerts can distinguish an outage from a deletion.
  */
 export function declaredDeployments(charters: readonly Charter[]): MetricFamily {
   return {

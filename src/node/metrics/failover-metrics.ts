@@ -1,6 +1,6 @@
 /**
- * Metrics for the last failover of each deployment that this node leads, derived from the incidents in its
- * history.
+ * Metrics for the last failover of each deployment that this node leads, derived from the incidents in the
+ * deployment's event history.
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
@@ -18,7 +18,9 @@ interface Failover {
 }
 
 export class FailoverMetrics {
-  /** Cache keyed by the history array. A changed history is a new array, so each is scanned once. */
+  /**
+   * Cache keyed by the history array. A changed history is a new array, so each array is scanned only once.
+   */
   readonly #last = new WeakMap<readonly HistoryEvent[], Failover | undefined>();
 
   families(cohorts: readonly Cohort[]): readonly MetricFamily[] {

@@ -17,7 +17,7 @@ export class MeteredImages implements Images {
   }
 
   async ensure(reference: string, options: Parameters<Images["ensure"]>[1]): Promise<Image> {
-    // The image store reports progress only when it downloads, so this stays undefined for a cached image.
+    // The image store reports progress only when it downloads, so `bytes` stays undefined for a cached image.
     let bytes: number | undefined;
     const onProgress: typeof options.onProgress = (progress) => {
       this.#bytes += Math.max(0, progress.bytes - (bytes ?? 0));

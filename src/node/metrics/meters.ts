@@ -1,4 +1,4 @@
-/** Instrumented wrappers around an agent's ports, and its other counters. */
+/** Instrumented wrappers around an agent's ports, and the agent's other counters. */
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ImageExchange, ImageStore } from "../../ports/image-store.ts";

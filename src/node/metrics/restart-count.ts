@@ -3,8 +3,8 @@ import { single, type MetricFamily } from "../../model/usage/metric.ts";
 import type { InstanceReport } from "../../model/cohort/promise.ts";
 
 /**
- * Counts instance restarts on this node since the agent started. The total is kept here because an instance's
- * status report has only its own restart count, which disappears with its promise.
+ * Counts instance restarts on this node since the agent started. The total is kept here because each status
+ * report counts the restarts of only one instance, and disappears when the promise is removed.
  */
 export class RestartCount {
   readonly #known = new Map<PromiseId, number>();

@@ -1,7 +1,7 @@
 /**
- * A cache of the deployments that have the label for Prometheus scraping. Listing them queries every
- * deployment's leader, and any client that can connect may call the service discovery endpoint. The list is
- * therefore cached, and served stale while leaders are slow.
+ * A cache of the deployments that have the label for Prometheus scraping. Listing deployments is expensive,
+ * because it queries every deployment's leader, and any client that can connect may call the service
+ * discovery endpoint. A stale list is served while leaders are slow.
  */
 import { scrapePlaceOf } from "../../model/usage/scrape-target.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";

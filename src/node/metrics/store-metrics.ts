@@ -12,8 +12,8 @@ interface Cohort {
 }
 
 /**
- * Returns `muster_value_store_has_leader`. A store's directory node reports 0 unless it is also a member of
- * the store, so a store whose members are all dead still has a sample.
+ * Returns the metric `muster_value_store_has_leader`. A directory node that is not in the store's cohort
+ * exports 0, so the metric still has a sample when all nodes of the cohort are dead.
  */
 export function storeLeaders(
   cohorts: readonly Cohort[],

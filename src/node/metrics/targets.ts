@@ -20,8 +20,8 @@ export function machineTargets(members: readonly MemberRecord[], self: Self): re
     if (member.status === "left") return [];
     const { metricsListen, life } = member.meta;
     const isSelf = member.id === self.id;
-    // An agent does not gossip its metrics address in its first second. Guess the address during that time,
-    // or every restart and upgrade would briefly remove its target.
+    // An agent does not gossip its metrics address in its first second. Guess the address during that time.
+    // Otherwise every restart and upgrade would briefly remove the node from the targets.
     const isNotYetGossiped = life === undefined;
     const listen = isSelf
       ? self.metricsListen
@@ -48,7 +48,8 @@ function scrapeAddress(listen: string, member: MemberRecord, isSelf: boolean): s
   // With port 0 the kernel chooses the port, and only the listener knows it.
   if (port === "0") return undefined;
   const hosts = hostsOf(member);
-  // Given another machine's loopback address, the scraper would connect to its own machine.
+  // A loopback address of another machine is useless: the scraper would connect to the machine that it runs
+  // on.
   if (isLoopback(host)) return isSelf || hosts.every(isLoopback) ? listen : undefined;
   if (host !== "[::]" && host !== "0.0.0.0") return listen;
   const found = hosts.find((one) => host === "[::]" || !one.startsWith("["));
@@ -76,8 +77,8 @@ export function replicaTargets(
       __meta_muster_namespace: namespace,
       __meta_muster_deployment: name,
       __meta_muster_replica: `${replica}`,
-      // Scrape this address if the deployment has an `allow` list, which admits a client only after it has
-      // resolved the deployment's name.
+      // The address to scrape if the deployment has an `allow` list. Such a deployment admits a client only
+      // after the client has resolved the deployment's name.
       __meta_muster_address_by_name: `${replica}.${name}.${namespace}.${fleetZone}:${place.value.port}`,
       ...placeLabels(nodeName, member),
     };

@@ -34,7 +34,10 @@ interface Container {
   readonly report: ContainerReport;
   /** Undefined while the container is not running. */
   readonly usage: ContainerCounters | undefined;
-  /** The containers of a replica share its network, so only one of them reports network counters. */
+  /**
+   * The containers of a replica share one network namespace, so only one container reports the network
+   * counters.
+   */
   readonly network: ContainerCounters | undefined;
 }
 
@@ -107,7 +110,7 @@ function containersOf(
   const usagesOf = Map.groupBy(usages, slotOf);
   const present = entries.filter(({ report }) => report.containers.length > 0);
   // During an update, a replica and its replacement may run side by side, and their samples would have the
-  // same labels. Only the first one in the promise table is reported, until it stops.
+  // same labels. Only the replica that comes first in the promise table is reported, until it stops.
   return [...Map.groupBy(present, ({ terms }) => slotOf(terms))].flatMap(([slot, [entry]]) => {
     if (entry === undefined) return [];
     const { namespace, name, replica, template } = entry.terms;

@@ -1,6 +1,6 @@
 /**
- * The target node's side of a volume move: performs its steps, and responds to the source node's requests.
- * See docs/internals/protocols/moving.md.
+ * The target node's side of a volume move: performs the target's steps, and responds to the source node's
+ * requests. See docs/internals/protocols/moving.md.
  */
 import { volumeKey, type ArrivalStep } from "../../core/moving/move-records.ts";
 import type { StepResult } from "../../core/moving/protocol.ts";
@@ -63,7 +63,8 @@ export class Arrivals {
   /** Prepares to receive a move. Resolves with the reason if this node rejects it. */
   async expect(move: Move, bytes: number | undefined): Promise<string | undefined> {
     const { ledger } = this.#ports;
-    // Reserve the volumes first, so that no replica can create one of them after the check.
+    // Reserve the volumes before `#reasonToReject` checks that they do not exist here. Otherwise a replica
+    // could create one of them after the check.
     await ledger.take({ kind: "expect", move });
     if (ledger.machine.arrivals.get(move.id)?.step !== "expect")
       return "is already part of another move of these volumes";
@@ -90,9 +91,9 @@ export class Arrivals {
   }
 
   /**
-   * Handles the source's request to take over the data, which is the commit point of a move. Resolves with
-   * undefined if this node has accepted the data, or with the reason if it never will. Rejects while the
-   * outcome is undecided.
+   * Handles the source node's request to take over the data, which is the commit point of a move. Resolves
+   * with undefined if this node has accepted the data, or with a reason if this node has refused the data for
+   * good. Rejects while the outcome is undecided.
    */
   async take(move: Move): Promise<string | undefined> {
     const { ledger, copier, clock } = this.#ports;
@@ -101,8 +102,8 @@ export class Arrivals {
       .map(volumeKey);
     const isComplete = move.cargo.volumes.every((volume) => complete.includes(volumeKey(volume)));
     await ledger.take(isComplete ? { kind: "take", move } : { kind: "drop", id: move.id });
-    // Respond only once the received volumes are installed here, because the source keeps its own in place
-    // until it gets the response.
+    // Respond only once the received volumes are installed here, because the source node sets its volumes
+    // aside when it gets the response.
     for (const until = clock.now() + installWaitMs; clock.now() < until; await pause(clock, pollIntervalMs)) {
       const step = await ledger.seen(({ arrivals }) => arrivals.get(move.id)?.step);
       if (step === "tell" || step === "outlast") return undefined;
@@ -138,8 +139,8 @@ export class Arrivals {
   }
 
   /**
-   * Announces the data's new location. Updates the directory first, because notifying the cohorts makes them
-   * award replicas to this node, which then checks the directory.
+   * Announces the data's new location. The directory is updated before the cohorts are notified: a notified
+   * cohort awards replicas to this node, and admitting them checks the directory.
    */
   async #announce(move: Move): Promise<void> {
     const { volumeHomes, dataPlaces, clock } = this.#ports;

@@ -30,7 +30,8 @@ export interface DeparturesPorts extends PlanningPorts, TargetPorts, NotifyCohor
 }
 
 /**
- * In-memory state of a move, known only to the agent run that started it. A restarted agent does not need it.
+ * In-memory state of a move, known only to the agent process that started the move. A restarted agent does
+ * not need this state.
  */
 export interface MoveContext {
   readonly request: MoveRequest & Confinement;
@@ -46,8 +47,9 @@ const pollIntervalMs = 20;
 /** Extra time on top of the containers' stop timeouts. */
 const stopGraceMs = 30_000;
 /**
- * Time for the cohorts to learn of the move and release their replicas themselves. Their event history then
- * names the move as the cause. After this time, this node gives the promises back.
+ * Time for the cohorts to learn of the move and release the replicas themselves, so that their event
+ * histories name the move as the cause. After this time, this node gives the remaining promises back to their
+ * leaders.
  */
 const releaseWaitMs = 3_000;
 const notifyAttemptsMax = 5;
@@ -138,7 +140,10 @@ export class Departures {
     }
   }
 
-  /** Waits for the replicas to stop. `Fence` told the supervisor to stop them when this step began. */
+  /**
+   * Waits for the replicas to stop. `Fence` has already told the supervisor to stop them, at the start of
+   * this step.
+   */
   async #stop({ cargo: moveSet }: Move, signal: AbortSignal): Promise<StepResult> {
     const { promiseTable, clock } = this.#ports;
     const isAffected = (terms: PromiseTerms): boolean => mounts(terms, moveSet);
@@ -186,16 +191,16 @@ export class Departures {
     const until = clock.now() + releaseWaitMs;
     while (left().length > 0 && clock.now() < until && !signal.aborted)
       await pause(clock, pollIntervalMs, signal);
-    // Give the promises back while `Fence` still blocks their replicas. The supervisor persists the two
-    // changes in that order, so a replica cannot restart here without its data.
+    // Give the promises back while `Fence` still blocks their replicas. The supervisor persists the return of
+    // the promises before the end of the block, so a replica cannot restart here without its data.
     promiseTable.giveBack(left(), movedReason);
     logger.info("volumes released after a move", { move: id });
     return done;
   }
 
   /**
-   * Rolls back a move. Notifications are best effort: the target also finds out by polling, and a cohort
-   * would only miss an event in its history.
+   * Rolls back a move. Notifications are best effort: the target node also detects the rollback by polling,
+   * and a cohort that is not notified only lacks an event in its history.
    */
   async #rollBack(move: Move, reason: string | undefined, signal: AbortSignal): Promise<StepResult> {
     const { peers, clock, logger } = this.#ports;

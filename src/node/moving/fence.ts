@@ -63,8 +63,8 @@ export class Fence {
   }
 
   /**
-   * Gives promises whose data has moved away back to their leaders. Such a promise was admitted during the
-   * move, or belongs to a finished replica that was restarted afterwards.
+   * Finds the promises whose data has moved away, and gives them back to their leaders. Such a promise was
+   * admitted during the move, or belongs to a finished replica that was restarted after the move.
    */
   promiseTableChanged(): void {
     const { promiseTable, ledger } = this.#ports;
@@ -84,10 +84,10 @@ export class Fence {
   }
 
   /**
-   * Refuses the award of a job attempt while its volumes are held by a move or have just moved. If the
-   * attempt were admitted and then released by the move, it would count as lost, whereas a refusal uses up no
-   * attempt. This method is synchronous, so a move cannot hold the volumes between this check and the
-   * admission.
+   * Refuses the award of a job attempt while the attempt's volumes are held by a move or have just moved. A
+   * refusal uses up none of the job's attempts, whereas an attempt that is admitted and then stopped by the
+   * move gets the result `lost`.
+   * This method is synchronous, so a move cannot hold the volumes between this check and the admission.
    */
   postponed(terms: PromiseTerms): Refusal | undefined {
     if (terms.run === undefined) return undefined;
@@ -101,8 +101,8 @@ export class Fence {
 
   /**
    * Refuses an award that needs data that has moved away, and names the node that has the data. Returns
-   * undefined for any other award. If the moved data has since been abandoned, also deletes its forwardings,
-   * so that the replica starts here with empty volumes.
+   * undefined for any other award. If the fleet has since abandoned the moved data, deletes the forwardings
+   * and returns undefined, so that the replica starts here with empty volumes.
    */
   async forwarded(terms: PromiseTerms): Promise<Refusal | undefined> {
     const { ledger, view } = this.#ports;
@@ -138,7 +138,8 @@ export class Fence {
   }
 
   /**
-   * Returns one of the replica's own volumes that is still on this node although its shared volume has moved.
+   * Returns the name of a per-replica volume that is still on this node although the replica's shared volume
+   * has moved.
    */
   async #leftBehind(terms: PromiseTerms): Promise<string | undefined> {
     const { ledger, volumes } = this.#ports;
@@ -164,8 +165,8 @@ export class Fence {
     }
     const found = await deployments.inspect(terms);
     const { freshness, replicas = [], homes = [] } = found.ok ? found.value : {};
-    // Trust only a response from the leader that sent this award. Another lineage or a lagging member may not
-    // know where the data is.
+    // Trust only a response from the leader that sent this award. Another lineage or a lagging Raft follower
+    // may not know where the data is.
     if (freshness?.source !== "steward" || !replicas.some(({ promise }) => promise === terms.id))
       throw new ProblemError({ code: "no-steward", message: "the deployment's leader did not respond" });
     return homes.some(({ replica }) => place !== undefined || replica === terms.replica) ? to : undefined;
@@ -196,8 +197,9 @@ export function unfinished(promiseTable: PromiseTableDriver): readonly PromiseTe
 }
 
 /**
- * Returns the keys under which forwardings for a promise's data are stored. A deployment's own volumes are
- * keyed by slot, because another slot may start with fresh volumes of the same names.
+ * Returns the keys under which forwardings for a promise's data are stored. Per-replica volumes are keyed by
+ * replica slot instead of by name, because a replica in another slot may start here with new volumes of the
+ * same names.
  */
 function claimsOf(terms: PromiseTerms): readonly string[] {
   const others = placesOf(terms).filter(({ owner }) => owner.deployment !== terms.deployment);

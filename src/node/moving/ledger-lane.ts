@@ -1,6 +1,6 @@
 /**
- * Runs the state machine for volume moves as part of this node's turns, and persists its ledger: the moves in
- * progress, and where moved volumes have gone.
+ * Runs the state machine for volume moves as part of this node's turns, and persists its ledger. The ledger
+ * lists the moves in progress, and the node to which each moved volume has gone.
  */
 import * as v from "valibot";
 import {
@@ -67,7 +67,7 @@ export class LedgerLane {
     for (const step of this.#runningSteps.values()) step.abort();
   }
 
-  /** Feeds an input to the state machine, and resolves once all of its consequences are durable. */
+  /** Feeds an input to the state machine, and resolves once the resulting state is durable. */
   async take(input: MovingInput): Promise<void> {
     this.#lane.feed(input);
     await this.seen(() => undefined);

@@ -1,4 +1,7 @@
-/** The API for volume moves. The node that receives a request forwards it to the node that has the data. */
+/**
+ * The API for volume moves. The node that receives a request forwards it to the source node, which has the
+ * data.
+ */
 import type { MoveRequester, MovesApi } from "../../api/volumes.ts";
 import { isRevocable, type Departure } from "../../core/moving/departure.ts";
 import { advise } from "../../model/problems/advice-text.ts";
@@ -159,8 +162,8 @@ export class MoveRequests implements MovesApi {
     await ledger.take({ kind: "depart", move, ...omitUndefined({ withinMs }) });
     const departure = ledger.machine.departures.get(id);
     if (departure !== undefined) return this.#ports.viewOf(departure);
-    // A concurrent request started another move of these volumes first. The target needs no notification: it
-    // polls for this move, finds none, and drops it.
+    // A concurrent request started another move of these volumes first. The target node needs no
+    // notification: it polls this node for the move, finds no such move, and cancels its reservation.
     departures.undertakings.delete(id);
     throw new ProblemError({
       code: "conflict",
@@ -190,8 +193,8 @@ export class MoveRequests implements MovesApi {
   }
 
   /**
-   * Returns the running move of these volumes if it satisfies the request. Throws if it conflicts with the
-   * request.
+   * Returns the move of these volumes that is already in progress, if any. Throws if that move conflicts with
+   * the request.
    */
   #existingMove(moveSet: MoveSet, wanted: MemberRecord | undefined): MoveView | undefined {
     const { ledger, view, viewOf } = this.#ports;

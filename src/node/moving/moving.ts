@@ -76,8 +76,8 @@ export class Moving {
   }
 
   /**
-   * Loads the persisted moves. Call this before the supervisor starts any container, because a volume may be
-   * in the middle of a move.
+   * Loads the persisted moves. Must be called before the supervisor starts any container, because a volume
+   * may be in the middle of a move.
    */
   start(): Promise<void> {
     return this.#ledger.start();

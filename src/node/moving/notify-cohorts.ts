@@ -23,8 +23,8 @@ export interface NotifyCohortsPorts {
 }
 
 /**
- * Sends a stage of the move to every cohort involved, and rejects with ProblemError if one did not record it.
- * Each stage is idempotent, and deleted deployments are skipped.
+ * Sends a stage of the move to every cohort involved, and rejects with ProblemError if a cohort did not
+ * record the stage. Sending a stage again is harmless. Deleted deployments are skipped.
  */
 export async function notifyCohorts(
   { view, change }: NotifyCohortsPorts,

@@ -25,7 +25,9 @@ import { mounts, placesOf, unfinished } from "./fence.ts";
 
 export interface PlanningPorts {
   readonly deployments: Pick<DeploymentsApi, "inspect"> & {
-    /** Lists the deployments, waiting for each leader as long as a write would. */
+    /**
+     * Lists the deployments. Waits for each deployment's leader for as long as a write request would wait.
+     */
     listAwaitingLeaders(namespace: string): Promise<readonly ListedDeployment[]>;
   };
   readonly volumes: Pick<VolumeStore, "owners">;
@@ -75,9 +77,9 @@ export async function planMove(
 }
 
 /**
- * Returns the deployments that may have to move: the requested one, and all others in the namespace if a
- * shared volume is involved. Rejects if the state of any of them is unknown, because moving a shared volume
- * without that deployment would leave its other volumes behind.
+ * Returns the deployments that may have to move: the requested deployment, and all others in the namespace if
+ * a shared volume is involved. Rejects if the state of any of them is unknown: that deployment might mount
+ * the shared volume, and its per-replica volumes would be left behind.
  */
 async function affectedDeployments(
   { deployments }: PlanningPorts,
@@ -147,7 +149,7 @@ function assertMovable(view: DeploymentView, { isConfined }: Confinement): void 
 
 /**
  * Returns the reason why replicas must not be stopped yet, if any. The caller must not await anything between
- * this check of the promise table and the stop.
+ * this call and stopping the replicas, or the promise table could change after the check.
  */
 export function reasonToWait(
   { promiseTable }: PlanningPorts,
@@ -165,8 +167,8 @@ export function reasonToWait(
 }
 
 /**
- * Returns whether the replica is a job attempt or has the restart policy `never`. Stopping it for a move
- * would interrupt work that is not resumed.
+ * Returns whether the replica is a job attempt or has the restart policy `never`. Stopping such a replica for
+ * a move would interrupt work that is never resumed.
  */
 function runsOnce({ template, run }: PromiseTerms): boolean {
   return template.restart === "never" || run !== undefined;

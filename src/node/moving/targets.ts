@@ -26,8 +26,8 @@ export const offerTimeoutMs = 3_000;
 const pullPollIntervalMs = 500;
 
 /**
- * Returns the node's offers, one per deployment in the move, or a user-facing reason why it cannot run them
- * all.
+ * Returns the node's offers, one per deployment in the move, or a user-facing reason why the node cannot run
+ * all the replicas.
  */
 export async function offersOf(
   { peers }: TargetPorts,
@@ -60,8 +60,8 @@ export async function offersOf(
 }
 
 /**
- * Returns a deployment's scheduling needs, without the constraints that the move itself satisfies: its
- * volumes, and co-location with the other moving deployments.
+ * Returns a deployment's scheduling requirements, without the two that the move itself satisfies: the
+ * location of the deployment's volumes, and co-location with the other moving deployments.
  */
 function needsAmong({ spec }: DeploymentView, { views }: Plan) {
   const { volumes: _volumes, place, ...needs } = callNeedsOf(spec);
@@ -97,8 +97,8 @@ export async function pullImages(
     const { name, place } = needsAmong(view, plan);
     const request = {
       ...{ deployment: view.id, template: view.spec.template, ...pinsField(view.pins) },
-      // The request must name a promise to replace. Name one that cannot exist (number 0), so that the node
-      // does not count the resources of a real promise as free.
+      // A `prepare` request must name a promise to replace. Use a promise ID that cannot exist (sequence
+      // number 0), so that the node does not count the resources of a real promise as free.
       replaces: `${view.id}.0.00000000/0`,
       ...omitUndefined({ name, place }),
     };

@@ -20,8 +20,9 @@ export interface DnsResponderPorts {
 }
 
 /**
- * Maximum number of names that `#logShadowed` logs per agent run. It logs external names that a fleet
- * namespace may be hiding. A limit is needed because replicas choose the names.
+ * Maximum number of names that `#logShadowed` logs per agent run. These are names that may be external, but
+ * end in the name of a fleet namespace and so are not forwarded. A limit is needed because replicas can query
+ * arbitrary names.
  */
 const loggedMax = 100;
 
@@ -49,8 +50,8 @@ export class DnsResponder {
     const { name, type } = question;
     const found = await this.#names.find({ name, type, home: this.#ports.directory.namespaceAt(from) });
     if (found.kind !== "outside") return respond(this.#answerOf(question, found));
-    // External queries are forwarded to the host's resolvers, so forwarding the host's own queries would
-    // loop.
+    // External queries are forwarded to the host's resolvers. A query from the host is refused, because
+    // forwarding it back to the host would loop.
     if (isFromHost(from)) return respond({ code: "refused" });
     const resolvers = this.#ports.directory.resolversAt(from);
     if (resolvers === undefined) return { kind: "outside" };
@@ -70,8 +71,9 @@ export class DnsResponder {
         if (resolution.namespace !== undefined) this.#logShadowed(name.toLowerCase(), resolution.namespace);
         return { code: "noSuchName", authorities: authorityOf(name) };
       case "found": {
-        // Addresses are shuffled, because some clients always use the first and some use only as many as fit.
-        // PTR records keep their order, so that the Muster name comes first.
+        // Addresses are shuffled to spread the load, because some clients always use the first address, and
+        // others use only as many as fit in their buffer. PTR records keep their order, so that the name in
+        // Muster's own zone comes first.
         const isReverse = resolution.answers.some(({ type }) => type === "PTR");
         const answers = isReverse ? resolution.answers : shuffled(resolution.answers, this.#ports.rng);
         const authorities = answers.length === 0 ? authorityOf(name) : [];
@@ -92,19 +94,19 @@ export class DnsResponder {
 
 /**
  * Returns whether the query looks like musl trying its search domains. Such a client must get NXDOMAIN for a
- * name that exists without an address. Otherwise musl ends its search there, so the namespace
- * `shop.muster.internal` would hide the host `shop` in the machine's own domain.
+ * name that exists but has no address, because any other response ends musl's search. For example, the
+ * namespace `shop.muster.internal` would hide the host `shop` in the machine's own domain.
  *
  * musl is recognised by its lack of EDNS. Clients with EDNS get the correct empty response, because they may
- * apply NXDOMAIN to all names below (RFC 8020).
+ * take NXDOMAIN to mean that no name below the queried name exists (RFC 8020).
  */
 function maySearch({ type, datagramBytes }: DnsQuestion): boolean {
   return (type === "A" || type === "AAAA") && datagramBytes === undefined;
 }
 
 /**
- * The host's own queries arrive over the link-local connection between the host and its fabric. Replicas have
- * no such addresses.
+ * Returns whether a query comes from the host. The host's queries arrive over the link-local connection
+ * between the host and its fabric, and replicas have no link-local IPv4 addresses.
  */
 function isFromHost(address: string): boolean {
   return address.startsWith("169.254.");

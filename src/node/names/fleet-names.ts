@@ -35,8 +35,8 @@ export type Resolution =
   /** An empty non-terminal: the name has no records, but names below it exist (RFC 8020). */
   | { readonly kind: "branch" }
   /**
-   * NXDOMAIN. `namespace` is set if the name may be external but ends in that fleet namespace, which hides
-   * it.
+   * NXDOMAIN. `namespace` is set if the name may be an external name, but was not forwarded because its last
+   * label is that fleet namespace.
    */
   | { readonly kind: "no-such-name"; readonly namespace?: string }
   /** The name belongs to the fleet, but the lookup failed. */
@@ -44,8 +44,8 @@ export type Resolution =
   | { readonly kind: "outside" };
 
 /**
- * The TTL of DNS records, in seconds. A service address never changes, but a deployment's replicas and the
- * address families that they listen on do.
+ * The TTL of DNS records, in seconds. The TTL is short because a deployment's replicas, and the address
+ * families that they listen on, can change.
  */
 export const ttlSeconds = 5;
 
@@ -73,8 +73,8 @@ export class FleetNames {
     if (isKubernetesBranch(name)) return { kind: "branch" };
 
     const { readings, aliased, namespace, labels } = candidatesOf(name, home);
-    // Look in the client's own namespace first. Its result stands even if the lookup fails, so that the
-    // client is never sent to another namespace instead.
+    // Look in the client's own namespace first. Even a failed lookup there is final, so that the client is
+    // never sent to a deployment of the same name in another namespace.
     const isInOwnNamespace = (reading: NameCandidate): boolean => reading.namespace === home;
     const isInOtherNamespace = (reading: NameCandidate): boolean => !isInOwnNamespace(reading);
     const found =
@@ -111,7 +111,10 @@ export class FleetNames {
     return byAlias ?? named;
   }
 
-  /** Resolves the first candidate interpretation that exists. Returns undefined if none exists. */
+  /**
+   * Returns the records for the first interpretation of the name in `readings` that exists. Returns undefined
+   * if none exists.
+   */
   async #first(
     readings: readonly NameCandidate[],
     query: Query,
@@ -164,8 +167,8 @@ export class FleetNames {
     if (address === undefined) return { kind: "branch" };
     if (type !== "PTR") return { kind: "found", answers: [] };
     const replica = owner?.replicas.find(({ ipv4, ipv6 }) => ipv4 === address || ipv6 === address);
-    // Many servers do a reverse lookup of every client, including replicas that are not ready and so not
-    // known here. Such an address gets a generic name, which avoids a query to other nodes.
+    // Many servers do a reverse lookup of every client. The client may be a replica that is not ready, and so
+    // is not known to this node. Such an address gets a generic name, which avoids a query to other nodes.
     const names =
       owner === undefined
         ? [`${labelOfAddress(address)}.${fleetZone}`]
@@ -242,8 +245,8 @@ function partsOf(
   { service, replicas }: NamedDeployment,
   { part }: NameCandidate,
 ): readonly { readonly part: NameCandidate["part"]; readonly target: Target }[] {
-  // Offer only the families that all replicas listen on. A connection may go to any replica, so another
-  // family would fail intermittently.
+  // For the service address, return only the address families that all replicas listen on. A connection may
+  // go to any replica, so connections of another family would fail intermittently.
   const families = addressFamilies.filter((family) =>
     replicas.every((one) => familiesOf(one).includes(family)),
   );
@@ -271,8 +274,8 @@ function addressRecords(name: string, type: string, target: Target): readonly Dn
 }
 
 /**
- * Returns the port for an SRV label. Ports have no names, so a non-numeric label matches only if the
- * deployment has exactly one port of that protocol.
+ * Returns the port number for the service label of an SRV name. Muster's ports have no names, so a
+ * non-numeric label matches only if the deployment has exactly one port of that protocol.
  */
 function portOf(
   { ports }: NamedDeployment,
