@@ -16,7 +16,10 @@ export function kubernetesRecord(name: string, written: string): DnsRecord | und
   return { type: "A", name: written, ttl: versionSeconds, data: address };
 }
 
-/** Returns whether the name is a parent of pod address names. */
+/**
+ * Returns whether the name is `pod.cluster.local` or `NAMESPACE.pod.cluster.local`, the parents of pod
+ * address names.
+ */
 export function isKubernetesBranch(name: string): boolean {
   return /^(?:[a-z0-9-]+\.)?pod\.cluster\.local$/.test(name);
 }

@@ -1,10 +1,10 @@
 /**
  * Parses a DNS name into its possible interpretations. A name under `muster.internal` or Kubernetes'
- * `svc.cluster.local` has exactly one. A shorter name may have several, and the first that exists wins:
- * `web.shop` is either the deployment `web` in the namespace `shop`, or an external name.
+ * `svc.cluster.local` is fully qualified. A shorter name is ambiguous, and the first interpretation that
+ * exists wins: `web.shop` is either the deployment `web` in the namespace `shop`, or an external name.
  *
- * Short names are resolved directly, because C libraries differ in when they append search domains. For
- * example, musl never does for a name with a dot.
+ * The server resolves short names itself, because C libraries differ in when they append search domains. For
+ * example, musl never appends them to a name with a dot.
  */
 import { protocols, type Protocol } from "../../model/deployment/spec.ts";
 
@@ -26,8 +26,8 @@ export interface NameCandidate {
   readonly name: string;
   readonly part: Addressee;
   /**
-   * The port labels of an SRV name, such as `_5432._tcp`. Without `label`, the name is the parent node
-   * `_tcp`.
+   * The port labels of an SRV name, such as `_5432._tcp`. If `label` is absent, the name starts with the
+   * protocol label alone, such as `_tcp`.
    */
   readonly port?: { readonly label?: string; readonly protocol: Protocol };
   /** The zone to use for names in the response. */
@@ -48,8 +48,8 @@ export interface NameCandidates {
 }
 
 /**
- * Returns the interpretations of `name`, which must be in lower case and have no trailing dot. `clientNamespace` is the
- * client's namespace.
+ * Returns the interpretations of `name`, which must be in lower case and have no trailing dot.
+ * `clientNamespace` is the namespace of the replica that sent the query.
  */
 export function candidatesOf(name: string, clientNamespace: string | undefined): NameCandidates {
   for (const zone of [fleetZone, kubernetesZone] as const) {
@@ -123,8 +123,7 @@ function splitPortLabels(
 }
 
 /**
- * Parses a replica selector. A replica is addressed by its number or by its host name, such as `web-2`, which
- * is the name that its own processes see.
+ * Parses a replica selector. A replica is addressed by its slot number or by its host name, such as `web-2`.
  */
 function partOf(label: string, name: string): Addressee | undefined {
   if (label === "replicas" || label === swarmReplicas) return "replicas";

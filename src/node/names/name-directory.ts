@@ -1,6 +1,6 @@
 /**
- * The data source for DNS responses: this node's own replicas, and the deployments that it follows
- * (subscribes to for endpoint updates).
+ * The data source for DNS responses: this node's own replicas, and the deployments that this node follows. To
+ * follow a deployment is to subscribe to its endpoint updates.
  */
 import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { PortSpec } from "../../model/deployment/spec.ts";
@@ -9,7 +9,10 @@ export interface NamedReplica {
   readonly replica: number;
   readonly ipv4: string;
   readonly ipv6: string;
-  /** The address families that the replica listens on. Undefined until its node has checked its sockets. */
+  /**
+   * The address families that the replica listens on. Undefined until the replica's node has inspected the
+   * replica's sockets.
+   */
   readonly families?: readonly AddressFamily[];
 }
 
@@ -39,8 +42,8 @@ export interface NameDirectory {
    * Returns the deployment, or undefined if it does not exist. The first lookup subscribes to the
    * deployment's endpoints, which takes a moment. Rejects if the answer cannot be determined.
    *
-   * External names pass through here too, since `example.com` could be the deployment `example` in the
-   * namespace `com`. For an unknown namespace, this must therefore return immediately.
+   * Must return immediately for an unknown namespace, because external names are looked up here too:
+   * `example.com` could be the deployment `example` in the namespace `com`.
    */
   find(namespace: string, name: string): Promise<NamedDeployment | undefined>;
   /**
@@ -51,8 +54,8 @@ export interface NameDirectory {
   /** Returns whether an alias in the namespace ends with a dot followed by `ending`. */
   hasAliasBelow(namespace: string, ending: string): boolean;
   /**
-   * Returns whether the namespace has a deployment, or had one within the last day. False if this node has
-   * never received the list of namespaces.
+   * Returns whether the namespace has a deployment, or had one within the last day. Returns false if this
+   * node has never received the fleet's list of namespaces.
    */
   hasNamespace(namespace: string): Promise<boolean>;
   /** Returns the address ranges of replicas and services, such as `10.208.4.0/23`. */

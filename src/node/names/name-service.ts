@@ -17,8 +17,8 @@ export interface NameServicePorts {
 }
 
 /**
- * Maximum time that a new container waits for the decision whether to use this DNS server. By then the node
- * has contacted its fleet, if it can.
+ * Maximum time that a new container waits for the decision whether to use this DNS server. A node that can
+ * reach its fleet makes contact within this time.
  */
 const decisionMs = 5_000;
 
@@ -33,8 +33,8 @@ export class NameService {
   }
 
   /**
-   * Starts the DNS server. Called once the node is part of the overlay network, or was before the restart.
-   * May be called again after a failure.
+   * Starts the DNS server. Called once the node has an address block, which may be from before an agent
+   * restart. May be called again after a failure.
    */
   async begin(): Promise<void> {
     const { clock, logger, directory, nameServer } = this.#ports;

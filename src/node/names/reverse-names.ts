@@ -5,8 +5,8 @@
 import { isIP, isIPv4 } from "node:net";
 
 /**
- * Returns the address of a reverse name in the notation of `model/network/address.ts`, or undefined for any
- * other name.
+ * Returns the IP address that a reverse name stands for, formatted as in `model/network/address.ts`. Returns
+ * undefined for any other name.
  */
 export function addressOfReverse(name: string): string | undefined {
   const ipv4 = /^((?:\d{1,3}\.){4})in-addr\.arpa$/.exec(name)?.[1];
@@ -33,7 +33,10 @@ export function isReverseIn(name: string, networks: () => readonly string[]): bo
   );
 }
 
-/** Returns `4` or `6` for the family, followed by the address bits in the name. */
+/**
+ * Returns the character `4` or `6` for the address family, followed by the binary digits of the address or
+ * prefix in the reverse name.
+ */
 function bitsOf(name: string): string | undefined {
   const [, ipv4, ipv6] =
     /^(?:((?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){1,4})in-addr|((?:[0-9a-f]\.){1,32})ip6)\.arpa$/.exec(

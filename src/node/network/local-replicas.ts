@@ -1,5 +1,6 @@
 /**
- * The network's view of this node's replicas, taken from the promise table, which is the most current source.
+ * The network's view of this node's replicas. The data comes from the promise table, which learns of changes
+ * before any leader does.
  */
 import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
@@ -37,7 +38,10 @@ export class OwnReplicas {
   readonly #seenAt = new Map<DeploymentId, Instant>();
   readonly #seenPorts = new Map<string, SeenPort>();
   #namespaces: ReadonlyMap<string, string> = new Map();
-  /** The resolvers of replicas that do not use the host's, by replica address. */
+  /**
+   * The custom DNS resolvers of replicas, by replica address. Replicas that use the host's resolvers have no
+   * entry.
+   */
   #resolvers: ReadonlyMap<string, OwnResolvers> = new Map();
 
   constructor(promiseTable: Pick<PromiseTableDriver, "entries">, fleetPrefix: string) {

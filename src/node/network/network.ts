@@ -1,10 +1,11 @@
 /**
- * Drives the overlay network on this node. Configures it with this node's address block, its peers, and the
- * ready replicas of each deployment that this node follows (subscribes to for endpoint updates).
+ * Drives the overlay network on this node. Configures the overlay with this node's address block, the peer
+ * nodes, and the ready replicas of each deployment that this node follows (subscribes to for endpoint
+ * updates).
  *
  * Changes are batched into reconcile passes, which run one at a time. When a node dies, the next pass removes
- * its replicas from every service, without waiting for any deployment leader. A local replica that stops
- * being ready is removed just as quickly, because the local promise table learns of that first.
+ * the dead node's replicas from every service, without waiting for any deployment leader. The next pass also
+ * removes a local replica that stops being ready, because readiness is read from the local promise table.
  */
 import type { Instant } from "../../core/machine.ts";
 import type { MembershipEvent } from "../../core/membership/protocol.ts";
@@ -48,7 +49,7 @@ import { HostNetworkMonitor, type HostNetworkMonitorPorts } from "./blocks/host-
 
 /** Access to the host's own network configuration. */
 export interface MachineNetwork {
-  /** Returns the IPv4 networks that the host has a route to, excluding its replicas' networks. */
+  /** Returns the IPv4 networks that the host has a route to, excluding the networks of replicas. */
   readonly networks: () => readonly Ipv4Range[];
   /** Returns the host's IP addresses, excluding loopback and link-local addresses. */
   readonly addresses: () => readonly string[];
@@ -85,13 +86,13 @@ const retryMs = 5_000;
 /** Poll interval while the node waits for its first contact with the fleet. */
 const firstContactPollMs = 250;
 /**
- * Minimum time after startup before the leftovers of the previous agent run are removed. In a healthy fleet,
- * all leaders have sent their endpoints by then.
+ * Minimum time after startup before leftover network configuration from the previous agent run is removed. In
+ * a healthy fleet, all leaders have sent their endpoints within this time.
  */
 const settleMs = 15_000;
 /**
- * After this time, the leftovers of the previous agent run are removed even if the leader of a followed
- * deployment has never reported.
+ * After this time, leftover network configuration is removed even if the leader of a followed deployment has
+ * never sent its endpoints.
  */
 const settleMaxMs = 600_000;
 
@@ -112,20 +113,23 @@ export class Network {
   readonly #hosts: HostAddresses;
   readonly #surroundings: HostNetworkMonitor;
   readonly #openNamespaces: OpenNamespaces;
-  /** A fingerprint of each member's network-related fields, as of its last event. */
+  /** A fingerprint of each node's network-related fields, as of the last membership event about that node. */
   readonly #seen = new Map<NodeId, string>();
   /** Dirty flags for the next pass. */
   #isFleetDirty = true;
   #isTableDirty = true;
   /**
-   * Nodes that do not respond through the overlay. Their agents may still respond, but packets to their
-   * replicas are lost.
+   * Nodes that do not respond through the overlay. Their agents may still respond directly, but packets to
+   * their replicas do not arrive.
    */
   #unresponsive: ReadonlySet<NodeId> = new Set();
   #arePeersSynced = false;
   #otherBlocks: OtherBlocks = { absent: [], overlapping: [] };
   #syncedPeers: readonly OverlayPeer[] = [];
-  /** True once peers have been configured in this agent run. Services are configured only after that. */
+  /**
+   * True once the overlay's peers have been configured in this agent run. Services are not configured until
+   * this is true.
+   */
   #hasBegun = false;
   readonly #beginning = Promise.withResolvers<void>();
   /** Resolves once the network configuration from before the restart has been restored. */
@@ -135,8 +139,8 @@ export class Network {
   #isSettled = false;
   #stopListening = (): void => {};
   /**
-   * The time at which to re-evaluate the fleet even without an event: when members known only from disk start
-   * to count as dead, or at the next poll for first contact with the fleet.
+   * The time at which to re-evaluate the fleet even without an event. This is either the next poll for first
+   * contact with the fleet, or the time when nodes known only from the on-disk cache start to count as dead.
    */
   #recheckAt: Instant = Infinity;
   #failure = "";
@@ -204,8 +208,9 @@ export class Network {
   }
 
   /**
-   * Loads the persisted state. Call this before the node starts gossiping. The first pass sets up the overlay
-   * itself: the API does not wait for that, but replicas that start at boot do (`dnsServerAddress`).
+   * Loads the persisted state. Must be called before the node starts gossiping. The overlay is set up later,
+   * by the first reconcile pass. The API does not wait for that pass, but replicas that start at boot do
+   * (`dnsServerAddress`).
    */
   async start(): Promise<void> {
     const { clock, following, namespaces, overlay } = this.#ports;
@@ -221,7 +226,10 @@ export class Network {
     for (const followed of following.all()) void this.#followedChanged(followed);
   }
 
-  /** Starts the reconcile passes. Call this once the members from the previous agent run are loaded. */
+  /**
+   * Starts the reconcile passes. Must be called after the fleet's member list from the previous agent run is
+   * loaded.
+   */
   open(): void {
     this.#surroundings.start();
     this.#passes.open();
@@ -329,7 +337,7 @@ export class Network {
   }
 
   /**
-   * Returns the ports among `ports` that other deployments own on this node. A replica that needs one of them
+   * Returns the ports among `ports` that other deployments own on this node. A replica that needs such a port
    * cannot be scheduled here.
    */
   portsOfOthers(deployment: DeploymentId, ports: readonly PortSpec[]): readonly TakenPort[] {
@@ -370,8 +378,8 @@ export class Network {
   }
 
   /**
-   * Cleans up after two changes that produce no event: a deployment was unfollowed, or its last local replica
-   * has been gone for a while.
+   * Cleans up after two changes that produce no event: a deployment was unfollowed, or a deployment has had
+   * no local replica for a while.
    */
   #sweep(): void {
     this.promiseTableChanged();
@@ -380,7 +388,10 @@ export class Network {
         void this.#followedChanged({ deployment, endpoints: undefined, isFresh: true });
   }
 
-  /** Runs one reconcile pass, and returns the time of the next one. Failed steps are retried. */
+  /**
+   * Runs one reconcile pass, and returns the time at which the next pass is due. Failed steps are retried in
+   * that pass.
+   */
   async #pass(): Promise<Instant> {
     const { logger, clock } = this.#ports;
     let failure = "";
@@ -423,8 +434,8 @@ export class Network {
     const members = membership
       .allKnownMembers()
       .map((member): MemberRecord => withEffectiveStatus(member, id));
-    // `isSettled` is false until this node has contacted its fleet or given up on it. Until then, its list of
-    // members is incomplete.
+    // `isSettled` is false until this node has contacted its fleet or has stopped waiting for contact. While
+    // it is false, the list of the fleet's members is incomplete.
     const isMembershipSettled = membership.isSettled;
     this.#recheckAt = isMembershipSettled ? membership.cachedMembersDeadAt : clock.now() + firstContactPollMs;
     const update = (): void => {
@@ -456,8 +467,8 @@ export class Network {
     try {
       if (isMembershipSettled) await namespaces.ensureLoaded();
       await this.#own.join();
-      // While the list of members is incomplete, leave the peers alone: the kernel state from the previous
-      // agent run is more accurate than the persisted peer list.
+      // While the list of the fleet's members is incomplete, do not reconfigure the overlay's peers: the
+      // kernel state from the previous agent run is more accurate than the persisted peer list.
       if (this.#arePeersSynced || !isMembershipSettled) return;
       this.#arePeersSynced = true;
       this.#hasBegun = true;
@@ -480,7 +491,8 @@ export class Network {
     const gone = this.#syncedPeers.filter(({ node }) => !this.#peers.has(node));
     if (gone.length > 0) {
       await overlay.setPeers([...gone, ...peers], this.#otherBlocks);
-      // A failure is retried later, and must not keep a departed node in the network.
+      // A failed service update is retried later. It must not prevent the removal of the departed peers
+      // below.
       await this.#services.sync().catch(() => undefined);
     }
     await overlay.setPeers(peers, this.#otherBlocks);

@@ -1,12 +1,12 @@
-/** A reconcile loop. Passes run one at a time, and each covers all changes since the previous one. */
+/** A reconcile loop. Passes run one at a time, and each pass covers all changes since the previous pass. */
 import type { Instant } from "../../core/machine.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 export interface ReconcileLoopPorts {
   readonly clock: Clock;
-  /** Runs one pass. Returns the time at which another is due even if nothing changes. */
+  /** Runs one pass. Returns the time at which the next pass is due even if nothing changes. */
   readonly pass: () => Promise<Instant>;
-  /** Called when that time arrives. */
+  /** Called at the time that `pass` returned. */
   readonly due: () => void;
 }
 
@@ -27,7 +27,7 @@ export class ReconcileLoop {
     void this.changed();
   }
 
-  /** Schedules a pass, and resolves after one that has seen all changes so far. */
+  /** Schedules a pass, and resolves after a pass that has seen all changes so far. */
   changed(): Promise<void> {
     this.#next ??= this.#running = this.#running.then(async () => {
       this.#next = undefined;

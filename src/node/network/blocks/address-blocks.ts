@@ -1,7 +1,6 @@
 /**
- * IPv4 address blocks for replicas. Each node owns one block of 512 addresses. A block is a number in gossip
- * and on disk, and an address range for routing. Numbering starts at the default range and wraps around the
- * whole address space.
+ * IPv4 address blocks for replicas. Each node owns one block of 512 addresses. Gossip and storage identify a
+ * block by its index. Index 0 is 10.208.0.0/23, and indexes wrap around at the end of the IPv4 address space.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import {
@@ -19,8 +18,8 @@ export const blockSize = 512;
 export const defaultRange: Ipv4Range = { base: 10 * 2 ** 24 + 208 * 2 ** 16, size: usualBlocks * blockSize };
 
 /**
- * Ranges that blocks must avoid. 10.210.0.0/16 holds node-local replica addresses, as Muster's first release
- * assigned them, and 10.223.0.0/16 holds each node's service addresses.
+ * Ranges that blocks must avoid. 10.210.0.0/16 is reserved for the node-local replica addresses that Muster's
+ * first release assigned. 10.223.0.0/16 holds each node's service addresses.
  */
 export const reservedRanges = [210, 223].map((second): Ipv4Range => ({
   base: 10 * 2 ** 24 + second * 2 ** 16,

@@ -1,14 +1,14 @@
 /**
  * This node's claim to an address block. There is no central allocator: each node gossips its own block. Two
  * nodes can therefore pick the same block, concurrently or during a network partition. The node with the
- * lower ID keeps it, and the other picks a new one.
+ * lower ID keeps the block, and the node with the higher ID picks a new one.
  *
  * A claim is "young" for a few seconds after it is made or after the agent restarts. A young claim yields to
  * every other claim, regardless of IDs. A node that returns after a long absence thus cannot take its block
  * back from a new owner.
  *
  * A block that is outside the allowed range or overlaps a host network is replaced. If every free block
- * overlaps a host network, one of them is used anyway.
+ * overlaps a host network, one of these blocks is used anyway.
  */
 import type { Instant } from "../../../core/machine.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -17,16 +17,18 @@ import { chooseBlock, fits, type BlockConstraints } from "./address-blocks.ts";
 /** How long a claim counts as young. This is longer than gossip takes to reach every node. */
 export const youngMs = 5_000;
 /**
- * How long this node waits before giving up its block to a node with a lower ID. If that node's claim is
- * young, it yields first.
+ * How long this node waits before giving up its block to a node with a lower ID. The wait gives that node
+ * time to yield first, which it does if its claim is young.
  */
 export const yieldMs = 3_000;
 
-/** The claim of another member. */
+/** Another node's claim to a block. */
 export interface OtherClaim {
   readonly id: NodeId;
   readonly block: number;
-  /** False for a dead member. Its block stays reserved, but causes no conflict until the member returns. */
+  /**
+   * False for a dead node. A dead node's block stays reserved, but causes no conflict until the node returns.
+   */
   readonly isPresent: boolean;
 }
 

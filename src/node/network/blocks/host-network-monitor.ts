@@ -1,6 +1,6 @@
 /**
  * Monitors the parts of the host network that affect the fleet: networks that address blocks must avoid, and
- * firewalls. There is no change notification, so they are polled every few seconds.
+ * firewalls. Both are polled every few seconds, because there is no change notification.
  */
 import { advise } from "../../../model/problems/advice-text.ts";
 import type { Advised } from "../../../model/problems/advice.ts";
@@ -70,8 +70,9 @@ export class HostNetworkMonitor {
   }
 
   /**
-   * Returns the constraints on this node's block. Besides the networks that members gossip, their own
-   * addresses are avoided too, in case a member does not gossip the network that it is in.
+   * Returns the constraints on this node's block. The block must avoid the host networks that other nodes
+   * gossip. It must also avoid each node's own addresses, in case a node does not gossip the network that it
+   * is in.
    */
   blockConstraints(members: readonly MemberRecord[]): BlockConstraints {
     const theirs = members
@@ -89,8 +90,8 @@ export class HostNetworkMonitor {
 
   /**
    * Gossips the host networks that overlap a claimed block or a range from which blocks are chosen. A network
-   * stays in the gossip even after the overlap has ended, so that the node that gave up its block does not
-   * choose it again.
+   * is still gossiped after the overlap has ended, so that a node that gave up an overlapping block does not
+   * choose that block again.
    */
   gossipOverlaps(claims: readonly OtherClaim[]): void {
     const all = [...this.#own.machine, ...this.#own.services].toSorted((a, b) => b.size - a.size);
@@ -142,8 +143,9 @@ export class HostNetworkMonitor {
   }
 
   /**
-   * Returns whether blocks must avoid the network. A network that contains a whole range, such as 10.0.0.0/8,
-   * would leave no block, so it is ignored and the more specific route wins.
+   * Returns whether blocks must avoid the network. A network that contains a whole range of blocks, such as
+   * 10.0.0.0/8, is ignored, because avoiding it would leave no block. The route to a block is more specific,
+   * and takes precedence.
    */
   #counts(network: Ipv4Range): boolean {
     if (network.size > networkSizeMax) return false;

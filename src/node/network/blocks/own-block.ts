@@ -1,6 +1,7 @@
 /**
- * This node's address block, which it claims once it knows the fleet, persists, and gossips. The WireGuard
- * public key is stored with it, so that a restarted agent can gossip both before it has set anything up.
+ * This node's address block. The node claims a block once it knows the fleet's members, and then persists and
+ * gossips the block. The WireGuard public key is stored in the same record, so that a restarted agent can
+ * gossip both before it has set up the overlay.
  */
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";

@@ -1,6 +1,7 @@
 /**
  * The data source for this node's DNS server (`NameDirectory`). Looking up a deployment makes the node follow
- * it, that is, subscribe to its endpoints and set up its service in the overlay.
+ * the deployment: the node subscribes to the deployment's endpoints and sets up its service address in the
+ * overlay.
  */
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
@@ -18,8 +19,8 @@ import { ResolverAccess, type ResolverAccessPorts } from "./resolver-access.ts";
 import type { ServiceTable, SyncedService } from "../services/service-table.ts";
 
 /**
- * Timeout of a deployment lookup. Resolvers typically allow five seconds for a query, and send it twice in
- * that time.
+ * Timeout of a deployment lookup. It is short because DNS clients typically give up after five seconds, and
+ * send the query twice in that time.
  */
 const findTimeoutMs = 2_000;
 
@@ -93,8 +94,8 @@ export class FollowedNames implements NameDirectory {
   }
 
   /**
-   * Follows a deployment, and resolves once the network routes to it or it is known not to exist. `title` is
-   * used in the error message.
+   * Follows a deployment, and resolves once the network routes to the deployment or the deployment is known
+   * not to exist. `title` names the deployment in the error message.
    */
   async #follow(deployment: DeploymentId, title: string): Promise<NamedDeployment | undefined> {
     const { following, resolved, untilApplied, clock } = this.#ports;

@@ -1,7 +1,7 @@
 /**
- * The deployments whose names this node's replicas have resolved. The node keeps following them (subscribing
- * to their endpoints) as long as it has replicas, even across agent restarts. As a result, a process that
- * resolves a name only once, at startup, can keep using the address.
+ * The deployments whose names this node's replicas have resolved. The node follows these deployments
+ * (subscribes to their endpoints) as long as it runs any replica, even across agent restarts. As a result, a
+ * process that resolves a name only once, at startup, can keep using the address.
  */
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
@@ -13,8 +13,8 @@ import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted
 /** Above this limit, the least recently resolved deployment is evicted. */
 const resolvedMax = 4_096;
 /**
- * How long after the last lookup a deployment stays followed if it does not exist, or if this node has no
- * replicas.
+ * How long a deployment stays followed after its last lookup, if the deployment does not exist or this node
+ * has no replicas.
  */
 const absentMs = 30_000;
 const sweepIntervalMs = 10_000;
@@ -69,8 +69,8 @@ export class ResolvedDeployments {
   #scheduleSweep(): void {
     const { clock } = this.#ports;
     this.#cancel = clock.at(clock.now() + sweepIntervalMs, () => {
-      // Call `swept` before this sweep, because unfollowing is not immediate: only the previous sweep's
-      // results have taken effect.
+      // Unfollowing takes effect with a delay. So `swept` is called first, and cleans up after the previous
+      // sweep.
       this.#ports.swept();
       this.#sweep();
       this.#scheduleSweep();

@@ -1,8 +1,8 @@
 /**
- * Decides which of the resolvers in a replica's `dns` setting the node may query on its behalf. The node
- * sends the query from the host network, which can reach every replica, so this could bypass namespace
- * isolation. For a resolver with a fleet address, the node therefore applies the same rules as the packet
- * filter does to the replica's own packets.
+ * Decides which of the resolvers in a replica's `dns` setting the node may query on the replica's behalf. The
+ * node sends such queries from the host network, which can reach every replica, so they could bypass
+ * namespace isolation. For a resolver with a fleet address, the node therefore applies the rules that the
+ * packet filter would apply to the replica's own packets.
  */
 import type { Instant } from "../../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../../model/ids.ts";

@@ -37,8 +37,8 @@ export class OverlayMembership {
   }
 
   /**
-   * Gossips the persisted block and key before the overlay is set up, because other nodes assume that a node
-   * that gossips no block has none.
+   * Gossips the persisted block and key before the overlay is set up. Otherwise other nodes would conclude
+   * that this node no longer has a block.
    */
   async start(): Promise<void> {
     await this.#own.start();
@@ -76,7 +76,7 @@ export class OverlayMembership {
     await overlay.join({ node: id, fleetPrefix, block: formatBlock(block) });
     this.#joined = block;
     // Delay reporting the replicas' new addresses to their leaders. Other nodes send traffic to an address as
-    // soon as they learn it, so they need a route to the block first.
+    // soon as they learn of it, so those nodes must first have a route to the block.
     this.#cancelReport();
     this.#cancelReport = clock.at(clock.now() + propagationMs, () => promiseTable.endpointsChanged());
   }

@@ -40,7 +40,10 @@ export class PeerTable {
     return this.#claims;
   }
 
-  /** The nodes whose replicas are routed to: alive or suspect members that own their block. */
+  /**
+   * The nodes whose replicas this node routes to: alive or suspect nodes that have not lost their block to a
+   * competing claim.
+   */
   get peers(): readonly OverlayPeer[] {
     return [...this.#peers.values()];
   }
@@ -54,8 +57,8 @@ export class PeerTable {
   }
 
   /**
-   * Updates the table, and returns the nodes that were added, removed or changed. With `keepsBlocks`, a
-   * member that is unknown or gossips no block keeps its last known block.
+   * Updates the table, and returns the nodes that were added, removed or changed. With `keepsBlocks`, a node
+   * that is missing from `members` or gossips no block keeps its last known block.
    */
   update(members: readonly MemberRecord[], own: number | undefined, keepsBlocks: boolean): readonly NodeId[] {
     const others = members.filter(({ id, status }) => id !== this.#self && status !== "left");
@@ -88,8 +91,8 @@ export class PeerTable {
   }
 
   /**
-   * Returns the peers to route to. While two nodes claim one block, the one that had it first in this table
-   * keeps it.
+   * Returns the peers to route to. While two nodes claim the same block, the block stays routed to the node
+   * that had it first in this table.
    */
   #reached(
     present: readonly MemberRecord[],

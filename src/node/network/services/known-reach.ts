@@ -1,7 +1,7 @@
 /**
- * Persists the aliases of deployments and which deployments are private. A restarted agent needs both before
- * any leader has sent its endpoints: a deployment cannot be looked up by its alias, and private replicas that
- * start at boot must reject unauthorised clients from the start.
+ * Persists the aliases of deployments, and which deployments are private. A restarted agent needs both before
+ * any leader has sent endpoints. Aliases are needed because the fleet has no lookup by alias. Privacy is
+ * needed because private replicas that start at boot must reject unauthorised clients immediately.
  */
 import * as v from "valibot";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
@@ -17,8 +17,8 @@ const recordSchema = v.array(
   v.object({ deployment: idSchema, namespace: nameSchema, name: nameSchema, ...reachEntries }),
 );
 /**
- * Time for leaders to push the endpoints of the persisted deployments after startup. This node then
- * subscribes to the remaining ones, to find out whether they still exist.
+ * Time after startup for leaders to push the endpoints of the persisted deployments. Afterwards, this node
+ * subscribes to each deployment whose endpoints have not arrived, to find out whether it still exists.
  */
 const pushWaitMs = 2_000;
 /** Debounces writes, because an application creates several deployments together. */

@@ -1,10 +1,10 @@
 /**
  * Detects the address families that this node's replicas listen on. A process that listens only on IPv4
- * refuses IPv6 connections, so DNS must not return its IPv6 address.
+ * refuses IPv6 connections, so DNS must not return the replica's IPv6 address.
  *
- * The kernel sends no notification when a process starts listening, so this polls with exponential backoff,
- * which resets on every change. Two consecutive polls must agree, because a process opens its ports one by
- * one.
+ * The kernel sends no notification when a process starts listening, so the sockets are polled with
+ * exponential backoff, which resets on every change. Two consecutive polls must agree, because a process
+ * opens its ports one by one.
  */
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { Instant } from "../../../core/machine.ts";
@@ -27,8 +27,8 @@ export interface ListenedFamiliesPorts {
 const firstIntervalMs = 100;
 const maxIntervalMs = 30_000;
 /**
- * A poll that is due within this fraction of its interval runs early, with the others, so that an idle node
- * wakes up less often.
+ * A replica whose poll is due within this fraction of its interval is polled early, together with the other
+ * replicas, so that an idle node wakes up less often.
  */
 const coalesceFraction = 1 / 2;
 
@@ -93,8 +93,9 @@ export class ListenedFamilies {
       try {
         const { fabric } = this.#ports;
         const held = await fabric.families(watched.endpoint);
-        // If the replica has an address in only one family, use that family and ignore its sockets. They can
-        // mislead, because binding to the IPv6 wildcard succeeds without an IPv6 address.
+        // If the replica has an address in only one family, use that family and ignore the replica's sockets.
+        // The sockets can mislead, because binding to the IPv6 wildcard succeeds even without an IPv6
+        // address.
         const families =
           held.length === 1 ? held : familiesOf(await fabric.listeners(watched.endpoint), watched.ports);
         this.#record(promise, watched, families);
@@ -125,9 +126,9 @@ export class ListenedFamilies {
 }
 
 /**
- * Returns the families by which a replica is reachable, or undefined if nothing is listening. Considers only
- * the declared ports if the replica listens on any of them, and otherwise all TCP ports. Omits IPv6 if some
- * port is IPv4-only and IPv4 reaches every port. Omits IPv4 if no port accepts it.
+ * Returns the address families by which a replica is reachable, or undefined if nothing is listening.
+ * Considers only the declared ports if the replica listens on any of them, and otherwise all TCP ports. Omits
+ * IPv6 if every port accepts IPv4 and some port accepts only IPv4. Omits IPv4 if no port accepts IPv4.
  */
 export function familiesOf(
   listeners: readonly Listener[],

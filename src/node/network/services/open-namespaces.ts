@@ -1,6 +1,6 @@
 /**
- * Sends the list of open namespaces, whose replicas may all reach each other, to the overlay, once it is
- * known and whenever it changes.
+ * Sends the list of open namespaces to the overlay, once the list is known and whenever it changes. Replicas
+ * in open namespaces may all reach each other.
  */
 import type { Overlay } from "../../../ports/overlay.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";

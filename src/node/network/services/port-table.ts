@@ -1,7 +1,7 @@
 /**
  * Decides which deployment owns each published port. A published port is open on every node, so two
- * deployments cannot both own it everywhere. The older claim wins, except on nodes where a replica of the
- * other deployment already publishes the port.
+ * deployments that publish the same port conflict. The deployment with the older claim wins, except on nodes
+ * where a replica of the deployment with the newer claim already publishes the port.
  */
 import { isFixed, type TakenPort } from "../../../core/placement/promise-table.ts";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
