@@ -12,8 +12,8 @@ export interface Parameter {
   readonly required?: true;
   readonly default?: string;
   /**
-   * A secret value reaches the replica as a sealed file, and never appears in a message. Other values are
-   * passed as command-line arguments.
+   * A secret value reaches the replica as a file that the fleet stores encrypted, and never appears in a
+   * message. Other values are passed as command-line arguments.
    */
   readonly secret?: true;
   /**
@@ -68,8 +68,8 @@ export interface Addon {
   readonly namespace: string;
   readonly parameters: readonly Parameter[];
   /**
-   * Validates the parameters in combination, after each has passed its own check. Returns an error, or
-   * undefined.
+   * Validates the parameters in combination, after each has passed its own check. Returns an error message,
+   * or undefined.
    */
   readonly fault?: (context: InstallContext) => string | undefined;
   /**
@@ -84,8 +84,8 @@ export interface Addon {
    */
   readonly hint?: (context: InstallContext, client: MusterClient) => string | Promise<string>;
   /**
-   * Runs the add-on. Must resolve soon after `signal` aborts. If it rejects, the error is printed and the
-   * replica restarts.
+   * Runs the add-on. Must resolve soon after `signal` aborts. If the promise rejects, the error is printed
+   * and the replica restarts.
    */
   run(running: RunContext): Promise<void>;
 }

@@ -1,5 +1,6 @@
 /**
- * Decides which of a git commit's deployments the GitOps add-on applies in this round, and which it skips.
+ * The logic that decides which of a git commit's deployments the GitOps add-on applies in one reconcile
+ * round, and which it skips.
  */
 import type { SyncStatus } from "../../applying/deployments/sync-status.ts";
 
@@ -9,7 +10,7 @@ export interface DesiredDeployment extends SyncStatus {
   readonly after: readonly string[];
   /** The deployments to which the commit moves some of this deployment's ingress host names. */
   readonly newHostOwners: readonly string[];
-  /** Whether the deployment exists but lacks a ready replica. */
+  /** Whether the deployment exists and should have replicas, but none is running. */
   readonly isDown: boolean;
 }
 
@@ -44,8 +45,8 @@ export function decide(
   isNew: boolean,
 ): Decision {
   const failed = all.flatMap(({ name, version, has, failure }) => {
-    // If the deployment runs the failed version again, a user has retried it, so the remembered failure is
-    // dropped.
+    // If the deployment is back at the version that failed, a user has retried that version, so the
+    // remembered failure is dropped.
     const runsOtherVersion = has === "other-version" || has === "nothing" || has === "unknown";
     const before = remembered.find((one) => runsOtherVersion && one.name === name && one.version === version);
     const cause = before?.cause ?? failure;
@@ -57,8 +58,9 @@ export function decide(
     blocked.add(name);
     waiting.push(`${name} is not applied yet: its leader does not respond`);
   }
-  // When a host name moves, `apply` keeps it on the old deployment until the new one runs, but only if both
-  // are applied together. So the old deployment must wait while the new one is blocked or down.
+  // When a host name moves to another deployment, `apply` keeps the name on the old deployment until the new
+  // one runs, but only if both are applied together. So the old deployment must wait while the new one is
+  // blocked or down.
   const cannotServe = all.filter(({ name, has, isDown }) => blocked.has(name) || (has === "same" && isDown));
   for (const { name, newHostOwners } of all.filter((one) => !blocked.has(one.name))) {
     const newOwner = cannotServe.find((one) => newHostOwners.includes(one.name));

@@ -50,8 +50,8 @@ export async function readCommit(
 }
 
 /**
- * Fills in the container port of each ingress host that names none, as `apply` would infer it. Otherwise the
- * inferred ports would count as drift.
+ * For each ingress host without a container port, fills in the port that `apply` would infer. Otherwise the
+ * inferred port in the running deployment would look like a difference from the commit.
  */
 export async function withHostPorts(
   client: MusterClient,

@@ -117,8 +117,8 @@ export const gitops: Addon = {
       : "an ssh URL requires key= and host-key=";
   },
   // The deployment is not `exclusive`, for two reasons. A compare-and-set in the store already stops a second
-  // instance from applying an older commit. Also, an exclusive replica stops without quorum, when the add-on
-  // must keep running to report how to recover.
+  // instance from applying an older commit. Also, an exclusive replica stops when its cohort loses quorum,
+  // but the add-on must keep running to tell the user how to recover.
   manifest: ({ values }, { files, ...container }) => ({
     api: "namespace",
     sharedMemory: `${checkoutMiBMax}Mi`,

@@ -1,7 +1,7 @@
 /**
- * Pausing the GitOps add-on. A user with the editor role pauses it by setting a value in the add-on's store.
- * Between two reconcile rounds, the add-on copies that value's version into its status, which confirms that
- * no apply is in flight.
+ * Pausing the GitOps add-on. A user with the editor role pauses the add-on by setting the pause value in the
+ * add-on's store. Between two reconcile rounds, the add-on copies the store's version number of that value
+ * into the add-on's status. The user then knows that no apply is in flight.
  */
 import { sleep } from "../../client/sleep.ts";
 import { pauseKey } from "../../model/storage/store.ts";
@@ -9,7 +9,7 @@ import type { RunContext } from "../addon.ts";
 
 const pollMs = 2_000;
 
-/** Returns the version of the pause value, or undefined if the add-on is not paused. */
+/** Returns the store's version number of the pause value, or undefined if the add-on is not paused. */
 export async function readPause({ client, self }: Pick<RunContext, "client" | "self">, stale = false) {
   return (await client.stores.get(self, pauseKey, { stale }))?.version;
 }

@@ -1,7 +1,7 @@
 /**
- * The problems that the GitOps add-on reports to `muster ps`, the metrics and the notify add-on. Users with
- * the viewer role and webhooks receive these messages, so they never quote git's output or the repository's
- * files.
+ * The problems that the GitOps add-on reports to `muster ps`, the metrics and the notify add-on. The messages
+ * never quote git's output or the repository's files, because webhooks and users with only the viewer role
+ * receive them.
  */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";

@@ -2,11 +2,11 @@
  * One reconcile round of the GitOps add-on. A round reads the status from the add-on's store, fetches the
  * repository, reads the fleet's deployments, and applies the differences, in that order.
  *
- * Before it changes a deployment, a round does a compare-and-set on the status that it read before the fetch.
- * If two instances run, the write fails for the one that fetched an older commit. It also fails if the store
- * has no quorum.
+ * Before changing a deployment, a round does a compare-and-set on the status that it read before the fetch.
+ * If two instances of the add-on run, that write fails for the instance that fetched an older commit. The
+ * write also fails if the store has no quorum.
  *
- * A round may crash at any point, because the next round derives the remaining work from the fleet's state.
+ * A crash at any point is safe, because the next round derives the remaining work from the fleet's state.
  */
 import { apply } from "../../applying/apply.ts";
 import { hostMovesOf, type HostMove } from "../../applying/deployments/host-moves.ts";
@@ -112,9 +112,9 @@ async function applyCommit(
     const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
     const faults = [...waiting];
     let { putBack } = before;
-    // A rename looks like one removed and one new deployment. The old one is pruned only after a later round
-    // sees the new one running, unless it prevents the new one from starting: then `apply` deletes it
-    // immediately.
+    // A rename looks like one removed and one new deployment. The old deployment is pruned only after a later
+    // round sees the new one running. If the old deployment prevents the new one from starting, `apply`
+    // deletes the old one immediately.
     const up = views.filter((view) => isRunning(view, commit.seenMs, Date.now())).map(({ name }) => name);
     const starting = wanted
       .filter(({ name, has }) => has !== "same" || !up.includes(name))
@@ -124,8 +124,8 @@ async function applyCommit(
     if (declared.length > 0 || (prune && starting.length === 0)) {
       const isRetry = known !== undefined && before.outcome === "refused";
       await save(isNew && !isRetry ? { commit, outcome: "applying", faults: [], failed, notes } : {}, true);
-      // `apply` can move a pruned deployment's host names without downtime only if their new deployment is
-      // part of the same apply. So include every deployment that has a route.
+      // `apply` can move a pruned deployment's host names without downtime only if the deployment that takes
+      // them over is part of the same apply. So include every deployment that has a route.
       const movesHosts =
         prune && starting.length === 0 && removed.some(({ spec }) => spec.programs !== undefined);
       const declarations = specs

@@ -17,7 +17,8 @@ export async function run(
   const reporter = new ProblemReporter(client, { signal: running.signal, log });
   const every = values["every"] ?? "";
   const everyMs = Number.parseInt(every, 10) * (every.endsWith("m") ? 60_000 : 1000);
-  // A pause or resume aborts a fetch or a sleep, but never an apply.
+  // Aborted when the user pauses or resumes the add-on. The abort interrupts a fetch or a sleep, but never an
+  // apply.
   let wake = new AbortController();
   const watching = watchPause(running, () => wake.abort());
   for (let logged = ""; !running.signal.aborted;) {

@@ -24,8 +24,8 @@ export function sparseCheckOut(
   return async (signal) => {
     for (let fetches = 1; ; fetches++) {
       const checkout = await checkOut(exchange, signal, wanted).catch((error: unknown) => {
-        // Reset to the configured paths. The fetch may have failed because an added path was too large, and
-        // the next commit may not need that path.
+        // Reset to the configured paths. The fetch may have failed because a path that a manifest referred to
+        // was too large, and the next commit may not need that path.
         [wanted, completeCommit] = [configuredPaths, undefined];
         throw error;
       });

@@ -31,8 +31,8 @@ const statusSchema = v.object({
   /** The repository, branch and path that the managed deployments came from. */
   source: v.optional(v.string()),
   /**
-   * The store version of the pause value that the add-on has seen. Confirms to the user who paused it that no
-   * apply is in flight (see pause.ts).
+   * The store's version number of the pause value that the add-on has seen. Tells the user who paused the
+   * add-on that no apply is in flight (see pause.ts).
    */
   pauseVersion: v.optional(v.number()),
 });
@@ -49,7 +49,10 @@ export async function readStatus(client: MusterClient, self: Instance, stale: bo
   return { status, version: stored?.version };
 }
 
-/** Returns the GitOps add-on that owns `view`, if any. `all` holds the deployments of its namespace. */
+/**
+ * Returns the GitOps add-on that manages the deployment `view`, if any. `all` holds the deployments in the
+ * namespace of `view`.
+ */
 export function managerOf(view: DeploymentView, all: readonly DeploymentView[]): DeploymentView | undefined {
   const owner = all.find(({ name }) => name === view.spec.application && name !== view.name);
   return owner?.status === "active" &&
@@ -66,7 +69,7 @@ const outcomeTexts = {
   refused: "was rejected; nothing was changed",
 } as const;
 
-/** Formats the status as lines of text. If `nowMs` is given, they include relative times. */
+/** Formats the status as lines of text. If `nowMs` is given, the lines include relative times. */
 export function statusLines(
   { commit, outcome, faults, failed, notes, putBack, trouble: problem }: Status,
   nowMs?: number,

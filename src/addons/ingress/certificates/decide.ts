@@ -18,7 +18,7 @@ export const ordersWindowMs = 3 * hourMs;
 export const unwantedMs = 7 * dayMs;
 /** Backoff after the first failure, the second, and so on. */
 const backoffMs = [minuteMs, 5 * minuteMs, 30 * minuteMs, 2 * hourMs, 6 * hourMs];
-/** Backoff for a host that fails the self-check. */
+/** Backoff after each failed order for a host that also fails the self-check. */
 const blindBackoffMs = [hourMs, 6 * hourMs, dayMs];
 const checkIntervalMaxMs = 30_000;
 /**
@@ -27,9 +27,9 @@ const checkIntervalMaxMs = 30_000;
  */
 const settleMs = 5_000;
 /**
- * A host with an address of a dead node fails validation at random, so it is retried every 20 minutes. This
- * limit ends those fast retries after about a day, because Let's Encrypt suspends a host after too many
- * consecutive failures.
+ * If one of a host's DNS addresses belongs to a dead node, validation fails at random, so the order is
+ * retried every 20 minutes. This limit ends those fast retries after about a day, because Let's Encrypt
+ * suspends a host after too many consecutive failures.
  */
 const randomFailuresMax = 72;
 
@@ -67,7 +67,7 @@ export interface OrderContext {
   readonly hasHook: boolean;
   /** Creation times of the orders in the current rate limit window, oldest first. */
   readonly placedMs: readonly number[];
-  /** The reason why all requests to the CA are paused, if they are. */
+  /** If set, all requests to the CA are paused, for this reason. */
   readonly pause?: CertificateObstacle | undefined;
   /**
    * Set if the certificate store is nearly full. Its remaining capacity is reserved for renewals, so new
@@ -85,7 +85,10 @@ export interface OrderContext {
 export type Method = "order" | "blind" | "dns";
 
 export interface Step {
-  /** `look` runs the self-check. A validation method starts an order or resumes the pending one. */
+  /**
+   * `look` means: run the self-check. A `Method` means: start an order with that method, or resume the
+   * pending order.
+   */
   readonly action?: "look" | Method;
   readonly obstacle?: CertificateObstacle;
   /** Set if the wait is a normal part of ordering and should not be reported as a problem. */
@@ -106,8 +109,8 @@ export function nextStep(facts: NameFacts, all: OrderContext): Step {
   // a DNS hook.
   if (host.startsWith("*.") || (attempt?.pending !== undefined && !all.hasHook)) return step;
   if (selfCheck === undefined) return { action: "look" };
-  // Repeat a failed self-check quickly at first. It may have failed only because the ingress replicas do not
-  // yet have the ACME account's thumbprint, which they need to answer it.
+  // Repeat a failed self-check quickly at first. The ingress replicas need the ACME account's thumbprint to
+  // answer the check, and may not have received the thumbprint yet.
   const everyMs =
     selfCheck.obstacle === undefined
       ? checkIntervalMaxMs
@@ -165,7 +168,8 @@ function withCheck(step: Step, name: NameFacts, all: OrderContext): Step {
   const isIgnored = checked === undefined || isCheckIgnored(name, all);
   if (step.obstacle === undefined) {
     if (isIgnored) return step;
-    // The CA may reach an address that the nodes cannot, so this is not a problem until validation fails.
+    // The CA may reach an address that the nodes cannot. So if the host has an address, a failed self-check
+    // is not reported as a problem until validation fails too.
     const { action } = step;
     return {
       obstacle: found,
@@ -204,9 +208,9 @@ function backoffEndMs(name: NameFacts, all: OrderContext): number {
 }
 
 /**
- * Returns whether a wildcard host makes orders for its subdomains unnecessary, because it has a certificate
- * or is about to get its first. `isProblem` is true if the wildcard's order has been failing long enough to
- * be reported as a problem.
+ * Returns whether a wildcard host makes orders for its subdomains unnecessary, because the wildcard has a
+ * certificate or is about to get one. `isProblem` is true if the wildcard's order has been failing long
+ * enough to be reported as a problem.
  */
 export function coversNames(
   { host, ordered, attempt }: NameFacts,
@@ -270,8 +274,8 @@ export function afterSelfCheck(
 }
 
 /**
- * Returns the renewal time. `random` is a random number from 0 to 1. The result is always in the future, so a
- * clock that is far ahead does not cause a renewal loop.
+ * Returns the renewal time. `random` is a random number from 0 to 1. The result is always in the future.
+ * Otherwise, a clock that is far ahead would make each new certificate due at once.
  */
 export function renewalMs(
   { notBeforeMs, notAfterMs }: { readonly notBeforeMs: number; readonly notAfterMs: number },
@@ -284,9 +288,9 @@ export function renewalMs(
 }
 
 /**
- * Returns whether to mark a certificate as unused, clear that flag, or remove the certificate. An unused
- * certificate is kept for a week (an hour if the store is nearly full) in case its host is added again,
- * because a CA rate-limits duplicate certificates.
+ * Returns whether to mark a certificate as unused, clear that mark, or remove the certificate. An unused
+ * certificate is kept for a week (an hour if the store is nearly full). Its host may be added again, and a CA
+ * rate-limits repeated orders for the same host.
  */
 export function cleanupActionOf(
   { unwantedSinceMs }: Stored["ordered"],

@@ -1,7 +1,7 @@
 /**
- * Keeps each ingress controller's certificates in sync with the ingress's store. If the store has no quorum,
- * the controller reads possibly stale values from one of its voters, and keeps serving the certificates that
- * it has.
+ * Synchronization of an ingress controller's certificates with the ingress's store. If the store has no
+ * quorum, the controller reads possibly stale values from one of the store's voters, and keeps serving the
+ * certificates that it has.
  */
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";

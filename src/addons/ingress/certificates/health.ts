@@ -57,7 +57,10 @@ const textsOf = ({ message, next }: Pick<ProgramProblem, "message" | "next">) =>
   ...omitUndefined({ next }),
 });
 
-/** Returns the certificate that clients of the host get, with the name that it is stored under. */
+/**
+ * Returns the certificate that the ingress serves for the host. `name` is the host or wildcard under which
+ * the certificate is stored.
+ */
 function servedFor({ pairs }: Served, host: string): (Pair & { readonly name: string }) | undefined {
   return namesCovering(host).flatMap((name) => {
     const pair = pairs.get(name);
@@ -95,7 +98,8 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
           message: `the uploaded certificate of ${name} ${expiry}`,
           next: `upload a new one with ${certificateCommand(name)} < FILE, or switch to ACME with --remove`,
         };
-  // If the wildcard's own renewal is already reported as a problem, skip this less detailed one.
+  // Skip the generic "has not been renewed" problem if a more detailed one is already reported for the
+  // certificate's own name, such as a wildcard.
   if (!isOverdue(pair, nowMs) || served.notes.get(name)?.isProblem === true) return undefined;
   return {
     id,
@@ -104,7 +108,7 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
   };
 }
 
-/** Returns gauges for the start and expiry times of each certificate in use. */
+/** Returns gauges for the `notBefore` and `notAfter` times of each certificate in use. */
 export function certificateGauges(served: Served, sites: readonly Site[]): readonly Gauge[] {
   const used = [...hostsNeedingCertificates(sites)].flatMap((host) => servedFor(served, host) ?? []);
   return [...new Map(used.map((pair) => [pair.name, pair])).values()].flatMap((pair) => {

@@ -19,7 +19,7 @@ export class Notes {
   #byHost: ReadonlyMap<string, { readonly note: Note; readonly sinceMs: number }>;
 
   /**
-   * `stored` holds the notes of the replica that ordered certificates before, so that reported problems stay
+   * `stored` holds the notes of the previous holder of the ordering lock, so that reported problems stay
    * visible after a failover.
    */
   constructor(stored: readonly Entry[], nowMs: number) {

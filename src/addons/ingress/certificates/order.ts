@@ -70,8 +70,8 @@ export async function order(host: string, method: Method, ordering: OrderDepende
   };
   try {
     const client = await ordering.authority.client();
-    // Write to the store before contacting the CA. The write fails if the store is unwritable or this replica
-    // has lost the ordering lock, and then no rate-limited order is wasted.
+    // Write to the store before creating the order. If the store is unwritable or this replica has lost the
+    // ordering lock, the write fails before an order counts against the CA's rate limit.
     if (attempt.pending === undefined) await saveAttempt({ isBlind });
     const pending = attempt.pending ?? (await createOrder(host, client, ordering));
     if (attempt.pending === undefined) {
@@ -174,8 +174,8 @@ async function complete(
 ): Promise<string> {
   const { host } = validating;
   const endMs = performance.now() + timeSliceMs;
-  // Respond to the challenge only once. Some CAs report it as pending while they validate it, and start
-  // another validation for each response.
+  // Respond to the challenge only once. Some CAs still report a challenge as pending during validation, and
+  // start another validation for each response.
   let hasResponded = false;
   let lag: AuthorityError | undefined;
   for (let pauseMs = 250; performance.now() < endMs; pauseMs = Math.min(2 * pauseMs, 5_000)) {
