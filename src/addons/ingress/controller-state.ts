@@ -1,8 +1,8 @@
 /**
  * The ingress controller's state: routes, certificates, and the deployment that owns each host name.
  *
- * The state is also saved next to the proxy's files. A restarted controller loads it, so that the proxy keeps
- * serving all hosts while the agent or the store is unavailable.
+ * The state is also saved next to the proxy's files. A restarted controller loads the saved state, so that
+ * the proxy keeps serving all hosts while the agent or the store is unavailable.
  */
 import { existsSync, readFileSync } from "node:fs";
 import type { InvalidItem } from "../../model/ingress/status.ts";
@@ -55,8 +55,8 @@ export class ControllerState {
     this.#settings = settings;
     const readSaved = (name: string) =>
       existsSync(`${directory}/${name}`) ? readFileSync(`${directory}/${name}`, "utf8") : undefined;
-    // These files need no format version. The directory is deleted with the replica, so they are always read
-    // by the same executable that wrote them.
+    // These files need no format version. The directory is deleted with the replica, so the files are always
+    // read by the same executable that wrote them.
     const [routes, keys] = [readSaved("routes.json"), readSaved("keys.json")];
     this.#routes = new Map(JSON.parse(routes ?? "[]") as [DeploymentName, Route][]);
     this.#inherited = new Set(this.#routes.keys());
@@ -84,7 +84,10 @@ export class ControllerState {
     for (const name of this.#inherited) if (!unsure.includes(name)) this.setRoute(name, undefined);
   }
 
-  /** Stores the certificates. Returns false, and keeps the previous ones, if the store could not be read. */
+  /**
+   * Saves the certificates. Returns false, and keeps the previous certificates, if the ingress's store could
+   * not be read.
+   */
   setCertificates({ thumbprint, pairs, certified, fault }: Served): boolean {
     if (fault !== undefined && thumbprint === undefined && pairs.size === 0) return false;
     this.#keys = {

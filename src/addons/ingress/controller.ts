@@ -1,7 +1,6 @@
 /**
- * The ingress controller, which runs next to HAProxy in each ingress replica and configures it. Separate
- * loops follow the routes, follow the certificates, save the host owners and update HAProxy, so that none
- * blocks another.
+ * The ingress controller, which configures the HAProxy of its ingress replica. Separate loops follow the
+ * routes, follow the certificates, save the host owners and update HAProxy, so that no loop blocks another.
  */
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/streams/watch-fleet.ts";
@@ -40,8 +39,8 @@ export interface ControllerOptions {
 const idleIntervalMs = 2_000;
 const pendingIntervalMs = 50;
 /**
- * How long a new replica waits for an unreadable store. After that, it serves without the stored certificates
- * and host owners.
+ * How long a new replica waits for an unreadable store. After this timeout, the replica serves without the
+ * stored certificates and host owners.
  */
 const storeTimeoutMs = 20_000;
 const rereadMs = 30_000;
@@ -123,8 +122,8 @@ class IngressController {
   }
 
   /**
-   * Records each route event without applying it, so that a reload does not block the stream. `#reconcileLoop`
-   * applies and acks the events.
+   * Records each route event without applying it, so that an HAProxy reload does not block the watch stream.
+   * `#reconcileLoop` applies and acks the events.
    */
   async #followRoutes(): Promise<void> {
     const { client, self, signal } = this.#running;
@@ -186,9 +185,9 @@ class IngressController {
   }
 
   /**
-   * Keeps the host owners in sync with the store. The store is read only rarely, because another controller's
-   * write matters only if this controller computes different owners. In that case this controller's
-   * compare-and-set fails, which triggers a read.
+   * Keeps the host owners in sync with the store. The store is rarely read, because all controllers normally
+   * compute the same owners. If this controller computes different owners after another controller has
+   * written, its compare-and-set fails and triggers a read.
    */
   async #syncOwners(): Promise<void> {
     const { signal } = this.#running;
@@ -230,7 +229,10 @@ class IngressController {
     return claims.filter((claim) => has(owners, claim)).map(({ site }) => site);
   }
 
-  /** Returns all problems of this replica, because each report replaces the previous one. */
+  /**
+   * Returns all problems of this replica, not only the new ones, because each report to the agent replaces
+   * the previous report.
+   */
   #report(): Report | undefined {
     if (!this.#state.isSynced || this.#served === nothingServed) return undefined;
     const sites = this.#sites();

@@ -15,7 +15,7 @@ export interface ProxyCounters {
  * no counters.
  */
 export async function readCounters(send: (command: string) => Promise<string>): Promise<ProxyCounters> {
-  // `-1 2 -1` selects only the backend rows of all proxies.
+  // `-1 2 -1` selects the statistics row of each backend, and no frontend or server rows.
   const [info, stat] = await Promise.all([send("show info"), send("show stat -1 2 -1")]);
   const seconds = /^Uptime_sec: (\d+)$/m.exec(info)?.[1];
   const [head = "", ...rows] = stat.trim().split("\n");
@@ -24,8 +24,8 @@ export async function readCounters(send: (command: string) => Promise<string>): 
   const columns = head.slice("# ".length).split(",");
   const byBackend = new Map<string, Counters>();
   for (const row of rows) {
-    // Splitting at commas is safe. Only descriptions and server check texts are quoted, and these backends
-    // have neither.
+    // Splitting at commas is safe. HAProxy quotes only descriptions and the texts of server checks, and these
+    // backend rows have neither.
     const cells = row.split(",");
     const text = (column: string): string => cells[columns.indexOf(column)] ?? "";
     const count = (column: string): number => Number(text(column)) || 0;

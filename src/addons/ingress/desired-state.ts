@@ -50,8 +50,8 @@ export interface Entry {
   readonly to: Backend | string;
   /**
    * Set only for a host with path routes. HAProxy looks up both the raw and the normalized request path, and
-   * rejects the request unless both entries have the same `mark`. This stops paths such as `//admin` from
-   * bypassing access rules.
+   * rejects the request unless both lookups yield the same `mark`. The comparison stops paths such as
+   * `//admin` from bypassing access rules.
    */
   readonly mark?: string;
 }
@@ -59,7 +59,7 @@ export interface Entry {
 export interface Certificate {
   /** The host, or undefined for the fallback certificate. */
   readonly host: string | undefined;
-  /** The file name, `HOST-CONTENT.pem`, where both parts are hashes. */
+  /** The file name, `HOST-CONTENT.pem`, where HOST is a hash of `host` and CONTENT is a hash of `pem`. */
   readonly file: string;
   readonly pem: string;
 }
@@ -181,7 +181,8 @@ function backendOf({ deployment, site }: Claim, route: Route | undefined): Backe
   const group = digest(key, deployment, site.kind, accessRestrictionsOf(site));
   const servers = (route?.replicas ?? []).flatMap(({ replica, node, instance, ipv4, ipv6, families }) => {
     if (site.kind !== "web" && site.kind !== "tls") return [];
-    // Every node must pick the same address, because the sticky cookie is derived from it.
+    // Every node must pick the same one of the replica's addresses, because the sticky cookie is derived from
+    // the address.
     const isSix = isIP(ipv4) === 0 || (families?.includes("ipv6") === true && !families.includes("ipv4"));
     if (isSix && isIP(ipv6) === 0) return [];
     const address = `${isSix ? `[${ipv6}]` : ipv4}:${site.port}`;
@@ -219,21 +220,21 @@ function ownWildcard(host: string, owners: Owners): string | undefined {
 }
 
 /**
- * Returns the map entries for a host's paths. Every owned host gets an entry for `/`, so that its requests
- * never fall through to another namespace's wildcard.
+ * Returns the map entries for a host's paths. Every owned host gets an entry for `/`, so that the host's
+ * requests never fall through to another namespace's wildcard.
  */
 function pathEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Backend>): [string, Entry][] {
   const placesOf = (name: string) => Object.keys(owners.get(name)?.places ?? {});
-  // If a deployment owns a path but has no backend for it, because its site is invalid or its route is
-  // unknown, the path responds with 503.
+  // If a deployment owns a path but has no backend, because the site is invalid or the deployment's route is
+  // unknown, requests for the path get a 503.
   const pathsOf = (name: string) =>
     placesOf(name)
       .filter((place) => place.startsWith("/"))
       .map((prefix) => [prefix, byKey.get(keyOf(name, prefix)) ?? fixedBackends.closed] as const);
   const isPassed = placesOf(host).includes(`:${httpsPort}`);
   const own = pathsOf(host);
-  // Nothing is inherited if the host or its wildcard uses TLS passthrough, because the web sites of such a
-  // name serve only plain HTTP.
+  // The host inherits no paths from its wildcard if either uses TLS passthrough, because the web sites of a
+  // name with passthrough serve only plain HTTP.
   const coveringWildcard = isPassed ? undefined : ownWildcard(host, owners);
   const wildcard =
     coveringWildcard !== undefined && placesOf(coveringWildcard).includes(`:${httpsPort}`)

@@ -18,8 +18,8 @@ export interface PairFault {
 }
 
 /**
- * Size limit of a key and its chain. HAProxy's runtime API must fit them and the command into one 16 KiB
- * buffer.
+ * Size limit of a key and its chain. A command to HAProxy's runtime API, including the key and the chain,
+ * must fit into one 16 KiB buffer.
  */
 export const pairBytesMax = 15 * 1024;
 const certificatesMax = 200;

@@ -1,8 +1,8 @@
 /**
- * The certificate manager, which orders and renews ACME certificates for the ingress. It runs only in the
- * ingress controller that holds the `order` lock, and executes the steps that decide.ts chooses, for several
- * hosts at a time. All state is in the ingress's store, so another controller can resume when it acquires the
- * lock.
+ * The certificate manager, which orders and renews ACME certificates for the ingress. The manager runs only
+ * in the ingress controller that holds the `order` lock, and executes the steps that decide.ts chooses, for
+ * several hosts at a time. All state is in the ingress's store, so the next holder of the lock can resume the
+ * work.
  */
 import { withLock, type HeldLock } from "../../../client/locks/with-lock.ts";
 import { sleep } from "../../../client/sleep.ts";
@@ -86,8 +86,8 @@ async function manageWhileLocked(
   const account = mirror.get("account") ?? { key: newKey() };
   if (mirror.get("account") === undefined) {
     await mirror.put("account", account, held);
-    // Wait until every proxy has the new account's thumbprint. A proxy without it fails the self-check, which
-    // would then report that the host points to another fleet.
+    // Wait until every proxy has the new account's thumbprint. A proxy without the thumbprint fails the
+    // self-check, so the host would wrongly be reported as pointing to another fleet.
     await sleep(refreshMs, held.signal);
   }
   log(`this replica now issues and renews certificates, using the CA ${settings.authority}`);
@@ -103,8 +103,8 @@ async function manageWhileLocked(
     for (let freshMs = -Infinity; !held.signal.aborted; await sleep(tickMs, held.signal)) {
       if (performance.now() - freshMs >= refreshMs) {
         await manager.refresh();
-        // A different account key means that the store was deleted or restored. The proxies then answer
-        // challenges with that key's thumbprint, so start over.
+        // A different account key means that the store was deleted or restored. The proxies now answer
+        // challenges with the stored key's thumbprint, so return and start over with that key.
         if (mirror.get("account")?.key !== account.key) return;
         freshMs = performance.now();
       }
@@ -333,8 +333,8 @@ class CertificateManager {
       const unwantedSinceMs = cleanupAction(ordered) === "mark" ? all.nowMs : undefined;
       await mirror.updateOrdered(ordered.host, (one) => ({ ...one, unwantedSinceMs }), held);
     }
-    // Failures are kept for a while after the host is removed. Otherwise, removing and adding the host would
-    // reset its backoff.
+    // Failures are kept for at least a day, even if the host is removed. Otherwise, removing and adding the
+    // host would reset its backoff.
     const finishedAttempt = mirror.all("attempt").find(({ host, failed }) => {
       if (this.#jobs.has(host)) return false;
       if (!wanted.has(host))

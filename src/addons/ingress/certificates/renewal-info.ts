@@ -45,7 +45,7 @@ export async function fetchRenewalInfo(authority: Authority, url: string, pem: s
     return startMs < endMs ? { window: { startMs, endMs }, waitMs } : {};
   } catch (error) {
     if (!(error instanceof AuthorityError)) throw error;
-    // A 404 is temporary, because a lagging CA replica may not know a new certificate yet.
+    // A 404 is temporary, because a lagging database replica at the CA may not have a new certificate yet.
     const isTemporary = error.status === 0 || error.status === 404 || error.status >= 500;
     return { waitMs: error.waitMs ?? (isTemporary ? pollMs.afterOutage : undefined) };
   }
@@ -90,7 +90,10 @@ const tags = { integer: 0x02, extensions: 0xa3, keyIdentifier: 0x80 };
 /** OID 2.5.29.35, authorityKeyIdentifier. */
 const authorityKeyOid = Buffer.from([0x55, 0x1d, 0x23]);
 
-/** Returns `AUTHORITY-KEY-ID.SERIAL` of the first certificate in `pem`, or undefined if it has no such key identifier. */
+/**
+ * Returns `AUTHORITY-KEY-ID.SERIAL` of the first certificate in `pem`, or undefined if the certificate has no
+ * authority key identifier.
+ */
 export function certificateId(pem: string): string | undefined {
   try {
     const { raw } = new X509Certificate(pem.slice(pem.indexOf("-----BEGIN CERTIFICATE")));

@@ -1,14 +1,14 @@
 /**
  * The self-check, which tests whether a host name points to this fleet before a certificate is ordered for
- * it.
+ * that name.
  *
  * Every ingress proxy answers any HTTP-01 challenge token with `TOKEN.THUMBPRINT`. So the controller can send
  * the same request as the certificate authority (CA) would, without using up the few failed validations that
  * the CA allows per host.
  *
- * A name's owner can point it at any address, including internal ones. To avoid server-side request forgery,
- * messages never quote a response, and only one redirect is followed: a CDN's redirect to HTTPS with the same
- * address, host and path.
+ * A name's owner can point the name at any address, including internal ones. To avoid server-side request
+ * forgery, messages never quote a response, and only one redirect is followed: a CDN's redirect to HTTPS with
+ * the same address, host and path.
  */
 import { randomBytes } from "node:crypto";
 import { BlockList, connect, isIP, type Socket } from "node:net";
@@ -20,7 +20,7 @@ import { codeOf, type Dns, type LookupResult } from "./dns.ts";
 
 /**
  * The result of probing one address:
- * - `fleetAddresses`: this fleet responded
+ * - `ours`: this fleet responded
  * - `stranger`: another server responded
  * - `refused`: the connection was refused
  * - `silent`: there was no response
@@ -202,8 +202,8 @@ const forwardingHint = `. A CDN, tunnel or router in front of the fleet must for
 
 /**
  * Returns a warning if the address may belong to a dead node. A node behind NAT does not know its public
- * address. So while any node is dead, an address that no node reports and that does not respond is attributed
- * to it, provided that another address works.
+ * address. So an unresponsive address that matches no node is assumed to be a dead node's, if a node is dead
+ * and another address of the host works.
  */
 function deadMachineAt(
   address: string,

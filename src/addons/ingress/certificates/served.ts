@@ -25,7 +25,7 @@ export interface Served {
   readonly thumbprint?: string;
   /**
    * Certificates by host, which may begin with `*.`. A certificate may list more names, but must be served
-   * only for this host.
+   * only for the host that is its key in this map.
    */
   readonly pairs: ReadonlyMap<string, Pair>;
   readonly certified: Certified;
@@ -50,8 +50,8 @@ export function namesCovering(host: string): readonly string[] {
 }
 
 /**
- * Returns whether less than a sixth of the certificate's lifetime is left. Renewal starts no later than when
- * a quarter is left, so an overdue certificate has failed to renew for some time.
+ * Returns whether less than a sixth of the certificate's lifetime is left. Renewal starts while at least a
+ * quarter is left, so an overdue certificate has been failing to renew for some time.
  */
 export function isOverdue(
   { notBeforeMs, notAfterMs }: Pick<Pair, "notBeforeMs" | "notAfterMs">,
@@ -62,8 +62,8 @@ export function isOverdue(
 
 /**
  * Returns the certificates to serve, by host. An ACME certificate is omitted if an uploaded certificate
- * covers its host, or if it is no longer renewed because a wildcard covers its host. Otherwise HAProxy would
- * prefer it to the wildcard.
+ * covers its host, or if it is no longer renewed because a wildcard covers its host. HAProxy would otherwise
+ * prefer the omitted certificate to a wildcard certificate.
  */
 export function pairsOf(
   own: readonly Stored["own"][],

@@ -41,7 +41,7 @@ export class Mirror {
 
   /**
    * Reloads the values of the given kinds. With `stale`, accepts a response from a voter that has no quorum.
-   * Such a response may be outdated, so it only adds newer values to the cache and removes none.
+   * Such a response may be outdated, so the cache takes only newer values from it, and removes no value.
    */
   refresh(wanted: readonly Kind[], reading: { readonly stale?: boolean } = {}): Promise<void> {
     return this.#serialized(async () => {
@@ -61,8 +61,8 @@ export class Mirror {
         this.#known.set(key, { version: read.version, value: readStored(key, read.bytes) });
         this.changes += 1;
       }
-      // Keep the cached values, so that clients still get certificates if the store was deleted or cannot be
-      // found.
+      // Remove nothing from the cache if the response may be outdated, or if a `stale` read did not find the
+      // store. The proxy then keeps serving its certificates, even if the store was deleted.
       if (this.isStale || (listing === undefined && reading.stale === true)) return;
       const keys = new Set(listed.map(({ key }) => key));
       for (const key of this.#known.keys()) if (!keys.has(key) && this.#known.delete(key)) this.changes += 1;
@@ -80,8 +80,8 @@ export class Mirror {
 
   /**
    * Updates the stored value of an ACME certificate with a compare-and-set. If another writer, such as
-   * `muster ingress certificate --renew`, has changed it since the last refresh, skips the update and reloads
-   * the value.
+   * `muster ingress certificate --renew`, has changed the value since the last refresh, skips the update and
+   * reloads the value.
    */
   updateOrdered(
     host: string,
@@ -121,8 +121,8 @@ export class Mirror {
 }
 
 /**
- * Retries `work` if the store rate-limits it. Many queued hosts can exceed the store's write rate, and an
- * order that is not saved is lost.
+ * Retries `work` while the store rate-limits requests. Many queued hosts can exceed the store's write rate,
+ * and an ACME order that is not saved cannot be resumed.
  */
 async function retryIfRateLimited(work: () => Promise<void>): Promise<void> {
   for (let tries = 1; ; tries += 1) {

@@ -33,8 +33,8 @@ const schemas = {
     pause: v.optional(v.object({ untilMs: v.number(), why: v.string(), next: v.optional(v.string()) })),
   }),
   /**
-   * The reason why each host is waiting for a certificate. The controller that holds `orderLock` writes this,
-   * and all controllers read it.
+   * The reason why each host is waiting for a certificate. The controller that holds `orderLock` writes the
+   * notes, and all controllers read them.
    */
   notes: v.object({ byHost: v.array(v.tuple([v.string(), obstacle])) }),
   /** An uploaded certificate (secret). `pem` is the key followed by the chain, without empty lines. */
@@ -50,8 +50,8 @@ const schemas = {
     unwantedSinceMs: v.optional(v.number()),
     obtainedAtMs: v.optional(v.number()),
     /**
-     * The challenge type that succeeded, and whether the host had failed the self-check. Renewal uses the
-     * same method.
+     * The challenge type that succeeded. `isBlind` is true if the host had failed the self-check. Renewal
+     * uses the same method.
      */
     challenge,
     isBlind: v.optional(v.boolean()),
@@ -62,7 +62,7 @@ const schemas = {
         window: v.optional(v.object({ startMs: v.number(), endMs: v.number() })),
       }),
     ),
-    /** A suggested window never moves `renewAtMs` before this time. */
+    /** A renewal window that the CA suggests never moves `renewAtMs` before this time. */
     earliestRenewalMs: v.optional(v.number()),
   }),
   /** The pending order with its new key, and the failures since the last certificate (secret). */
@@ -91,7 +91,7 @@ const schemas = {
         why: v.string(),
         next: v.optional(v.string()),
         retryAtMs: v.optional(v.number()),
-        /** The challenge type that failed last, and the last DNS-01 error. */
+        /** The challenge type that failed last. `dnsFailure` is the last DNS-01 error. */
         challenge,
         dnsFailure: v.optional(v.string()),
       }),
@@ -105,8 +105,8 @@ export const kinds = Object.keys(schemas) as readonly Kind[];
 export const keyPrefix = "tls.";
 
 /**
- * Returns the store key, such as `tls.account` or `tls.own:shop.example.org`. Keys cannot contain `*`, so it
- * becomes `_`, which no host name contains.
+ * Returns the store key, such as `tls.account` or `tls.own:shop.example.org`. Keys cannot contain `*`, so a
+ * wildcard's `*` becomes `_`, which no host name contains.
  */
 export function keyOf(kind: Kind, host?: string): string {
   if (host === undefined) return `${keyPrefix}${kind}`;
@@ -134,8 +134,8 @@ export function readStored(key: string, bytes: Uint8Array): Stored[Kind] | undef
 }
 
 /**
- * Returns the JWK thumbprint (RFC 7638) of an EC account key. It is public, and forms the second half of
- * every HTTP-01 response.
+ * Returns the JWK thumbprint (RFC 7638) of an EC account key. The thumbprint is public, and forms the second
+ * half of every HTTP-01 response.
  */
 export function thumbprintOf(accountKey: string): string {
   const { crv, kty, x, y } = createPublicKey(accountKey).export({ format: "jwk" });

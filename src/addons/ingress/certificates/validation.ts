@@ -18,8 +18,8 @@ export const timeSliceMs = 120_000;
 
 interface FailureDetails {
   /**
-   * Whether the order has failed permanently. It then counts against the CA's rate limits, and a retry needs
-   * a new order.
+   * Whether the order has failed permanently. Such a failure counts against the CA's rate limits, and a retry
+   * needs a new order.
    */
   readonly isOver: boolean;
   readonly next?: string;
@@ -42,7 +42,7 @@ export interface Validation {
   readonly type: ChallengeType;
   /** The time at which the order was created. */
   readonly placedAtMs: number;
-  /** Stores the value of the TXT record before the record is set. */
+  /** Saves the TXT record's value in the ingress's store. Called before the record is set in DNS. */
   readonly saveRecord: (value: string) => Promise<void>;
 }
 
@@ -69,9 +69,9 @@ export async function startValidation(
     });
   if (type === "dns-01")
     await setRecord(validation, await client.getChallengeKeyAuthorization(challenge), ordering);
-  // Ignore the error for a repeated response, because the ingress replica that managed certificates before
-  // may already have responded. The test CA Pebble returns `malformed` in that case, and Let's Encrypt
-  // returns 409.
+  // Ignore the error that the CA returns for a second response to a challenge: the previous holder of the
+  // ordering lock may already have responded. The test CA Pebble returns `malformed` in that case, and Let's
+  // Encrypt returns 409.
   await client.completeChallenge(challenge).catch((error: unknown) => {
     const isRepeated =
       error instanceof AuthorityError &&

@@ -16,8 +16,8 @@ export const accessLogOf = (values: Values): AccessLog =>
   modes.find((mode) => mode === values[accessLogParameter.name]) ?? "off";
 
 /**
- * HAProxy truncates log lines that exceed `len`. The fields below fit into this length even if every byte is
- * escaped.
+ * HAProxy truncates log lines that exceed `len`. The fields in `requestTexts` fit into this length even if
+ * every byte is escaped.
  */
 const target = "log stdout len 16384 format raw local0";
 
@@ -33,7 +33,7 @@ const requestTexts = [
   { name: "userAgent", sample: "req.fhdr(user-agent)", bytesMax: 256 },
 ] as const;
 
-/** The `json` converter also escapes slashes. This undoes that, so that grep finds paths. */
+/** The `json` converter also escapes slashes. `regsub` restores the slashes, so that grep finds paths. */
 const escaped = 'json,regsub("\\x5c/","/",g)';
 
 function formatOf(fields: readonly string[]): string {
@@ -45,7 +45,7 @@ const outcome = ['"bytes":%B', '"replica":"%si"', '"termination":"%ts"'];
 /** Log format for a connection that fails before its first request, for example in the TLS handshake. */
 const errorFormat = `error-log-format ${formatOf(['"connection":"%[fc_err_str,json]"', '"termination":"%ts"'])}`;
 
-/** Returns the log rules for the HTTP frontend. They must precede any rule that responds. */
+/** Returns the log rules for the HTTP frontend. The log rules must precede any rule that sends a response. */
 export function requestLogRules(mode: AccessLog): readonly string[] {
   const texts = requestTexts.filter(({ name }) => name !== "query" || mode === "queries");
   const fields = texts.map(({ name }) => `"${name}":"%[var(txn.log_${name}),${escaped}]"`);
@@ -63,8 +63,8 @@ export function requestLogRules(mode: AccessLog): readonly string[] {
 }
 
 /**
- * Returns the log rules for a TLS passthrough frontend. They must follow the rule that sets `sess.to`.
- * `inner` is the backend that forwards to the HTTP frontend.
+ * Returns the log rules for a TLS passthrough frontend. The log rules must follow the rule that sets
+ * `sess.to`. `inner` is the backend that forwards to the HTTP frontend.
  */
 export function connectionLogRules(mode: AccessLog, inner: string): readonly string[] {
   return when(

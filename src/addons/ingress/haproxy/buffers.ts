@@ -7,7 +7,7 @@
  */
 import type { Header, Site } from "../../../model/ingress/site.ts";
 
-/** Size limit for the headers of a request or response, including its first line. */
+/** Size limit for the headers of a request or response, including the request line or status line. */
 export const headerBytesMax = 64 * 1024;
 export const headerCountMax = 200;
 
@@ -48,8 +48,8 @@ export function bufferSettings(addedBytes: number): readonly string[] {
     `tune.bufsize ${headerBytesMax + messageOverheadBytes + reserveBytes}`,
     `tune.maxrewrite ${reserveBytes}`,
     `tune.http.maxhdr ${headerCountMax + addedCountMax}`,
-    // `tune.bufsize` is four times HAProxy's default, so each thread's memory cache is enlarged to hold as
-    // many buffers as by default.
+    // `tune.bufsize` is four times HAProxy's default. Enlarge each thread's memory cache by the same factor,
+    // so that the cache holds the default number of buffers.
     ...since34("tune.bufsize.small 4096", `tune.memory.hot-size ${2 * 1024 * 1024}`),
   ];
 }
