@@ -38,8 +38,8 @@ export const ingress: Addon = {
       private: true,
       place: { everywhere: true, priority: "high" },
       stopTimeout: "30s",
-      // Containers stop in reverse order, so the controller keeps updating the proxy until its last request
-      // has finished.
+      // Containers stop in reverse order, so the controller (`feeder`) keeps updating the proxy until the
+      // proxy has finished its last request.
       containers: [
         { name: "feeder", ...container },
         {
@@ -53,9 +53,9 @@ export const ingress: Addon = {
           readOnlyRoot,
           capabilities,
           files: [{ path: startFile, content: bootstrapConfigOf(directory) }],
-          // Delay the stop signal. The signal also closes the Unix socket between the TLS passthrough
-          // frontend and the HTTP frontend, and a client that has just connected is forwarded to that socket
-          // only after its TLS ClientHello arrives.
+          // Delay the stop signal, which also closes the Unix socket between the TLS passthrough frontend and
+          // the HTTP frontend. A client that has just connected still needs that socket, because the client
+          // is forwarded only after its TLS ClientHello arrives.
           preStop: { exec: ["sleep", "2"] },
           // SIGTERM would abort all open requests.
           stopSignal: "SIGUSR1",

@@ -6,7 +6,7 @@ import type { Parameter, Values } from "../addon.ts";
 
 export interface Listening {
   readonly http: number;
-  /** The HTTPS port. Manifests always refer to this port as 443, even if it is configured differently. */
+  /** The HTTPS port. Manifests always refer to this port as 443, even if `https-port` sets another number. */
   readonly https: number;
   /** Additional ports for TLS passthrough by SNI. */
   readonly further: readonly number[];
@@ -14,7 +14,7 @@ export interface Listening {
   readonly balancers: readonly string[];
   /** Networks of HTTP proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are trusted. */
   readonly trustedProxies?: readonly string[];
-  /** The port that clients use for HTTPS, if a router forwards it to a different port. */
+  /** The port that clients use for HTTPS, if a router forwards that port to a different `https-port`. */
   readonly publicHttps?: number;
 }
 

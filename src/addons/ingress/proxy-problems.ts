@@ -1,6 +1,6 @@
 /**
- * The HAProxy problems that the ingress reports to its agent, so that `muster ps`, the alerts and the notify
- * add-on show them.
+ * The HAProxy problems that the ingress reports to its agent, for display in `muster ps`, the alerts and the
+ * notify add-on.
  */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import { placeOfSite } from "../../model/ingress/site.ts";

@@ -13,7 +13,7 @@ const pollMs = 1_000;
 
 /**
  * Reports until the signal aborts. Nothing is sent while `current` returns undefined, so after a controller
- * restart the agent keeps the last report until the new one is ready.
+ * restart the agent keeps the last report until the controller has a new report.
  */
 export async function keepReporting(
   { client, signal, log }: Pick<RunContext, "client" | "signal" | "log">,

@@ -18,7 +18,8 @@ const ecdsaWithSha256 = sequence(identifier("2a8648ce3d040302"));
 const commonName = identifier("550403");
 
 /**
- * Returns a key and self-signed certificate in PEM. No client trusts the certificate, so it never expires.
+ * Returns a key and self-signed certificate in PEM. The certificate never expires, which is harmless because
+ * no client trusts it.
  */
 export function selfSigned(subject: string): string {
   const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });

@@ -2,9 +2,9 @@
  * The TCP server from which `muster ingress` reads an ingress replica's status. The server responds to each
  * newline with the status as one line of JSON.
  *
- * The status is computed on request, so it costs nothing when idle and is available while the store has no
- * quorum. The ingress deployment is `private`, so only its own replicas and the API's port forwarding can
- * reach the port.
+ * The status is computed on request and never stored, so it is available even while the store has no quorum.
+ * The ingress deployment is `private`, so only its own replicas and the API's port forwarding can reach the
+ * port.
  */
 import { createServer, type Socket } from "node:net";
 import { statusPort, type IngressControllerStatus } from "../../model/ingress/status.ts";

@@ -37,8 +37,8 @@ function idOf(...parts: readonly unknown[]): string {
 }
 
 /**
- * Returns the message for a deployment event. `bookmark` is the stream's position in the deployment's history
- * before this event.
+ * Returns the message for a deployment event. `bookmark` is the watch version of the deployment's previously
+ * published event.
  */
 export function deploymentMessage(
   prefix: string,
@@ -68,8 +68,8 @@ export function nodeMessage(prefix: string, event: NodeEvent, machine: NodeView 
 }
 
 /**
- * The resume position of a NATS stream: for each deployment, the bookmark (watch version) of its last
- * published event, and for each node, its last published state.
+ * The resume position of a NATS stream. Holds the bookmark (watch version) of each deployment's last
+ * published event, and each node's last published state.
  */
 export class StreamPosition {
   readonly bookmarks = new Map<string, string>();

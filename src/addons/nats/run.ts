@@ -16,9 +16,15 @@ import { namespacesIn, type RunContext } from "../addon.ts";
 import { deploymentMessage, nodeMessage, type Message, type StreamPosition } from "./messages.ts";
 import { openStream, PermanentError, type Stream } from "./stream.ts";
 
-/** Maximum number of node events to queue in memory. Nodes have no history to replay from. */
+/**
+ * Maximum number of node events to queue in memory. Node events need a queue because nodes, unlike
+ * deployments, have no event history to replay.
+ */
 const queueLengthMax = 10_000;
-/** Number of consecutive failures after which a problem is reported. The attempts take at least 3 s. */
+/**
+ * Number of consecutive failures after which a problem is reported. With the backoff, that many attempts take
+ * at least 3 s.
+ */
 const failuresReported = 4;
 
 export async function publishEvents(running: RunContext): Promise<void> {
@@ -82,8 +88,8 @@ async function publishDeploymentEvents(
   for await (const line of watchFleet(client, request, { signal })) {
     if (!("event" in line) || namespaces?.includes(line.event.split("/")[0] ?? "") === false) continue;
     const bookmark = bookmarks.get(line.event);
-    // A deployment has no bookmark if the stream's retention limits have dropped all its messages. Skip its
-    // events from before that cutoff, because they were already published.
+    // A deployment has no bookmark if the NATS stream's retention limits have dropped all of the deployment's
+    // messages. Skip events older than the retained messages, because those events were already published.
     if (bookmark === undefined && "is" in line && line.is.atMs < stream.keptSinceMs) continue;
     const message = deploymentMessage(values["prefix"] ?? "", line, bookmark);
     if (message === undefined) continue;
@@ -103,8 +109,8 @@ async function publishQueued({ signal }: RunContext, stream: Stream, queue: Mess
 
 /**
  * Queues node events, by comparing each node's current state with its last state in the NATS stream. So
- * changes that happened while the add-on was down are published too, such as the death of the node that it
- * ran on.
+ * changes that happened while the add-on was down are published too, such as the death of the node that the
+ * add-on ran on.
  */
 async function watchMachines(
   { client, values, signal, log }: RunContext,

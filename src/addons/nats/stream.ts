@@ -86,14 +86,14 @@ export async function openStream(values: Values): Promise<Stream> {
     await connection.close();
     const isDisabled = error instanceof Error && error.name === "JetStreamNotEnabled";
     const cause = isDisabled ? error.cause : error;
-    // Throw a retryable error. A NATS cluster member or leaf node without JetStream may route to a server
-    // that has it, and that route may be down only temporarily.
+    // Throw a retryable error. A NATS server without JetStream may route to another server that has
+    // JetStream, and that route may be down only temporarily.
     if (isDisabled && !(cause instanceof JetStreamApiError) && connection.info?.jetstream !== true)
       throw new Error(
         "JetStream is not enabled on this server or on any server that it routes to: start nats-server with --jetstream",
         { cause: error },
       );
-    // A cluster without a leader returns 503, which is temporary.
+    // A NATS cluster without a leader returns 503, which is temporary.
     const isPermanent =
       cause instanceof JetStreamApiError &&
       (cause.status !== 503 || cause.code === JetStreamApiCodes.JetStreamNotEnabledForAccount);

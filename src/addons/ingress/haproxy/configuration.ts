@@ -36,8 +36,8 @@ export const fixedBackends = {
 } as const;
 
 /**
- * The routing map key that is set in an old HAProxy worker process once a newer worker is listening. The old
- * worker then forwards its requests to the new one.
+ * The routing map key that is set in an old HAProxy worker process once a newer worker is listening. An old
+ * worker with this key forwards its requests to the new worker.
  */
 export const replacedKey = "!replaced";
 
@@ -45,8 +45,8 @@ export const spares = Array.from({ length: 32 }, (_, index) => `spare-${index}`)
 
 /**
  * Returns the bootstrap configuration. HAProxy starts with this file plus the shared directory, which may
- * still be empty. HAProxy then listens on no port, and so fails its readiness probe, until the controller has
- * written all files and reloaded it. The stats socket is there only because HAProxy does not start without a
+ * still be empty. Until the controller has written all files and triggered a reload, HAProxy listens on no
+ * port and fails its readiness probe. The stats socket exists only because HAProxy does not start without a
  * socket.
  */
 export function bootstrapConfigOf(directory: string): string {
@@ -133,7 +133,7 @@ export function baseConfigOf(options: BaseConfigOptions): string {
       ...connectingOptions,
       ...bufferOptions,
       ...errorPageSettings(directory, pages),
-      // Tells a replica that its client has disconnected, even before the response has begun.
+      // Closes the connection to the replica when the client disconnects, even before the response has begun.
       "option abortonclose",
       // Without this option, each reload resets the keep-alive connections.
       "option idle-close-on-response",
@@ -165,10 +165,11 @@ export function baseConfigOf(options: BaseConfigOptions): string {
       pageOrText(directory, pages, 404, "no site has this host and path"),
     ]),
     section(`backend ${fixedBackends.closed}`, [pageOrText(directory, pages, 503, "this site is closed")]),
-    // After a reload, the old worker process still gets one more request on each keep-alive connection, but
-    // its server list can no longer be updated. So it forwards those requests to the new worker.
+    // After a reload, the old worker process still gets one more request on each keep-alive connection. The
+    // old worker's server list can no longer be updated, so this backend forwards those requests to the new
+    // worker.
     section(`backend ${fixedBackends.successor}`, [
-      // The new worker logs the request.
+      // Do not log the request here, because the new worker logs it.
       "http-request set-log-level silent",
       "timeout server 24h",
       "timeout tunnel 24h",
@@ -258,8 +259,8 @@ function routingRules(lookUp: string): readonly string[] {
 }
 
 /**
- * Returns the rules of a site's backend. `id` identifies the site on all nodes, and does not change with its
- * options.
+ * Returns the rules of a site's backend. `id` identifies the site on all nodes, and does not change with the
+ * site's options.
  */
 export function backendRules(site: Site, id: string): readonly string[] {
   switch (site.kind) {
@@ -281,8 +282,9 @@ export function backendRules(site: Site, id: string): readonly string[] {
 }
 
 /**
- * Returns a site's access rules and response headers. The rate limit precedes the password check, which is
- * expensive. The HTTPS redirect also precedes it, so no password is requested over plain HTTP.
+ * Returns a site's access rules and response headers. The rate limit precedes the password check, because
+ * that check is expensive. The HTTPS redirect also precedes the check, so that no password is requested over
+ * plain HTTP.
  */
 function accessRules({
   addresses,
@@ -300,7 +302,7 @@ function accessRules({
       ? []
       : [
           `stick-table type ipv6 size 100k expire ${2 * rateLimit.periodMs} store http_req_rate(${rateLimit.periodMs})`,
-          // An IPv6 client usually has a whole /64, so it is counted as one address.
+          // An IPv6 client usually has a whole /64, so each /64 counts as one client.
           "http-request track-sc0 src,ipmask(32,64)",
           `${respondWith(429, "too many requests")} hdr Retry-After ${rateLimit.periodMs / 1000} if { sc_http_req_rate(0) gt ${rateLimit.requests} }`,
         ]),
@@ -310,8 +312,8 @@ function accessRules({
 }
 
 /**
- * Number of bytes to buffer from a request body of unknown length, to check its size. HAProxy can hold at
- * most one buffer of a body.
+ * Number of bytes to buffer from a request body of unknown length, to check the body's size. HAProxy cannot
+ * hold more of a body than fits into one buffer.
  */
 const bufferedBodyBytes = 8192;
 

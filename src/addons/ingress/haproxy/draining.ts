@@ -1,16 +1,16 @@
 /**
  * Connection draining for a replica that leaves service.
  *
- * A busy replica may not have accepted all connections yet, and stopping it would reset them. The stop is
- * therefore delayed until the proxy has no sessions with the replica.
+ * A busy replica may not have accepted all connections yet, and stopping the replica would reset those
+ * connections. The stop is therefore delayed until the proxy has no sessions with the replica.
  */
 import { sleep } from "../../../client/sleep.ts";
 import type { ServerState } from "./master.ts";
 
 /**
- * Drain timeout. Without it a WebSocket would block the stop forever, because it stays open until the replica
- * stops. The timeout is well below the time that the agent waits for a route ack (`tookMs`), which must also
- * cover updating HAProxy.
+ * Drain timeout. A WebSocket stays open until the replica stops, so without a timeout it would block the stop
+ * forever. The timeout is well below the time that the agent waits for a route ack (`tookMs`), because
+ * updating HAProxy must also fit into that time.
  */
 export const drainMs = 3_000;
 const pollIntervalMs = 25;
@@ -30,8 +30,8 @@ export class Draining {
   }
 
   /**
-   * Resolves when the servers that are draining now have drained; servers added later do not delay it. Calls
-   * resolve in order and never reject.
+   * Resolves when the servers that are draining now have drained. Servers that begin draining later are not
+   * awaited. Calls resolve in order and never reject.
    */
   done(): Promise<void> {
     const untilMs = new Map(this.#untilMs);

@@ -47,8 +47,8 @@ export class Driver {
   /** The backends and certificate files that caused a reload to fail, with the time of the failure. */
   readonly #refused = new Map<string, number>();
   /**
-   * The number of new backends and certificates to include in the next reload. Each failed reload halves it,
-   * which finds the item that HAProxy rejects by bisection.
+   * The number of new backends and certificates to include in the next reload. Each failed reload halves this
+   * number, to find the item that HAProxy rejects by bisection.
    */
   #trialSize = Infinity;
   #isBroken = false;
@@ -60,7 +60,10 @@ export class Driver {
   #omitted: ReadonlySet<string> = new Set();
   readonly #draining = new Draining(() => readServers(this.send));
   fault: IngressControllerStatus["proxyFault"];
-  /** Maps the name of each desired backend to the backend that serves it in the current worker. */
+  /**
+   * Maps the name of each desired backend to the name of the backend that handles its requests in the current
+   * worker, such as a spare backend.
+   */
   homes: ReadonlyMap<string, string> = new Map();
   /** The current worker's servers, as of the last reconcile. Empty while the proxy is unresponsive. */
   servers: readonly ServerState[] = [];
@@ -70,7 +73,10 @@ export class Driver {
     this.#master = senderAt(`${directory}/${fileNames.master}`);
   }
 
-  /** Sends a command to the current worker, which is not always `@1` after a failed reload. */
+  /**
+   * Sends a command to the current worker, addressed by PID. The relative address `@1` may not refer to that
+   * worker after a failed reload.
+   */
   readonly send: SendCommand = async (command) => {
     const { current } = await readProcesses(this.#master);
     if (current === undefined) throw new Error("HAProxy has no running worker process");
@@ -88,8 +94,8 @@ export class Driver {
   }
 
   /**
-   * Applies the desired state. Returns true if everything that HAProxy accepts is in effect, and false if the
-   * caller should call again soon with the latest state. Never rejects.
+   * Applies the desired state. Returns true once all parts of that state are in effect, except those that
+   * HAProxy rejects. Returns false if the caller should call again soon with the latest state. Never rejects.
    */
   async reconcile(wanted: DesiredState): Promise<boolean> {
     try {
@@ -151,13 +157,14 @@ export class Driver {
     this.servers = worker.servers;
     const isComing = ({ name }: Backend): boolean => !this.#isBroken && !this.#refused.has(name);
     const steps = stepsFor(wanted, worker, isComing);
-    // A worker that started before the controller has only the bootstrap configuration, so nothing can be
-    // changed in it.
+    // A worker that started before the controller has only the bootstrap configuration, with no map or
+    // backends for the runtime API to change.
     const isEmpty = worker.entries.size === 0;
     const unloaded = isEmpty ? wanted.certificates.slice(1) : await this.#load(send, wanted);
     if (!isEmpty) await this.#runSteps(send, steps);
     this.homes = new Map([...steps.workerBackends].map(([{ name }, workerBackend]) => [name, workerBackend]));
-    // Errors are ignored (`allSettled`), because an old worker may exit at any time.
+    // Forget old entries, then drain the old workers. Errors are ignored (`allSettled`), because an old
+    // worker may exit at any time.
     this.#endedMs = new Map(
       [...this.#endedMs].filter(([, atMs]) => performance.now() - atMs < 10 * lingerMs),
     );
@@ -174,8 +181,9 @@ export class Driver {
   }
 
   /**
-   * Makes an old worker forward new requests to the current one, and closes its sessions with replicas that
-   * are gone. Sessions are closed individually, because an old worker rejects all server commands.
+   * Makes an old worker forward new requests to the current worker, and closes the old worker's sessions with
+   * replicas that are gone. Sessions are closed individually, because an old worker rejects all commands that
+   * act on a server.
    */
   async #drainOldWorker(send: SendCommand, wanted: DesiredState): Promise<void> {
     const map = this.#path("map");
@@ -236,7 +244,7 @@ export class Driver {
           /Success/,
         );
       } catch {
-        // HAProxy allows only one certificate transaction at a time.
+        // Abort the failed transaction, because HAProxy allows only one certificate transaction at a time.
         await send(`abort ssl cert ${path}`);
         unloaded.push(certificate);
       }
@@ -257,8 +265,8 @@ export class Driver {
   }
 
   /**
-   * Reloads HAProxy and polls for the result. HAProxy 2.6 responds before it reloads, and its socket refuses
-   * connections during the reload.
+   * Reloads HAProxy and polls for the result. Polling is needed because HAProxy 2.6 responds before
+   * reloading, and its socket refuses connections during the reload.
    */
   async #reload(before: Processes): Promise<Processes> {
     await this.#master("reload").catch(() => {});

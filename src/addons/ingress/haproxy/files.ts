@@ -14,8 +14,8 @@ export const closedFor = ({ site }: Backend): string =>
   site.kind === "tls" ? fixedBackends.refusing : fixedBackends.closed;
 
 /**
- * Returns a crt-list line. A certificate is served only for its host, even if it lists other names. The first
- * certificate is the default for all other hosts.
+ * Returns a crt-list line. A certificate is served only for its host, even if the certificate lists other
+ * names. The first certificate in the list is the default for hosts that have none.
  */
 export function listLine(directory: string, { file, host }: Certificate): string {
   return `${directory}/${file} ${host ?? "!*"}`;

@@ -18,8 +18,8 @@ export const toHttps = `http-request redirect location https://%[var(txn.secure)
 const hopsMax = 8;
 
 /**
- * Returns frontend rules that set `txn.https`, and `src` for this request only. They must precede any rule
- * that reads `src`.
+ * Returns frontend rules that set `txn.https`, and that set `src` to the client's address for the current
+ * request only. The returned rules must precede any rule that reads `src`.
  */
 export function clientRules({ trustedProxies = [] }: Listening): readonly string[] {
   const proto = "req.hdr(x-forwarded-proto,1)";
@@ -32,7 +32,8 @@ export function clientRules({ trustedProxies = [] }: Listening): readonly string
       "acl proxied var(txn.hops) -m found",
       `http-request set-var(txn.https) bool(true) if proxied { ${proto} -m str -i https wss }`,
       `http-request set-var(txn.https) bool(false) if proxied { ${proto} -m str -i http ws }`,
-      // HAProxy does not split at a comma between quotes, so a client's quote would hide the address that the proxy appends.
+      // HAProxy does not split a header at a comma between quotes. So a quote from the client would hide the
+      // address that the trusted proxy appends.
       `${respondWith(400, "X-Forwarded-For must not contain quotes")} if proxied { req.fhdr(x-forwarded-for) -m sub '"' }`,
       // Convert IPv4-mapped addresses. As IPv6 addresses they would all share one /64, and so one rate limit.
       "http-request replace-value X-Forwarded-For '^::[fF]{4}:([0-9.]+)$' '\\1' if proxied",
@@ -43,8 +44,8 @@ export function clientRules({ trustedProxies = [] }: Listening): readonly string
 
 /**
  * Returns the rules for the `hop`-th address from the end of `X-Forwarded-For`. That address becomes the
- * client address only if the previous one is a trusted proxy. So the search ends at the first untrusted or
- * malformed address.
+ * client address only if the client address found so far is a trusted proxy. So the search ends at the first
+ * untrusted or malformed address.
  */
 function hopRules(hop: number): readonly string[] {
   const address = `req.hdr_ip(x-forwarded-for,-${hop})`;
@@ -55,8 +56,8 @@ function hopRules(hop: number): readonly string[] {
 }
 
 /**
- * Returns frontend rules that set the redirect target and the forwarding headers. They must follow the
- * validation of `Host`.
+ * Returns frontend rules that set the redirect target and the forwarding headers. The returned rules must
+ * follow the rule that validates `Host`.
  */
 export function forwardingRules({
   https,

@@ -49,7 +49,7 @@ export function senderAt(socket: string): SendCommand {
         .on("data", (text: string) => {
           response += text;
           // This response means that the worker has just exited or has not started. HAProxy 3.4 leaves the
-          // connection open after it, so close it here.
+          // connection open after this response, so close the connection here.
           if (response.startsWith("Can't find the target PID"))
             connection.destroy(new Error(response.trim()));
         })
@@ -71,8 +71,8 @@ export async function readProcesses(send: SendCommand): Promise<Processes> {
         .map(([, pid]) => Number(pid)),
     );
   const hasFailed = failed !== "0";
-  // After a failed reload, HAProxy 3.4 lists the current worker among the old ones. It is the one with the
-  // fewest reloads.
+  // After a failed reload, HAProxy 3.4 lists the current worker among the old workers. The current worker is
+  // the one with the lowest reload count.
   const current = fresh[0] ?? (hasFailed ? former[0] : undefined);
   return { reloads: Number(reloads), hasFailed, current, old: former.filter((pid) => pid !== current) };
 }

@@ -2,7 +2,8 @@
  * Basic authentication with brute-force protection.
  *
  * A proxy thread is blocked while it checks a password, so unlimited guessing would stall all sites. Wrong
- * passwords are counted per address and site, and above the limit no password is checked.
+ * passwords are counted per client address and site. Above the limit, the client gets a 429 without a
+ * password check.
  */
 
 /** Placeholder for the backend's name, which is also the name of its userlist. */
@@ -27,7 +28,8 @@ export function passwordRules(realm: string): readonly string[] {
   const isKnown = "{ var(txn.known) -m bool }";
   const refusal = 'status 429 content-type text/plain string "too many wrong passwords\\n"';
   return [
-    // A browser's first request has no password. That costs nothing to check, so it is not counted.
+    // A browser's first request has no password. Such a request needs no expensive check, so it is not
+    // counted.
     `http-request track-sc1 src,ipmask(32,64),concat(/,txn.to,) table ${guesses} if { req.fhdr(authorization) -m found }`,
     `http-request return ${refusal} hdr Retry-After ${periodS} if { sc_gpc0_rate(1) ge ${guessesMax} }`,
     `${checkingRule}http_auth(${backendPlaceholder})`,

@@ -16,12 +16,12 @@
 const isIdempotent = "{ method GET HEAD OPTIONS PUT DELETE }";
 
 /**
- * An HTTP/2 request can have a body without either header. That case is safe: HAProxy forwards such a body
- * with chunked encoding, and reuses the connection only after the last chunk.
+ * An HTTP/2 request can have a body without Content-Length or Transfer-Encoding. That case is safe: HAProxy
+ * forwards such a body with chunked encoding, and reuses the connection only after the last chunk.
  */
 const hasBody = "{ req.hdr(content-length) -m reg [1-9] } or { req.hdr(transfer-encoding) -m found }";
 
-/** Frontend rules. `add-header` preserves a request's `Connection: upgrade`. */
+/** Frontend rules. `add-header`, unlike `set-header`, preserves a request's `Connection: upgrade`. */
 export const poolRules: readonly string[] = [
   `http-request disable-l7-retry unless ${isIdempotent}`,
   `http-request set-var(txn.pool) str(once) if !${isIdempotent} or ${hasBody}`,
@@ -29,19 +29,22 @@ export const poolRules: readonly string[] = [
 ];
 
 /**
- * Option for the `defaults` section that makes HAProxy close the connection for `Connection: close`, but not
- * send that header to the replica. A replica that saw the header and responded before reading the whole body
- * would close its socket with unread data. The resulting TCP reset would discard its response.
+ * Option for the `defaults` section. For a request with `Connection: close`, HAProxy closes the connection
+ * but does not send that header to the replica. A replica that saw the header and responded before reading
+ * the whole body would close its socket with unread data. The resulting TCP reset would discard the response.
  */
 export const closeSilently = "option http-pretend-keepalive";
 
 /**
- * The idle pool settings that a server in the configuration file has by default. They must be explicit,
+ * HAProxy's default idle pool settings for a server in the configuration file. The settings must be explicit,
  * because a server that HAProxy 2.6 adds at run time otherwise keeps no idle connections.
  */
 export const idlePoolOptions = "pool-max-conn -1 pool-purge-delay 5s";
 
-/** The keyword that names a pool depends on the version. Before 3.0 it is `sni`, even without TLS. */
+/**
+ * The keyword that names a pool depends on the HAProxy version. Before 3.0 the keyword is `sni`, even without
+ * TLS.
+ */
 const keyword = '"$POOL_KEYWORD"';
 export const poolOptions = `${keyword} var(txn.pool)`;
 

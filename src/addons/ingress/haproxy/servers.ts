@@ -2,8 +2,8 @@
  * HAProxy servers for the replicas of a site.
  *
  * Each replica gets two servers. The first has a health check, and is skipped while the check fails. The
- * second is a backup without a check, which HAProxy uses only while the checks of all replicas fail. A failed
- * check therefore never removes the last replica.
+ * second is a backup without a check, which HAProxy uses only while the checks of all replicas fail. Failed
+ * checks therefore never leave a site without a server.
  */
 import { parseHost } from "../../../model/ingress/site-values.ts";
 import type { TlsSite, WebSite } from "../../../model/ingress/site.ts";
@@ -13,8 +13,8 @@ import { when } from "./syntax.ts";
 
 export interface Server {
   /**
-   * `DEPLOYMENT_INSTANCE_OPTIONS`, where the first and last parts are hashes. A new address therefore yields
-   * a new server.
+   * `DEPLOYMENT_INSTANCE_OPTIONS`, where the first and last parts are hashes. `options` includes the address,
+   * so a new address yields a new server name.
    */
   readonly name: string;
   /** The address and protocol options. */
@@ -24,14 +24,14 @@ export interface Server {
 
 /**
  * Muster's readiness probes decide which replicas are in the route. HAProxy's own health checks only bridge
- * the time until a probe detects a failure, so they run rarely while a server is healthy.
+ * the time until a probe detects a failure, so the checks run rarely while a server is healthy.
  */
 const checkOptions =
   "check inter 30s fastinter 500ms downinter 1s fall 2 rise 1 observe layer4 error-limit 1 on-error mark-down";
 
 /**
- * Settings for the `global` section. The first checks run soon, because a new worker does not know the
- * replicas' health until then.
+ * Settings for the `global` section. The first health checks run within 5 s, because a new worker starts
+ * without knowing the replicas' health.
  */
 export const checkSettings: readonly string[] = ["max-spread-checks 5s"];
 
@@ -59,11 +59,11 @@ export function withBackup({
 }
 
 /**
- * Returns a site's server options. They are set on the server and not on the backend, so that a spare backend
- * can serve any protocol.
+ * Returns a site's server options. The options are set on the server and not on the backend, so that a spare
+ * backend can serve any protocol.
  *
- * The check of a server that is added at run time inherits neither TLS nor the PROXY protocol, so both are
- * explicit.
+ * For a server that is added at run time, the health check inherits neither TLS nor the PROXY protocol from
+ * the server, so both are set explicitly.
  */
 export function serverOptions(site: WebSite | TlsSite): string {
   return [
@@ -90,8 +90,9 @@ function protocolOptions(site: WebSite): string {
 }
 
 /**
- * Returns the check options for a TLS backend. A replica may reject a handshake without the SNI name that
- * requests use. A wildcard has no such name, so it is checked without TLS.
+ * Returns the health check options for a TLS backend. The check sends the same SNI name as requests do,
+ * because a replica may reject other handshakes. A wildcard host has no single name, so its replicas are
+ * checked without TLS.
  */
 function tlsCheckOptions({ host, port, requestHeaders }: WebSite): string {
   const ownHost = requestHeaders.find(({ name }) => name.toLowerCase() === "host")?.value;

@@ -15,7 +15,7 @@ export interface Command {
   readonly expected?: RegExp;
 }
 
-/** The steps run in the order of these fields, so that a site always has a server. */
+/** The commands run in the order `adding`, `entries`, `retiring`, so that a site always has a server. */
 export interface Steps {
   readonly adding: readonly Command[];
   /** The new map entries. Absent if the map is up to date. */
@@ -25,14 +25,15 @@ export interface Steps {
   readonly draining: readonly string[];
   /** Backends that require a reload. */
   readonly missing: readonly Backend[];
-  /** Maps each desired backend to the worker's backend that serves it. */
+  /** Maps each desired backend to the name of the worker's backend that handles its requests. */
   readonly workerBackends: ReadonlyMap<Backend, string>;
 }
 
 /**
  * Grace period before the sessions of an exited replica are closed. After a graceful stop, the end of a
  * response may still be buffered. After a node failure, Muster's network resets the connections and HAProxy
- * retries the requests on other replicas. Closing the sessions first would make those requests fail.
+ * retries the requests on other replicas. Closing the sessions before that reset would make the requests
+ * fail.
  */
 export const lingerMs = 5_000;
 
@@ -51,8 +52,8 @@ export function stepsFor(
       !(one.isPlain && workerBackend !== undefined && spares.includes(workerBackend))
     );
   });
-  // Until the reload, a site whose options changed keeps its old backend. For example, its old password stays
-  // valid until then.
+  // Until the reload, a site whose options changed keeps its old backend. For example, the site's old
+  // password stays valid until the reload.
   const taken = new Set(workerBackends.values());
   const waiting = new Map(
     missing.flatMap((one) => {
