@@ -12,8 +12,8 @@ export interface AccessApi {
   add(wanted: GrantRequest, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>>;
   remove(name: string): Promise<Outcome<AccessChange, Problem>>;
   /**
-   * Returns the grants that this node enforces, sorted by name, without expired tokens. After a start, the
-   * list is empty until the node has synced with its peers or found that it has none.
+   * Returns the grants that this node enforces, sorted by name, without expired tokens. After the agent
+   * starts, the list is empty until the node has synced with its peers or has found that it has no peers.
    */
   current(): readonly Grant[];
   /** Returns whether this node has synced the grants with its peers since it started. */

@@ -96,6 +96,9 @@ export interface ContainersApi {
   ): Promise<Outcome<void, Problem>>;
   /** Returns the current resource usage of containers, on all reachable nodes or only on this one. */
   usage(scope: "fleet" | "node"): Promise<UsageView>;
-  /** Returns the usage of the last hour. If the query names no namespace, `within` limits the namespaces. */
+  /**
+   * Returns the resource usage of the last hour. If the query names no namespace, only the namespaces in
+   * `within` are included.
+   */
   pastUsage(query: PastUsageQuery, within?: readonly string[]): Promise<PastUsageView>;
 }

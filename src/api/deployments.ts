@@ -75,8 +75,8 @@ export interface DeploymentsApi {
     options: WriteOptions,
   ): Promise<Outcome<WriteResponse, Problem>>;
   /**
-   * Recovers the cohort from its surviving members after quorum loss. `mayRunTwice` allows this for an
-   * exclusive deployment, which may still run on a node that is presumed lost.
+   * Recovers the cohort from its surviving members after quorum loss. An exclusive deployment is recovered
+   * only with `mayRunTwice`, because its replicas may still run on a node that is presumed dead.
    */
   recover(
     key: DeploymentKey,
@@ -85,8 +85,8 @@ export interface DeploymentsApi {
   ): Promise<Outcome<WriteResponse, Problem>>;
   delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>>;
   /**
-   * Abandons the deployment's data on a lost node, so that its replicas start elsewhere. Also works for a
-   * deleted deployment. `node` is a name or an id prefix.
+   * Abandons the deployment's volume data on a node that will not return, so that the replicas start
+   * elsewhere. Also works for a deleted deployment. `node` is a name or an id prefix.
    */
   forgetData(key: DeploymentKey, node: string, options: WriteOptions): Promise<Outcome<undefined, Problem>>;
   /**

@@ -60,8 +60,8 @@ export interface FleetApi {
     list(): Promise<InvitesView>;
     /**
      * Revokes an invite. `wanted` is its id or an id prefix. The result lists the nodes that could not be
-     * notified. This is safe, because such a node checks with its peers before it accepts an invite. Rejects
-     * with ProblemError.
+     * notified. The revocation still takes effect there, because a node checks with its peers before it
+     * accepts an invite. Rejects with ProblemError.
      */
     revoke(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }>;
   };
@@ -78,7 +78,7 @@ export interface FleetApi {
   };
   /**
    * Permanently removes a node, given by name or id prefix. The fleet's keys are rotated on all other nodes,
-   * and deployments stop waiting for its data. Fails while the node is alive.
+   * and deployments stop waiting for the data on the removed node. Fails while that node is alive.
    */
   forget(node: string, options: ForgetOptions): Promise<Outcome<ForgottenView, Problem>>;
   /**
@@ -91,8 +91,8 @@ export interface FleetApi {
   /**
    * Leaves the fleet: notifies the peers, stops the local containers, and exits the agent.
    * - With `keep`, only the agent exits, and the containers keep running.
-   * - With `halt`, the node stays a member. Its containers stop before the agent exits, and start again when
-   *   the agent does.
+   * - With `halt`, the node stays in the fleet. Its containers stop before the agent exits, and start again
+   *   with the agent.
    *
    * If a deployment would lose its quorum and `force` is not set, does nothing and rejects with ProblemError
    * `no-quorum`.

@@ -27,6 +27,9 @@ export interface QuotasApi {
   wildcards(namespace: string): Promise<readonly string[]>;
   /** Replaces the quota. An empty quota removes it. Running replicas are not stopped. */
   set(namespace: string, quota: Quota): Promise<Outcome<NamespaceChange, Problem>>;
-  /** Returns an order in which all of the changes fit within the quota. Changes nothing. */
+  /**
+   * Returns an order in which the changes of `intent` can be applied without exceeding the quota. Changes
+   * nothing.
+   */
   plan(namespace: string, intent: Intent): Promise<Outcome<QuotaOrder, Problem>>;
 }

@@ -7,8 +7,8 @@ export const usersDirectoryDefault = "/run/muster/people";
 export const noUsersDirectory = "off";
 
 /**
- * The name of the agent's own entry in the socket directory. It remains after the agent exits, so the CLI can
- * tell that this machine uses per-user sockets.
+ * The name of the agent's own entry in the socket directory. The entry remains after the agent exits, so the
+ * CLI can tell that this machine uses per-user sockets.
  */
 export const privateName = ".agent";
 

@@ -15,7 +15,10 @@ import type {
 import type { WriteOptions } from "./writes.ts";
 
 export interface StoreReadOptions {
-  /** If the store has no quorum, allows reading a member's last known state, which may be out of date. */
+  /**
+   * If the store has no quorum, allows reading the last state that one of its voters knows, which may be out
+   * of date.
+   */
   readonly stale?: boolean;
 }
 
@@ -39,7 +42,7 @@ export interface StoresApi {
   lock(store: StoreKey, request: LockRequest): StoreResult<AsyncIterable<LockLine>>;
   /** Confirms that the lock holder is alive. `holder` is the id that the stream from `lock` reported. */
   confirmLock(store: StoreKey, lock: string, holder: string): StoreResult<Readonly<Record<never, never>>>;
-  /** Releases a lock. Does nothing if the lock already has another holder. */
+  /** Releases a lock. Does nothing if the lock has passed to another holder. */
   unlock(store: StoreKey, holding: Holding): StoreResult<Readonly<Record<never, never>>>;
   /** Lists the stores of one namespace, or of all namespaces. */
   list(namespace: string | undefined): Promise<readonly StoreView[]>;

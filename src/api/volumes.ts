@@ -35,7 +35,7 @@ export interface MoveRequester extends Confinement {
 export interface MovesApi {
   /**
    * Starts moving volume data to another node, and resolves once a target node has accepted. If the data is
-   * already being moved to that node, returns the existing move.
+   * already being moved to the requested node, returns the existing move.
    */
   begin(request: MoveRequest, asker: MoveRequester): Promise<Outcome<MoveView, Problem>>;
   /** Lists the active and recently finished moves. `from` limits the query to the node with that id. */

@@ -30,7 +30,8 @@ export interface WatchApi {
   routes(query: RoutesQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem>;
   /**
    * Acknowledges that a program has applied the route message with the sequence number `n`. Returns false if
-   * no open stream of `program` (of any program, if undefined) has sent that number.
+   * no open stream of `program` has sent that sequence number. If `program` is undefined, the streams of all
+   * programs are checked.
    */
   ack(n: number, program: string | undefined): boolean;
 }

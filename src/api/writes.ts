@@ -11,7 +11,8 @@ export interface WriteResponse {
   /** False if the write changed nothing. */
   readonly changed: boolean;
   /**
-   * The epoch of the deployment's Raft group. With the log index `index`, it identifies the committed write.
+   * The epoch of the deployment's Raft group. Together, `epoch` and the log index `index` identify the
+   * committed write.
    */
   readonly epoch: number;
   readonly index: number;
@@ -29,7 +30,7 @@ export interface WriteOptions extends Confinement {
   /** The caller's name, for the history. Defaults to "user". */
   readonly by?: string;
   /**
-   * Returns true if the caller has stopped waiting for the response. The write is then skipped, because it
+   * Returns true if the caller has stopped waiting for the response. Such a write is skipped, because it
    * could overwrite a newer request from the same caller.
    */
   readonly isGivenUp?: () => Promise<boolean>;

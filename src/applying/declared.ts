@@ -9,8 +9,9 @@ import type { Coverage } from "./prune-guard.ts";
 export interface Declared {
   readonly declarations: readonly Declaration[];
   /**
-   * Applications that the declarations define completely, as `NAMESPACE/NAME`. Only these can be pruned.
-   * Setting `application` in a declaration is not enough, because other files may hold other members.
+   * Applications that the declarations define completely, as `NAMESPACE/NAME`. Only these applications can be
+   * pruned. Setting `application` in a declaration is not enough, because other files may declare more
+   * deployments of that application.
    */
   readonly fullyDeclared?: ReadonlySet<string>;
   /**

@@ -49,7 +49,10 @@ function formatChange({ action, desired, replaced, images, runs, awaits, job }: 
   return replaced === 0 ? "change, no replicas replaced" : `change, ${replicas(replaced)} replaced`;
 }
 
-/** `state` is a planned action or the result of a write, such as `create` or `accepted`. */
+/**
+ * Formats a job's status for the output of `plan` and `apply`. `state` is a planned action, such as `create`,
+ * or the result of a write, such as `accepted`.
+ */
 function formatJob(state: string, job: JobSpec, isStopped: boolean): string {
   if (state === "completed") return "job completed";
   if (isStopped) return `${state} (stopped job)`;

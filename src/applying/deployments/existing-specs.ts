@@ -19,8 +19,8 @@ export async function readExistingSpecs(
     (spec) => sharedVolumesOf(spec).length > 0 || boundPathsOf(spec.template).length > 0,
   );
   const namespaces = [...new Set(mounting.map(({ namespace }) => namespace))];
-  // For specs with a shared volume, the current state must be known: it determines the order of the writes
-  // (see `dataFirst`), and the wrong order would leave the volume empty.
+  // The current state of a deployment with a shared volume must be known, because that state determines the
+  // order of the writes (see `dataFirst`). The wrong order would leave the volume empty.
   const sharing = new Set(specs.filter((spec) => sharedVolumesOf(spec).length > 0).map(deploymentName));
   const read = async () => {
     const listed = await Promise.all(namespaces.map((one) => client.deployments(one)));
@@ -31,8 +31,8 @@ export async function readExistingSpecs(
 }
 
 /**
- * Moves existing deployments that have shared volumes to the front. Their volumes must become shared before a
- * new deployment mounts them, or the new deployment would create empty ones.
+ * Moves existing deployments that have shared volumes to the front of the list. An existing volume must
+ * become shared before a new deployment mounts it. Otherwise the new deployment would create an empty volume.
  */
 export function dataFirst(
   specs: readonly DeploymentSpec[],
@@ -45,8 +45,8 @@ export function dataFirst(
 
 /**
  * Returns the missing bind mount sources that `apply` should create. Skips paths that the deployment already
- * mounts: their data is on the node where it ran, and an empty directory on this machine could be mounted in
- * its place.
+ * mounts: their data is on the node where the deployment ran, and an empty directory on this machine could be
+ * mounted instead of that data.
  */
 export function pathsToCreate(
   missing: readonly MissingPath[],

@@ -101,8 +101,8 @@ async function newAmong(
 
 /**
  * Returns errors for the deployments that are not submitted because their blockers were not pruned.
- * Submitting them would be unsafe: the fleet checks capacity only after dependencies and data are ready, so
- * it could accept a deployment that can never start.
+ * Submitting such a deployment would be unsafe: the fleet checks capacity only after dependencies and data
+ * are ready, so the write could be accepted although the deployment can never start.
  */
 export function blockedErrors(
   { blockers, successors, last }: Handover,
@@ -126,8 +126,8 @@ export function blockedErrors(
 }
 
 /**
- * Returns errors for the successors' missing images. A successor cannot be test-started while its blocker
- * runs, so this is the only check possible before the blocker is deleted.
+ * Returns errors for the successors' missing images. A successor cannot be started while its blocker runs, so
+ * only its images can be checked before the blocker is deleted.
  */
 async function missingImages(
   client: MusterClient,

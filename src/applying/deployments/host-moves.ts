@@ -22,16 +22,19 @@ import type { DeploymentWrite } from "./writes.ts";
 const readyWithinMs = 300_000;
 const pollMs = 250;
 /**
- * Number of consecutive polls that must report a problem before the move is abandoned. A problem that depends
- * on other nodes can still be reported briefly after it is fixed.
+ * Number of consecutive polls that must report a problem before the move is abandoned. One poll is not
+ * enough, because a problem that depends on other nodes can still be reported briefly after it is fixed.
  */
 const stuckPollsMax = 4;
-/** Time for every ingress replica to receive a change and to reload HAProxy, which it does once a second at most. */
+/**
+ * Time for every ingress replica to receive a change and to reload HAProxy. A replica reloads at most once a
+ * second.
+ */
 const propagationMs = 2_000;
 
 /** The host names that move from one deployment (`from`) to others (`to`). */
 export interface HostMove {
-  /** The final spec of the old deployment. It has no hosts if the deployment is pruned. */
+  /** The final spec of the old deployment. The spec has no hosts if the deployment is pruned. */
   readonly from: DeploymentSpec;
   /** The final spec plus the host names that are being handed over. */
   readonly interim: DeploymentSpec;
@@ -70,9 +73,9 @@ export function hostMovesOf({
   const before = new Set(live.flatMap(({ spec }) => claimsOfSpec(spec)).map(keyOf));
   const after = [...finals.values()].flatMap(claimsOfSpec);
   const staying = new Set(after.map(keyOf));
-  // Returns the specs that take over a host name that another deployment drops. Normally only a newly added
-  // claim counts. An existing claim also counts if it has exactly the dropped host and path, because an
-  // interrupted apply may have added it.
+  // Returns the specs that take over a host name that another deployment drops. A spec qualifies if it newly
+  // claims the host. An existing claim on exactly the dropped host and path also qualifies, because an
+  // interrupted apply may have added that claim.
   const successorsOf = (lost: Claim): readonly DeploymentSpec[] => {
     const { host } = lost.site;
     const namespace = namespaceOf(lost.deployment);
@@ -120,8 +123,8 @@ export function hostMovesOf({
 }
 
 /**
- * Returns the old deployment's replica count during the move. If it is being scaled to zero, it keeps its
- * replicas until the move ends, unless a successor may need its published ports.
+ * Returns the old deployment's replica count during the move. A deployment that is being scaled to zero keeps
+ * its replicas until the move ends, unless a successor may need their published ports.
  */
 function interimReplicas(from: DeploymentSpec, view: DeploymentView, to: readonly DeploymentSpec[]): number {
   const publishes = ({ template }: DeploymentSpec): boolean =>

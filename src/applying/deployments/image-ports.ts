@@ -21,8 +21,8 @@ export interface ImagePortOptions {
    */
   readonly isFromTraefik?: boolean;
   /**
-   * Keeps each host's current port, even if the tag points to a different image. Set when the manifest files
-   * have not changed.
+   * Keeps each host's current port, even if the image tag now points to a different image. Set when the
+   * manifest files have not changed.
    */
   readonly keepsPort?: boolean;
 }

@@ -1,6 +1,7 @@
 /**
  * Compatibility for Compose services that 0.1.0 declared as ordinary deployments and later releases declare
- * as jobs. Converting one would run it again, so it becomes a job only when its template changes.
+ * as jobs. Converting such a service would run it again, so the service becomes a job only when its template
+ * changes.
  */
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentsIn } from "../../model/deployment/declaration.ts";
@@ -48,7 +49,7 @@ async function storedFormOf(
 
 /**
  * Converts a spec to the form that Muster 0.1.0 produced. That release ignored `mode: host` on ports. If a
- * health check's timeout exceeded its interval, it set both to the same value: the timeout if the file
+ * health check's timeout exceeded its interval, 0.1.0 set both to the same value: the timeout if the file
  * specified one, and otherwise the interval. `duration` selects which value to use.
  */
 function legacyFormOf(spec: DeploymentSpec, duration: "timeoutMs" | "periodMs"): DeploymentSpec {

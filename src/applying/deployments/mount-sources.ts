@@ -18,8 +18,8 @@ const indeterminateCodes: ReadonlySet<ProblemCode> = new Set([
 type Undo = () => Promise<void>;
 
 /**
- * Creates the paths in `missing` that the deployment mounts, then calls `declare`. Removes them again if the
- * declaration is rejected.
+ * Creates the paths in `missing` that the deployment mounts, then calls `declare`. Removes the created paths
+ * if the declaration is rejected.
  */
 export async function withMountSources<T>(
   spec: DeploymentSpec,
@@ -51,7 +51,7 @@ async function createPath({ path, file }: MissingPath): Promise<readonly Undo[]>
     const first = await mkdir(folder, { recursive: true });
     const undo = first === undefined ? [] : [() => removeUpTo(folder, first)];
     if (file === undefined || !(await createFile(path, file.content))) return undo;
-    // The umask clears bits of the mode given at creation.
+    // Set the mode again, because the umask may have cleared some of its bits when the file was created.
     await chmod(path, file.mode);
     return [...undo, () => unlink(path)];
   } catch (error) {
@@ -66,7 +66,10 @@ async function createPath({ path, file }: MissingPath): Promise<readonly Undo[]>
   }
 }
 
-/** Creates the file. Returns false if it exists, because another service may have written to it already. */
+/**
+ * Creates the file and returns true. An existing file is left unchanged, because another service may already
+ * have written to it.
+ */
 async function createFile(path: string, content: string): Promise<boolean> {
   try {
     await writeFile(path, content, { flag: "wx" });

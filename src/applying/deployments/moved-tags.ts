@@ -22,7 +22,7 @@ type PullOptions = Pick<ApplyOptions, "pull">;
 export interface MovedTags {
   /** The digests to send with the write. */
   readonly pins: readonly Pin[];
-  /** The pinned tags whose digest differs from that of the current version. */
+  /** The pinned tags whose new digest differs from the digest in the deployment's current version. */
   readonly moved: readonly MovedTag[];
   readonly notes: readonly Note[];
 }
@@ -106,8 +106,8 @@ function tagsToPull({ template }: DeploymentSpec, { pull }: PullOptions): readon
 }
 
 /**
- * Resolves the tags at their registries. If the agent rejects the request, throws only when `pull` is set. No
- * write has happened at that point.
+ * Resolves the tags at their registries. If the agent rejects the request, throws only when `pull` is set.
+ * Throwing is safe, because nothing has been written yet.
  */
 async function resolveTags(
   client: MusterClient,
@@ -116,7 +116,8 @@ async function resolveTags(
 ): Promise<readonly ResolvedTag[]> {
   const distinct = [...new Set(tags)];
   const responses: ResolvedTag[] = [];
-  // Batches are sent sequentially, because the node resolves all tags of a batch concurrently.
+  // Send one batch at a time to limit concurrent registry requests: the node resolves all tags of a batch at
+  // once.
   for (let from = 0; from < distinct.length; from += tagsPerRequestMax) {
     const pending = client.tags(distinct.slice(from, from + tagsPerRequestMax));
     responses.push(...((await (pull === undefined ? pending.catch(undefinedIfRefused) : pending)) ?? []));

@@ -30,8 +30,8 @@ export class OrderedWrites {
 
   /**
    * Call before writing `spec`. If an existing deployment is about to share one of its volumes with `spec`,
-   * declares that deployment first, even if it depends on `spec`. Otherwise the shared volume would start
-   * empty.
+   * declares that deployment first, even if that deployment depends on `spec`. Otherwise the shared volume
+   * would start empty.
    */
   async shareFirst(spec: DeploymentSpec, all: readonly DeploymentSpec[]): Promise<void> {
     const wanted = sharedVolumesOf(spec);
@@ -58,8 +58,8 @@ export class OrderedWrites {
   }
 
   /**
-   * Returns whether `spec` was declared before one of its prerequisites, or depends on a spec that was. It
-   * must then be declared again, to record the versions that it waits for.
+   * Returns whether `spec` was declared before one of its prerequisites, or depends on a spec that was. Such
+   * a spec must be declared again, to record the prerequisite versions that it waits for.
    */
   isEarly(spec: DeploymentSpec): boolean {
     return this.#early.has(deploymentName(spec));

@@ -10,7 +10,8 @@ import type { Note } from "../../note.ts";
 import type { ExistingSpecs } from "../existing-specs.ts";
 
 /**
- * Returns notes by deployment name. Each co-located group is reported once, on its first member in `specs`.
+ * Returns notes by deployment name. Each group of co-located deployments is reported once, under the one that
+ * comes first in `specs`.
  */
 export function colocationNotes(
   specs: readonly DeploymentSpec[],
@@ -52,7 +53,7 @@ function noteOf(
 ): Note | undefined {
   const volumes = shared.map((volume) => volume.slice(first.namespace.length + 1));
   if (members.length > 1) {
-    // A deployment that runs everywhere has one replica on that machine.
+    // A deployment that runs on every node has one replica on the node that holds the volumes.
     const counts = members.map(({ place, replicas }) => (isEverywhere(place) ? 1 : replicas));
     const names = members.map(({ name }) => name);
     return { kind: "gathered", names, volumes, replicas: counts.reduce((sum, count) => sum + count) };

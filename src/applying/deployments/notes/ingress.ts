@@ -70,9 +70,9 @@ function undefinedIfRefused(error: unknown): undefined {
 }
 
 /**
- * Returns a function that lists a spec's host names that another deployment will own after the apply. It
- * predicts this with the ingress controller's own algorithm. `stored` is undefined if the caller cannot read
- * the current owners.
+ * Returns a function that lists a spec's host names that another deployment will own after the apply. The
+ * prediction uses the ingress controller's own algorithm. `stored` is undefined if the caller cannot read the
+ * current owners.
  */
 function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey["notesOf"] {
   const { specs, live, pruned } = facts;

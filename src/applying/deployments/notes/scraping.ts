@@ -1,6 +1,6 @@
 /**
- * Returns a note if the `metrics` label yields no scrape target. This is not an error, because labels are
- * free text and the user may mean something else.
+ * Returns a note if the `metrics` label yields no scrape target. Such a label is not an error, because labels
+ * are free text and the user may have another purpose for it.
  */
 import { scrapePlaceOf } from "../../../model/usage/scrape-target.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
