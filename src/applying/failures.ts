@@ -18,8 +18,8 @@ export type Question =
   | { readonly kind: "which-compose-file" };
 
 /**
- * Thrown when the caller must decide. Each caller presents it in its own way, such as a flag, setting or
- * dialog. The message is for logs.
+ * Thrown when the caller must make a decision. Each caller presents the question in its own way, such as a
+ * flag, setting or dialog. The message is for logs.
  */
 export class OpenQuestion extends Error {
   override readonly name = "OpenQuestion";

@@ -17,7 +17,10 @@ import { OpenQuestion, usageError } from "./failures.ts";
 import { parseManifests, type ManifestFile } from "./manifests.ts";
 import { isLfsPointer } from "./prune-guard.ts";
 
-/** Limits on the number of files in a directory and the size of each, far above what valid manifests need. */
+/**
+ * Limits on the number of files in a directory and on each file's size. Both are far above what valid
+ * manifests need.
+ */
 const filesMax = 1_000;
 const fileBytesMax = 8 * 1024 * 1024;
 const depthMax = 16;
@@ -34,7 +37,7 @@ export type Source = string | Content;
 export interface Content {
   /** The file name shown before the line and column of an error. */
   readonly file: string;
-  /** The name to use in a sentence, if it differs from `file`. */
+  /** The name for this content within a sentence of an error message. Defaults to `file`. */
   readonly called?: string;
   open(): AsyncIterable<Uint8Array>;
 }
@@ -44,16 +47,21 @@ export interface ReadOptions {
   readonly folder?: string;
   /** For untrusted files: paths and symlinks must not leave this directory. */
   readonly within?: string;
-  /** The files are an unattended git checkout, so unset variables and Git LFS pointers are errors. */
+  /**
+   * True if the files are an unattended git checkout. Unset variables and Git LFS pointers are errors in that
+   * case.
+   */
   readonly isCheckout?: boolean;
   /** Called with the absolute path of each file or directory that is accessed, whether or not it exists. */
   readonly onAccess?: (path: string) => void;
   /**
-   * True if the sources were found by their default names, such as `compose.yaml`. Files with the other
-   * default names were then skipped, and pruning checks them too.
+   * True if the sources were found by their default names, such as `compose.yaml`. Before pruning, skipped
+   * files with any other default name, such as `docker-compose.yml`, are checked for declarations too.
    */
   readonly areSourcesFound?: boolean;
-  /** Default namespace for manifests. Also overrides a Compose project's name as its namespace. */
+  /**
+   * Default namespace for manifests. For a Compose project, it replaces the project's name as the namespace.
+   */
   readonly namespace?: string | undefined;
   /** Environment variables for Compose files. Empty by default. */
   readonly env?: Readonly<Record<string, string | undefined>>;
@@ -215,7 +223,8 @@ async function nearbyFilesHint(path: string, options: ReadOptions): Promise<stri
 }
 
 /**
- * Reads a source up to the size limit. It is read as a stream, because it may be a pipe such as `<(command)`.
+ * Reads a source up to the size limit. The source is read as a stream, because it may be a pipe such as
+ * `<(command)`.
  */
 async function readBounded(
   source: string | AsyncIterable<Uint8Array>,
@@ -239,7 +248,8 @@ async function manifestsIn(
 ): Promise<readonly string[]> {
   if (parents.length > depthMax) throw usageError(`${directory} is more than ${depthMax} directories deep`);
   const real = await realpath(onDisk(directory, options));
-  // Skip a symlink to an ancestor directory, which would pull in all of its other contents.
+  // Skip a directory that was already visited. Also skip a symlink to an ancestor directory, which would pull
+  // in everything below that ancestor.
   if (visited.has(real) || parents.some((parent) => isBelow(parent, real))) return [];
   visited.add(real);
   const entries = await readdir(real, { withFileTypes: true });

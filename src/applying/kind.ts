@@ -1,7 +1,7 @@
 /**
  * The interface that each kind of declaration (such as `deployment`) implements for `plan` and `apply`. An
- * implementation receives all declarations and selects those of its kind, because declarations often depend
- * on each other.
+ * implementation receives the declarations of all kinds, because declarations often depend on each other, and
+ * selects its own.
  */
 import type { Declaration, DeclarationKind } from "../model/deployment/declaration.ts";
 import type { Outcome } from "../model/outcome.ts";
@@ -36,8 +36,8 @@ export interface ApplyOptions {
   /** Deletes orphaned deployments once all declared ones are running. */
   readonly prune?: boolean;
   /**
-   * Overrides the default wait for running deployments before pruning. If it returns false, nothing is
-   * pruned, and the caller must report why.
+   * Replaces the default wait for running deployments before pruning. If the function returns false, nothing
+   * is pruned, and the caller must report why.
    */
   readonly areRunning?: AreRunning;
   /** Resolves all image tags again, and updates deployments whose tags point to new images. */
@@ -63,13 +63,14 @@ export interface Work {
   readonly steps: readonly Step[];
   /** The order in which to report the writes, if it differs from the execution order. */
   readonly reportOrder?: readonly Key[];
-  /** Makes the writes that must follow all steps. Returns `written` with their results. */
+  /**
+   * Makes the writes that must follow all steps. Returns `written`, updated with the results of those writes.
+   */
   finish(written: SeveralWrites): Promise<SeveralWrites>;
   readonly left: readonly Key[];
   /**
-   * Deletes deployments that the files no longer declare. Those that block a new deployment (by port, volume
-   * or quota) are replaced first. The rest are deleted only if `areRunning` returns true for the
-   * replacements.
+   * Deletes deployments that the files no longer declare. A deployment that blocks a new one (by port, volume
+   * or quota) is replaced first. The rest are deleted only if `areRunning` returns true for the replacements.
    */
   prune(areRunning: AreRunning): Promise<SeveralWrites>;
   /** Errors for the declarations that stay blocked if nothing is pruned. */
@@ -96,8 +97,8 @@ export interface Kind<K extends DeclarationKind> {
   /** Prepares the writes without performing them. */
   work(client: MusterClient, declared: Declared, options: ApplyOptions): Promise<Work>;
   /**
-   * Returns a function that waits for the write to take effect. It can be called again, to detect failures
-   * since the previous call.
+   * Returns a function that waits for the write to take effect. The returned function can be called again, to
+   * detect failures since the previous call.
    */
   wait(client: MusterClient, write: Extract<Write, { kind: K }>): (options: WaitOptions) => Promise<Reached>;
 

@@ -26,7 +26,7 @@ const otherFormats = [
     keys: ["apiVersion", "kind"],
     message: "this is a Kubernetes manifest, which is not supported; write a Muster manifest",
   },
-  // This matches only Compose files that were found by scanning a directory. A Compose file must be passed by
+  // Matches only Compose files that were found by scanning a directory. A Compose file must be passed by
   // name, because it defines a project with its own base directory.
   { keys: ["services"], message: "this is a Compose file: apply it by name, with -f FILE" },
 ] as const;

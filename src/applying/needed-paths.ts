@@ -5,12 +5,12 @@
 import { lstatSync, readdirSync, readlinkSync, type Stats } from "node:fs";
 import { isAbsolute, join, relative } from "node:path";
 
-/** The same limit as in Linux. */
+/** The maximum number of symlinks followed for one path, as in Linux. */
 const linksFollowedMax = 40;
 
 /**
- * Returns the paths needed to resolve `accessed` and the symlinks below them. Paths outside the checkout are
- * omitted.
+ * Returns the paths needed to resolve the paths in `accessed`, including the symlinks below any accessed
+ * directory. Paths outside the checkout are omitted.
  */
 export function neededPaths(folder: string, accessed: readonly string[]): readonly string[] {
   const paths = new Set(accessed.map((path) => relative(folder, path)));

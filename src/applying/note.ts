@@ -20,11 +20,14 @@ export type Note =
   | { readonly kind: "not-scraped"; readonly reason: string }
   /** The update stops the only replica before its successor starts. */
   | { readonly kind: "stops-first" }
-  /** The template runs already, and declaring it again clears the failure of a version that was rolled back. */
+  /**
+   * The declared template already runs. Declaring it again clears the recorded failure of a version that was
+   * rolled back.
+   */
   | { readonly kind: "ends-failure" }
   /** The deployment has hosts, but the fleet has no ingress. */
   | { readonly kind: "no-entrance" }
-  /** The port of a host was guessed, or is missing. */
+  /** The port for an ingress host name was guessed, or is missing. */
   | { readonly kind: "host-port"; readonly reason: string }
   /** Another namespace or deployment owns one of the host names. `name` is the host plus its path or port. */
   | (Blocked & {
@@ -46,7 +49,7 @@ export type Note =
       readonly replicas: number | "everywhere";
       readonly volumes: readonly string[];
     }
-  /** A tag points to a new image, and this change pulls it. */
+  /** A tag points to a new image, and the planned change pulls that image. */
   | ({ readonly kind: "image-brought" } & MovedTag)
   /** A tag points to a new image, which is pulled only with `pull`. */
   | ({ readonly kind: "image-not-brought" } & MovedTag)

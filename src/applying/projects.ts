@@ -75,7 +75,10 @@ function groupsOf(paths: readonly string[], options: CheckoutOptions): readonly 
   return [manifests, ...projects].filter((sources) => sources.length > 0);
 }
 
-/** Throws for a broken symlink. Compose would treat it as a missing file and apply the project without it. */
+/**
+ * Throws if a default Compose file name in `folder` is a broken symlink. Compose would treat the link as a
+ * missing file, and apply the project without that file.
+ */
 function refuseBrokenLinks(path: string, folder: string, surroundings: ComposeHost): void {
   for (const name of [...composeNames, ...overrideNames]) {
     const file = join(folder, name);

@@ -1,6 +1,6 @@
 /**
- * Prevents pruning a deployment only because its file was skipped. The check lists all files under the
- * sources and inspects those that were not read, so it does not depend on why they were skipped.
+ * A check that prevents pruning a deployment only because its file was skipped. The check lists all files
+ * under the sources and inspects every file that was not read, whatever the reason for skipping it.
  */
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
@@ -24,7 +24,10 @@ export interface Coverage {
   readonly isCheckout?: boolean | undefined;
 }
 
-/** `reason` is a phrase that says why the content is unknown. */
+/**
+ * A file that the apply did not read: either its text, or a phrase (`reason`) that says why the content is
+ * unknown.
+ */
 type Unread = { readonly path: string } & ({ readonly text: string } | { readonly reason: string });
 
 const entriesMax = 100_000;
@@ -60,8 +63,8 @@ function* unreadOf({ roots, read, within, isCheckout }: Coverage): Generator<Unr
   const seen = new Set<string>();
   // Consider only regular files, because a source may be a pipe.
   for (const path of read.filter((one) => existsSync(one) && statSync(one).isFile())) {
-    // Treat an empty file as unread: Compose silently skips an empty included file, so its services would be
-    // pruned.
+    // Treat an empty file as unread: Compose silently skips an empty included file, so the services that the
+    // file used to declare would be pruned.
     if (manifestLikeName.test(basename(path)) && readFileSync(path, "utf8").trim() === "")
       yield { path, reason: "is empty" };
     seen.add(realpathSync(path));

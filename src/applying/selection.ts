@@ -9,8 +9,8 @@ import { usageError } from "./failures.ts";
 const namedMax = 12;
 
 /**
- * Returns the named declarations and, unless `only` is set, their dependencies. The result is partial, so it
- * cannot be used for pruning. Throws CommandFailure for an unknown or ambiguous name.
+ * Returns the named declarations and, unless `only` is set, their dependencies. The result is only part of an
+ * application, so it cannot be used for pruning. Throws CommandFailure for an unknown or ambiguous name.
  */
 export function selectDeclarations(
   { declarations, composed }: Declared,
@@ -30,8 +30,8 @@ export function selectDeclarations(
 }
 
 /**
- * Finds a declaration by name or alias. A Compose service whose name is not a valid deployment name is
- * renamed, and its original name becomes an alias.
+ * Finds a declaration by name or alias. Aliases count because a Compose service whose name is not a valid
+ * deployment name is renamed, and keeps its original name as an alias.
  */
 function findDeclaration(declarations: readonly Declaration[], name: string): Declaration {
   const own = declarations.filter(({ spec }) => spec.name === name || deploymentName(spec) === name);

@@ -1,4 +1,7 @@
-/** Formats byte counts. `formatMemory` is also used in the scheduling reasons that the cores store. */
+/**
+ * Formats byte counts. `formatMemory` is also used in the scheduling reasons that are stored in a cohort's
+ * state.
+ */
 
 /** The exponent (base 2) of each binary suffix. */
 export const binaryPowers: ReadonlyMap<string, bigint> = new Map([
@@ -36,7 +39,7 @@ export function formatMemory(bytes: number): string {
   return `${Math.floor(bytes / (1024 * 1024))}Mi`;
 }
 
-/** `820 KiB`, `1.3 MiB`; empty for an unknown value. */
+/** Formats a size as `820 KiB` or `1.3 MiB`. Returns an empty string for an unknown size. */
 export function formatByteSize(bytes: number | undefined): string {
   if (bytes === undefined) return "";
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];

@@ -12,7 +12,8 @@ interface Pair {
 }
 
 /**
- * Returns one line per problem. The blocked direction can only be determined from the reports of both nodes.
+ * Returns one line per problem. Takes the status of all nodes, because the blocked direction between two
+ * nodes can only be determined by comparing the status of both.
  */
 export function formatConnectivityProblems(
   nodes: readonly Pick<NodeNetworkView, "node" | "nodeName" | "silent" | "problems">[],
@@ -24,7 +25,7 @@ export function formatConnectivityProblems(
     for (const peer of silent) {
       const other = byNode.get(peer.node);
       const back = other?.silent?.find((one) => one.node === node);
-      // The peer is not in the overlay network, and reports the reason itself.
+      // Skip a peer that is not in the overlay network: that peer reports the reason in its own `problems`.
       if (back === undefined && (other?.problems.length ?? 0) > 0) continue;
       if (peer.isHeard) {
         const key = `${peer.node} ${peer.port}`;

@@ -1,6 +1,6 @@
 /** Formats counts and lists for use in sentences. */
 
-/** `1 replica`, `3 replicas`. */
+/** Formats a count with its noun: `1 replica`, `3 replicas`. */
 export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

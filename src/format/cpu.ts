@@ -1,11 +1,16 @@
-/** Formats CPU amounts. `formatCpu` is also used in the scheduling reasons that the cores store. */
+/**
+ * Formats CPU amounts. `formatCpu` is also used in the scheduling reasons that are stored in a cohort's
+ * state.
+ */
 
-/** `250m`, or whole cores as `2`. */
+/** Formats millicores as `250m`, or as `2` for whole CPU cores. */
 export function formatCpu(millis: number): string {
   return millis % 1000 === 0 ? `${millis / 1000}` : `${Math.floor(millis)}m`;
 }
 
-/** As a percentage of one core: `0.4 %`, `130 %`; empty for an unknown value. */
+/**
+ * Formats usage as a percentage of one CPU core: `0.4 %`, `130 %`. Returns an empty string for unknown usage.
+ */
 export function formatCpuPercent(cpuMillis: number | undefined): string {
   return cpuMillis === undefined ? "" : `${(cpuMillis / 10).toFixed(cpuMillis < 100 ? 1 : 0)} %`;
 }

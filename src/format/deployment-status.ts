@@ -20,7 +20,10 @@ import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
-/** A suggested fix, including those that are derived from a problem's text at display. */
+/**
+ * A suggested fix: either one from the diagnosis (`Help`), or one that `hintsOf` derives from the problem's
+ * text.
+ */
 export type SuggestedFix =
   Help | { readonly kind: "raise-memory" } | { readonly kind: "fix-dependency"; readonly name: string };
 
@@ -49,7 +52,7 @@ export function formatProblem(
   };
 }
 
-/** Returns the first problem of each kind, with a count of the others. */
+/** Returns the first problem of each kind, with a count of the remaining problems of that kind. */
 export function summary(
   problems: readonly DeploymentProblem[],
   format = formatSymptom,
@@ -61,7 +64,8 @@ export function summary(
 }
 
 /**
- * Like `summary`, but lists every problem that a program reported, because those are unrelated to each other.
+ * Like `summary`, but lists each problem that a program reported separately, because such problems are
+ * unrelated to each other.
  */
 export function details(
   problems: readonly DeploymentProblem[],
@@ -96,7 +100,7 @@ export function formatWaitFailure(key: Key, symptom: Symptom): string {
   return `${name}/${symptom.replica} exited ${how}, and its restart policy does not restart it`;
 }
 
-/** Formats the one-line status. It ends with `ok` only if nothing is wrong. */
+/** Formats the one-line status. The line ends with `ok` only if nothing is wrong. */
 export function formatStatus(
   view: Key & Pick<DeploymentView, "desired" | "running" | "job">,
   problems: readonly DeploymentProblem[],
@@ -242,7 +246,10 @@ export function formatSymptom(symptom: Symptom): string {
   }
 }
 
-/** The display form of `storedRefusedDataText`, whose text is stored in the cohort's state. */
+/**
+ * Formats why the node that has a replica's data refuses the replica. The wording is for display;
+ * `storedRefusedDataText` produces the text that is stored in the cohort's state.
+ */
 function formatRefusedData({
   replicas,
   nodeName,

@@ -11,8 +11,9 @@ export async function refuseForbidden(client: MusterClient, specs: readonly Depl
   for (const spec of specs) if (configNamesOf(spec.template).length > 0) await client.sealed(spec);
   if ((await client.self()).role === "operator") return;
   for (const spec of specs)
-    // `sealed` validates the spec like a real write, but changes nothing. Only permission and placement
-    // errors are thrown here. The write reports all other errors, as it does for an operator.
+    // `sealed` validates the spec like a real write, but changes nothing. Of the API's errors, only
+    // permission and placement errors are thrown here. All others are left for the real write to report, as
+    // they are when the caller is an operator.
     await client.sealed(spec).catch((error: unknown) => {
       if (!(error instanceof ProblemError) || ["forbidden", "unplaceable"].includes(error.problem.code))
         throw error;

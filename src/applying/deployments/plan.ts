@@ -42,7 +42,7 @@ export interface DeploymentChange {
   readonly step?: number;
   /** The dependencies that the new version waits for. */
   readonly awaits?: Prerequisites;
-  /** For a job: `once` if its new version will run, `again` if a failed run will be repeated. */
+  /** For a job: `once` if the new version will run, `again` if a failed run will be repeated. */
   readonly runs?: "once" | "again";
 }
 
@@ -69,8 +69,8 @@ export async function planDeployments(
     const { view, doubts = [] } = await existing(client, spec);
     const tags = tagsOf(written);
     const takenPorts = conflictingPorts(spec, view, sharers);
-    // A new deployment with zero replicas may declare a port that is in use, because it only needs the port
-    // once it is scaled up.
+    // A new deployment with zero replicas may declare a port that is in use, because the port is not needed
+    // until the deployment is scaled up.
     if (view !== undefined || spec.replicas > 0) refusals.push(...portRefusals(spec, takenPorts, left));
     const isOther = view === undefined || isOtherVersion(spec, view, tags);
     const isAgain = !isOther && sequence.runsAgain(written);
@@ -172,8 +172,8 @@ function outageNotes(
 }
 
 /**
- * Returns the deployments whose published ports could conflict with `specs`. Returns none if the node has no
- * overlay network, because ports are then published only on each replica's node.
+ * Returns the deployments whose published ports could conflict with `specs`. Returns none if the connected
+ * node has no overlay network, because without one a port is published only on its replica's node.
  */
 async function portHoldersOf(
   client: MusterClient,
@@ -185,7 +185,7 @@ async function portHoldersOf(
     : (await client.deployments(undefined)).filter(isKnown);
 }
 
-/** Looks up a deployment. If no quorum is reachable, it is treated as absent and a note is returned. */
+/** Looks up a deployment. If no quorum is reachable, returns no deployment, and a note in `doubts`. */
 export async function existing(
   client: MusterClient,
   spec: DeploymentSpec,

@@ -73,8 +73,8 @@ export async function portsFreedFirst(
 }
 
 /**
- * Returns the error that the agent would return for the `taken` ports. Ports of deployments in `left` are
- * ignored, because pruning releases them.
+ * Returns the error that the agent would return for the `taken` ports. Ports of the orphaned deployments in
+ * `left` are ignored, because pruning releases those ports.
  */
 export function portRefusals(
   spec: DeploymentSpec,

@@ -9,7 +9,7 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 export class Sequence {
-  /** True if a declaration lists another one in `after`. */
+  /** True if any declaration lists another declaration of this apply in `after`. */
   readonly hasOrder: boolean;
   readonly #specs: ReadonlyMap<DeploymentName, DeploymentSpec>;
   readonly #views: ReadonlyMap<DeploymentName, DeploymentView>;
@@ -21,8 +21,8 @@ export class Sequence {
   }
 
   /**
-   * Returns the deployment as it was before the first write. Returns undefined if it did not exist, or was
-   * not read because the apply has no dependencies and it is not a job.
+   * Returns the deployment as it was before the first write, or undefined if it did not exist. If the apply
+   * has no dependencies, only the namespaces of jobs are read, so other deployments may be missing too.
    */
   viewOf(spec: DeploymentSpec): DeploymentView | undefined {
     return this.#views.get(deploymentName(spec));
@@ -50,8 +50,8 @@ export class Sequence {
   }
 
   /**
-   * Returns the prerequisites that a new version waits for: those that get a new version, and those still
-   * rolling out from an earlier apply.
+   * Returns the prerequisites that a new version of `spec` waits for: the prerequisites that get a new
+   * version themselves, and the ones still rolling out from an earlier apply.
    */
   awaitedBy(spec: DeploymentSpec, getsVersion: (other: DeploymentSpec) => boolean): Prerequisites {
     return Object.fromEntries(
@@ -105,8 +105,8 @@ export async function sequenceOf(client: MusterClient, specs: readonly Deploymen
 }
 
 /**
- * Treats an API error as an empty list. This is safe: the writes report the error later, and a prerequisite
- * with unknown state is waited for.
+ * Treats an API error as an empty list. Ignoring the error is safe: the writes report it later, and
+ * dependents still wait for a prerequisite whose state is unknown.
  */
 function noneWhenRefused(error: unknown): readonly DeploymentView[] {
   if (error instanceof ProblemError) return [];
@@ -114,8 +114,9 @@ function noneWhenRefused(error: unknown): readonly DeploymentView[] {
 }
 
 /**
- * Returns whether a prerequisite already meets its `after` condition. A service that finished its rollout and
- * crashed later still counts, so that it does not block updates that may repair it.
+ * Returns whether a prerequisite already meets the `after` condition `milestone`. A service that finished its
+ * rollout and crashed later still meets it, so that the crash does not block updates that may repair the
+ * service.
  */
 function hasReached(view: DeploymentView | undefined, milestone: Milestone): boolean {
   if (view?.freshness.source !== "steward" || view.awaits !== undefined) return false;

@@ -1,4 +1,7 @@
-/** The snapshot of the fleet that both `plan` and `apply` start from, so that they agree. */
+/**
+ * The snapshot of the fleet that both `plan` and `apply` start from, so that a plan predicts what `apply`
+ * does.
+ */
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

@@ -1,6 +1,6 @@
 /**
- * Sync status of deployments against their declarations, for callers that poll. Unlike a plan, it queries no
- * registry, and it distinguishes a failed version from one that was never tried.
+ * Sync status of deployments against their declarations, for callers that poll. Unlike a plan, the check
+ * queries no registry, and distinguishes a failed version from a version that was never tried.
  */
 import { baseHash } from "../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -29,7 +29,9 @@ export interface SyncStatus {
   readonly failure?: string;
 }
 
-/** Minimum uptime of a new replica, because a process that crashes on startup also runs briefly. */
+/**
+ * Minimum uptime before a new replica counts as running. Even a process that crashes on startup runs briefly.
+ */
 const settleMs = 5_000;
 
 /**
@@ -54,8 +56,8 @@ export function isRunning(view: DeploymentView, sinceMs: number, nowMs: number):
 const noTags = { pins: [], moved: [], notes: [] };
 
 /**
- * Returns the sync status of one deployment. `listed` is its entry in a deployment list, which may omit
- * unreachable deployments.
+ * Returns the sync status of one deployment. `listed` is the deployment's entry in a deployment list. Without
+ * an active entry, the deployment is looked up directly, because a list may omit unreachable deployments.
  */
 export async function syncStatusOf(
   client: MusterClient,
@@ -91,7 +93,8 @@ function failureOf(view: DeploymentView, version: string, isOther: boolean): str
   const isOwn =
     failure !== undefined && failure.wasHeld !== true && baseHash(failure.templateHash) === version;
   if (isOwn && (isOther || status === "paused")) return formatReason(failure.cause);
-  // A scheduled job is retried at its next scheduled time.
+  // A failed run of a scheduled job is not a sync failure, because the job runs again at its next scheduled
+  // time.
   if (isOther || view.spec.job?.schedule !== undefined || !hasFailed(view)) return undefined;
   return view.job === undefined
     ? "a replica has exited and will not be restarted"

@@ -67,7 +67,7 @@ export async function workOfDeployments(
     const handed = await handOver(client, handover, write);
     if (handed.isCutOff) return handed;
     // Declare again the specs that were written before their prerequisites, to record the versions that they
-    // wait for. Their first writes were already reported, so these are not.
+    // wait for. The second writes are left out of the result, because the first ones were already reported.
     const waiting = sequence.inOrder(specs).filter((spec) => ordered.isEarly(spec));
     const done = joined(handed, { ...(await writeEach(waiting, write)), writes: [] });
     const rest = left.filter((view) => !handover.blockers.includes(view));
