@@ -1,6 +1,6 @@
 /**
- * Formats durations. `formatPassTime` is also used in the history text that the cores store for a volume
- * move.
+ * Formats durations. `formatPassTime` is also used in the text that a deployment's history stores for a
+ * volume move.
  */
 
 /** Formats an age with at most two units: `45s`, `3m`, `2h5m`, `4d`. */
@@ -22,7 +22,7 @@ export function formatDuration(durationMs: number): string {
   return durationMs % 1000 === 0 ? `${durationMs / 1000}s` : `${durationMs}ms`;
 }
 
-/** The two largest units: `12s`, `4m10s`, `26h5m`. */
+/** Formats a duration with its two largest units: `12s`, `4m10s`, `26h5m`. */
 export function formatRunTime(durationMs: number): string {
   const seconds = Math.max(0, Math.round(durationMs / 1_000));
   if (seconds < 60) return `${seconds}s`;
@@ -30,14 +30,14 @@ export function formatRunTime(durationMs: number): string {
   return `${Math.floor(total / 60)}${units[0]}${total % 60 === 0 ? "" : `${total % 60}${units[1]}`}`;
 }
 
-/** `0.9 s`, `42 s`, `3 min 5 s`. */
+/** Formats an elapsed time: `0.9 s`, `42 s`, `3 min 5 s`. */
 export function formatElapsed(ms: number): string {
   if (ms < 9_950) return `${(ms / 1000).toFixed(1)} s`;
   const seconds = Math.round(ms / 1000);
   return seconds < 120 ? `${seconds} s` : `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
 }
 
-/** `+0.32`, in seconds. */
+/** Formats a time offset in seconds, such as `+0.32`. */
 export function formatOffset(ms: number): string {
   return `+${(ms / 1000).toFixed(2)}`;
 }

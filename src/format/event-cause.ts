@@ -1,6 +1,7 @@
 /**
- * Plain English for the causes in a deployment's history. Causes are replicated state that every release must compute
- * identically, so they are never reworded where they are written. JSON output keeps the stored text.
+ * Plain English for the causes in a deployment's history. Causes are replicated state that every release must
+ * compute identically, so the stored text never changes and is reworded only for display. JSON output keeps
+ * the stored text.
  */
 import type { HistoryEvent, HistoryKind } from "../model/cohort/event.ts";
 import { hostAccess } from "./refusal.ts";
@@ -20,7 +21,7 @@ const cause: Table = {
   "it ran already, and goes on": "adopted while running",
   "its containers are well": "all containers are ready",
   "its probes have not answered yet": "waiting for its probes",
-  // Releases and losses.
+  // Released and broken promises.
   "1 replica is wanted": "scaled to 1 replica",
   "{count} replicas are wanted": "scaled to {count} replicas",
   "no longer wanted": "no longer needed",
@@ -49,8 +50,8 @@ const cause: Table = {
     "runs {image} at {digest}, but its version uses {pin}",
   "the node leaves the fleet": "the node is leaving the fleet",
   "its node leaves the fleet": "its node is leaving the fleet",
-  // Container exits. Keep "exited" or "ended" as the first word, because the timeline then puts the replica's
-  // name in front to form a sentence.
+  // Container exits. Keep "exited" or "ended" as the first word, because the timeline relies on that word to
+  // form a sentence after the replica's name.
   "ended with {code}": "exited with {code}",
   "ended, and nobody saw how (the machine or its monitor stopped)":
     "exited with an unknown status (the machine or its monitor stopped)",
@@ -206,8 +207,8 @@ const partitioned = "where this cohort was not heard";
 const forgotten = "last, as its guardians know";
 
 /**
- * Events about a spec change made in another lineage, which is learned of either after a network partition or
- * from the directory record.
+ * Events about a spec change made in another lineage. The cohort learns of such a change after a network
+ * partition heals, or from the directory record.
  */
 const merges: Table = Object.fromEntries(
   [
@@ -248,7 +249,7 @@ const nested = {
   },
 } satisfies Readonly<Record<string, Table>>;
 
-/** Kinds that are not listed use the table `cause`. */
+/** The rewording table for each event kind. Kinds that are not listed use the table `cause`. */
 const byKind: Readonly<Partial<Record<HistoryKind, Table>>> = {
   declared: {
     "founded with 1 of {*spec}": "created with 1 replica of {*spec}",
@@ -318,7 +319,7 @@ const kindLabels: Readonly<Partial<Record<HistoryKind, string>>> = {
   placeable: "schedulable",
 };
 
-/** Kinds whose stored cause says "replicas" after any count, including 1. */
+/** Event kinds whose stored cause uses the plural "replicas" even for a count of 1. */
 const kindsWithCount: ReadonlySet<string> = new Set(["declared", "scaled", "deleted"]);
 
 const reword = createRewording(nested, [reasons]);
@@ -329,7 +330,10 @@ export function formatCause(event: Pick<HistoryEvent, "kind" | "cause">): string
   return kindsWithCount.has(event.kind) ? shown.replace(/(?<=^| )1 replicas\b/, "1 replica") : shown;
 }
 
-/** Like `formatCause`, for a cause that is stored outside the history: that of a failed version, a run or a replica's exit. */
+/**
+ * Like `formatCause`, for a cause that is stored outside the history, such as why a version or a run failed,
+ * or why a replica exited.
+ */
 export function formatReason(text: string): string {
   return reword(text, cause);
 }
@@ -340,8 +344,8 @@ export function formatSchedulingReasons(lines: readonly string[]): string {
 }
 
 /**
- * Rewords only a shortage of CPU or memory. Use it for text that the API has yet to redact, because redaction
- * matches the stored wording of the other reasons.
+ * Rewords only a shortage of CPU or memory. Use this function for text that the API has yet to redact,
+ * because redaction matches the stored wording of all other scheduling reasons.
  */
 export function formatShortage(line: string): string {
   return reword(line, shortages);

@@ -3,8 +3,8 @@ import type { ReplicaView } from "../model/views.ts";
 import { placeOf, formatHostPort } from "../model/network/host-port.ts";
 
 /**
- * Formats a deployment's published ports. They are open on every node, except for automatic ports, which each
- * replica's node chooses.
+ * Formats a deployment's published ports. A fixed port is open on every node. An automatic port is chosen
+ * separately by each replica's node.
  */
 export function formatPublishedPorts(
   ports: readonly PortSpec[],
@@ -16,7 +16,7 @@ export function formatPublishedPorts(
   return [...new Set([...shown, ...chosen].map(formatPublishedPort))];
 }
 
-/** `8080`, `53/udp`, `127.0.0.1:8080`. */
+/** Formats one published port: `8080`, `53/udp`, `127.0.0.1:8080`. */
 function formatPublishedPort(port: PortSpec): string {
   if (port.published === anyPort) return "auto";
   return `${port.local === true ? "127.0.0.1:" : ""}${formatHostPort(placeOf(port)).replace(/\/tcp$/, "")}`;

@@ -1,6 +1,7 @@
 /**
- * Plain English for the refusals that a cohort computes when it applies a request. A refusal is stored in the replicated
- * state as the request's response, so every release must compute the same text. The API rewords it in its response.
+ * Plain English for the refusals that a cohort computes when it applies a request. A refusal is stored in the
+ * replicated state as the request's response, so every release must compute the same text. The API rewords
+ * the text before returning it to the caller.
  */
 import type { Problem } from "../model/problems/problem.ts";
 import { createRewording, type Table } from "./rewording.ts";

@@ -1,4 +1,4 @@
-/** Describes what a replica that is not running yet is waiting for, based on its node's report. */
+/** Describes what a replica is waiting for before it runs, based on the status that its node reports. */
 import { outlineOf } from "../model/problems/template-outline.ts";
 import { pullsOf } from "../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView } from "../model/views.ts";

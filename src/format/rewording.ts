@@ -47,7 +47,10 @@ export function createRewording(
   return (text, table) => reword(text, table, depthMax);
 }
 
-/** Returns the record's own entry, so that a key such as `constructor` finds nothing. */
+/**
+ * Returns the object's own property, ignoring inherited ones, so that a key such as `constructor` finds
+ * nothing.
+ */
 export function lookUp<Value>(
   record: Readonly<Partial<Record<string, Value>>>,
   key: string,

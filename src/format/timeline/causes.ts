@@ -1,7 +1,7 @@
 /**
- * Parses the facts that a history event has only in its `cause` text. Matching that text is safe, because all
- * releases must write identical histories. If a cause is not recognized, the timeline is less detailed but
- * still correct.
+ * Parses the facts that a history event has only in its `cause` text. The text is stable enough to match,
+ * because all releases must write identical histories. If a cause is not recognized, the timeline is less
+ * detailed but still correct.
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { requestedRestartCause, haltCause } from "../../model/cohort/promise.ts";
@@ -24,8 +24,8 @@ export function isRestart({ kind, cause }: HistoryEvent): boolean {
 }
 
 /**
- * Returns how the process exited before this start, unless it was stopped on purpose. The first restart is
- * immediate, so no `backoff` event records that exit.
+ * For a start event, returns how the previous process exited, unless that process was stopped on purpose. The
+ * first restart is immediate, so no `backoff` event records the exit before it.
  */
 export function previousExit({ kind, cause }: HistoryEvent): string | undefined {
   if (kind !== "starting" && kind !== "running") return undefined;
@@ -38,8 +38,8 @@ export function hasEndedBadly({ kind, cause }: HistoryEvent): boolean {
 }
 
 /**
- * Returns the cause, or "" if it adds nothing to the kind. Drops the restart number, so that repeated
- * restarts have the same text.
+ * Returns the event's cause, or "" if the cause says no more than the event's kind. Drops the restart count,
+ * so that repeated restarts have the same text.
  */
 export function causeDetail(event: HistoryEvent): string {
   return /^(reported|admitted by the node|restart \d+)$/.test(event.cause)

@@ -2,13 +2,13 @@
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { beginsUpdate, isDeath } from "./causes.ts";
 
-/** A gap of this length ends an incident. */
+/** A gap of this length between two events ends an incident. */
 const quietMs = 8_000;
 /** After a gap of this length, an event of a kind in `causes` starts a new incident. */
 const pauseMs = 1_000;
 /**
- * A gap of this length ends an incident even if it waits for a pull, a lease, a backoff or the next replica
- * of an update.
+ * A gap of this length ends an incident even if the incident is waiting for a pull, a lease, a backoff or the
+ * next replica of an update.
  */
 const waitMs = 300_000;
 
@@ -77,8 +77,9 @@ class EventGroupBuilder {
   /** Whether data is being copied, which may take hours without an event. */
   #isMoving = false;
   /**
-   * Whether the group contains a node death, and whether it contains only leader and voter changes. In both
-   * cases, a death that is detected later may have caused these events, and so joins the group.
+   * Whether the group contains a node death, and whether it contains only leader and voter changes. In either
+   * case, a death that is detected later joins the group, because that death may have caused the group's
+   * events.
    */
   #hasDeath = false;
   #isOfLeading = true;
@@ -112,7 +113,10 @@ class EventGroupBuilder {
     this.#isOfLeading &&= ofLeading.has(kind);
   }
 
-  /** A death is recorded only when it is detected, so the group may start before its first event. */
+  /**
+   * Returns the finished group. A node death is recorded only when it is detected, so the group starts when
+   * the dead node was last seen, which may be before the first event.
+   */
   close(): EventGroup {
     const leadMs = this.#moments.reduce((most, one) => Math.max(most, -(lastSeenAfterMs(one) ?? 0)), 0);
     return {

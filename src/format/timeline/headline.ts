@@ -1,6 +1,6 @@
 /**
- * Builds an incident's headline. Node deaths take precedence, then failures and exits, changes by users, and
- * moves.
+ * Builds an incident's headline. In order of precedence, it describes node deaths, failures and exits,
+ * changes by users, or moves.
  */
 import { counted, joined } from "../counting.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
@@ -13,7 +13,7 @@ import { formatCause } from "../event-cause.ts";
 
 export interface Headline extends Pick<Incident, "kind" | "isBad"> {
   readonly words: string;
-  /** Defaults to 1. */
+  /** How often the described event occurred. Defaults to 1. */
   readonly times?: number;
 }
 
@@ -62,7 +62,7 @@ function nodesOf(events: readonly HistoryEvent[], names: NodeNames): string {
   return joined(events.flatMap(({ node }) => (node === undefined ? [] : names(node))).toSorted());
 }
 
-/** `replica 0`, `replicas 0 and 2`. */
+/** Formats the events' replicas: `replica 0`, `replicas 0 and 2`. */
 function replicasOf(events: readonly HistoryEvent[]): string {
   const numbers = [...new Set(events.flatMap(({ replica }) => replica ?? []))].toSorted((a, b) => a - b);
   return `${numbers.length === 1 ? "replica" : "replicas"} ${joined(numbers.map(String))}`;
@@ -101,7 +101,10 @@ function ofDeaths({ events, lanes, names, stuck }: Material): Headline | undefin
 
 function ofExits({ events }: Material): Headline | undefined {
   const exits: HistoryEvent[] = [];
-  /** Replicas whose last exit is already counted. Their next start event repeats that exit. */
+  /**
+   * Replicas whose last exit is already counted. The next start event of such a replica mentions the same
+   * exit, which must not be counted twice.
+   */
   const known = new Set<number | undefined>();
   for (const event of events) {
     const { kind, replica, cause } = event;
@@ -150,7 +153,7 @@ function ofMoves({ events, names, stuck }: Material): Headline | undefined {
   const [first] = moves;
   if (first === undefined || awards.length === 0) return undefined;
   const isOver = lastOf(events, "releasing") !== undefined;
-  // The replacement may be refused or fail, in which case the replica stays.
+  // No move happened if the replacement was refused or failed, and the old replica was kept.
   if (!isOver && lastOf(events, "kept") !== undefined) return undefined;
   const route = `from ${nodesOf(moves, names)} to ${nodesOf(awards, names)}`;
   return {
@@ -166,7 +169,8 @@ function ofReturn({ events, names, lost }: Material): Headline | undefined {
   );
   if (back.length === 0) return undefined;
   const nodes = new Set(back.map(({ node }) => node));
-  // The node resumes a replica in place, or with a new promise if the replica waited for its data there.
+  // The returning node resumes a replica under its old promise, or under a new promise if the replica was
+  // waiting for the data on that node.
   const kept = events.filter(({ kind, node }) => kind === "promised" && nodes.has(node));
   const [is, has] = nodes.size === 1 ? ["is", "has"] : ["are", "have"];
   const what = kept.length > 0 ? `${has} resumed ${replicasOf(kept)}` : `${has} released ${replicasOf(back)}`;
@@ -186,8 +190,8 @@ function ofLead({ events, names }: Material): Headline | undefined {
 }
 
 /**
- * Builds the fallback headline. A final state is more informative than the start before it. Otherwise uses
- * the first event, which caused the others.
+ * Builds the fallback headline. Prefers a lost replica, then a replica's final state if no replica was newly
+ * scheduled. Otherwise uses the first event, which caused the later ones.
  */
 function ofRest(
   events: readonly HistoryEvent[],

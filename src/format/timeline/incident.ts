@@ -15,18 +15,21 @@ export interface Incident {
   readonly kind: "death" | "failure" | "exit" | "change" | "move" | "no-place" | "return" | "lead" | "other";
   /** For example `n2 died: 1 replica moved to n1`. A repeated incident gets a suffix such as `, 12 times`. */
   readonly headline: string;
-  /** Whether the incident ended badly. The deployment's current problems say whether that still applies. */
+  /**
+   * Whether the incident ended badly. Only the deployment's current problems show whether the failure
+   * persists.
+   */
   readonly isBad: boolean;
   /**
    * The number of consecutive incidents with this headline that were merged. The fields below describe the
-   * last one.
+   * last merged incident.
    */
   readonly times: number;
   /** Start time in milliseconds since the Unix epoch. For a node death: when the node was last seen. */
   readonly atMs: number;
   /**
-   * Time from `atMs` until the replicas that the incident started were ready. Absent if it started none, or
-   * one is not ready.
+   * Time from `atMs` until all replicas started during the incident were ready. Absent if no replica was
+   * started, or if any of them is not ready.
    */
   readonly tookMs?: number;
   /** Time from `atMs` to the last step, which is the width of the drawn timeline. */

@@ -9,8 +9,8 @@ import { groupEvents } from "./event-groups.ts";
 import { stepsOf, withTimes } from "./steps.ts";
 
 /**
- * Returns the incidents, oldest first. `history` is one deployment's events in log order, and may lack its
- * beginning.
+ * Returns the incidents, oldest first. `history` is one deployment's events in log order. The oldest events
+ * may be missing.
  */
 export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames): readonly Incident[] {
   const lost = new Set(history.filter(isDeath).flatMap(({ promise }) => promise ?? []));

@@ -47,12 +47,13 @@ function stretchesOf(moments: readonly TimedEvent[], names: NodeNames, spanMs: n
   for (const moment of moments) {
     const state = stateOf(moment);
     if (state === undefined) continue;
-    // Ignore the release of an old promise by a node that came back, because it does not affect the current
-    // replica.
+    // Ignore the release of an old promise by a node that came back. That release does not affect the
+    // replica's current instance.
     if (moment.kind === "released" && (moment.promise !== promise || begun.at(-1)?.state === "lost"))
       continue;
     ({ promise } = moment);
-    // A replica with probes produces both `running` and `unready` from a single report.
+    // For a replica with probes, one status report produces both a `running` and an `unready` event. Keep
+    // only the latter.
     if (moment.kind === "unready" && begun.at(-1)?.index === moment.index) begun.pop();
     const last = begun.at(-1);
     const nodeName = moment.node === undefined ? "" : sanitize(names(moment.node));
@@ -70,7 +71,8 @@ function stretchesOf(moments: readonly TimedEvent[], names: NodeNames, spanMs: n
 }
 
 /**
- * Returns the time until the last replica was ready. Undefined if one is not ready yet, or none was started.
+ * Returns the time until the last replica was ready. Returns undefined if any replica is not ready yet, or if
+ * none was started.
  */
 export function elapsedMsOf(lanes: readonly Lane[]): number | undefined {
   const ends = lanes

@@ -8,7 +8,8 @@ import { moveCause } from "../../model/cohort/promise.ts";
 import { formatCause, formatKind } from "../event-cause.ts";
 
 /**
- * A repeated step is listed at its last occurrence, so that a replica's last step shows its current state.
+ * Returns the steps of an incident. A repeated step is listed at its last occurrence, so that a replica's
+ * last step shows the replica's current state.
  */
 export function stepsOf(moments: readonly TimedEvent[], names: NodeNames): readonly Step[] {
   const lastSeen = new Map<string, Step>();
@@ -101,7 +102,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "held":
       return formatCause(event);
     default: {
-      // This handles changes by users, and event kinds from newer releases.
+      // Changes by users, and event kinds from newer releases.
       const about = [
         formatKind(event.kind),
         event.replica === undefined ? "" : replica,

@@ -1,18 +1,18 @@
 /**
- * Tracks how the lineages of one deployment descend from one another through recoveries. The spec version
- * keeps counting across a recovery, so comparing each lineage with their last common version shows which of
- * them changed the spec.
+ * Tracks how the lineages of one deployment descend from one another through recoveries. The spec version is
+ * not reset by a recovery. Comparing two lineages with their last common spec version therefore shows which
+ * of them changed the spec.
  */
 import { creationEpochOf, type Ancestor, type Ancestry, type Charter } from "./charter.ts";
 import type { GroupId } from "../ids.ts";
 import type { InstanceReport } from "./promise.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 
-/** A cohort's record of the other lineages. */
+/** The other lineages of the deployment that a cohort knows of. */
 export interface Relations extends Ancestry {
   /**
-   * Lineages that lost to this one and were merged into it, each with the newest spec version that was
-   * merged.
+   * Lineages that were outranked by this cohort's lineage and merged into it, each with the newest spec
+   * version that was merged.
    */
   readonly met: readonly Ancestor[];
 }
@@ -28,7 +28,7 @@ export interface HeldInstance {
   readonly report: InstanceReport;
 }
 
-/** Returns the lineage of a state. A deletion counts as one more spec version. */
+/** Returns the lineage of a cohort's state. A deletion counts as one more spec version. */
 export function branchOf({ group, specVersion, status, relations }: BranchState): Branch {
   const isDeleted = status !== "active";
   return { group, specVersion: specVersion + (isDeleted ? 1 : 0), line: relations?.line ?? [] };
@@ -41,7 +41,10 @@ export interface BranchState {
   readonly relations: Relations | undefined;
 }
 
-/** Returns whether the directory record of this same lineage has a change that the state lacks. */
+/**
+ * Returns whether the directory record has a deletion or a newer spec that the cohort's state lacks. Both
+ * must belong to the same lineage.
+ */
 export function lacksDeclared(
   { status, specVersion }: BranchState,
   { deleted, declaration }: Charter,
@@ -62,7 +65,7 @@ export function commonVersion(a: Branch, b: Branch): number {
   return last === undefined ? 0 : Math.min(last.specVersion, theirs.get(last.group) ?? 0);
 }
 
-/** Returns the ancestor list for a cohort that is recovered from this one. */
+/** Returns the ancestor list for a cohort that is recovered from the given lineage. */
 export function lineAfter({ line, group, specVersion }: Branch): readonly Ancestor[] {
   return [...line, { group, specVersion }].slice(-rememberedMax);
 }
@@ -77,7 +80,7 @@ export function withMerged(relations: Relations | undefined, one: Ancestor): Rel
   };
 }
 
-/** Returns the earlier groups whose promises this cohort has inherited. */
+/** Returns the earlier Raft groups whose promises the cohort has inherited. */
 export function groupsBefore(relations: Relations | undefined): readonly GroupId[] {
   return relations === undefined ? [] : [...relations.line, ...relations.met].map(({ group }) => group);
 }
@@ -87,8 +90,8 @@ type Descent = Pick<Charter, "group" | "ancestry">;
 /**
  * Returns whether the lineage `one` belongs to the same deployment as the winning lineage `holding`. Returns
  * false if the deployment was deleted and created again in between, which makes the replicas of `one`
- * obsolete. `before` lists the groups whose promises `one` inherited. Comparing current epochs is not enough,
- * because a cohort also raises its epoch when it wins against another lineage.
+ * obsolete. `before` lists the Raft groups whose promises `one` inherited. Creation epochs are compared
+ * instead of current epochs, because a cohort also raises its epoch when it outranks another lineage.
  */
 export function isRelated(one: Descent, before: readonly GroupId[], holding: Descent): boolean {
   const theirs = new Set(groupsOf(holding));

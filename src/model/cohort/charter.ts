@@ -25,11 +25,11 @@ export interface Charter {
   readonly voters: readonly NodeId[];
   /** True once the deployment is deleted. The record is then a tombstone that prevents its resurrection. */
   readonly deleted: boolean;
-  /** Set if the cohort was recovered from the survivors of another one. */
+  /** Set if the cohort was recovered from the surviving members of an earlier cohort. */
   readonly ancestry?: Ancestry;
   /**
-   * The spec from which the deployment can be recovered if its whole cohort is lost. Undefined if it is too
-   * large.
+   * The spec from which the deployment can be recovered if all nodes of its cohort are lost. Undefined if the
+   * spec is too large.
    */
   readonly declaration?: CharterDeclaration;
 }
@@ -39,7 +39,7 @@ export interface Ancestry {
   /**
    * The lineage that a user originally created. Lineages are ranked by this origin first, so that a recovery
    * cannot override a creation or deletion that the recovering node did not know about. Undefined once a
-   * majority has decided that this lineage wins.
+   * majority has decided that the recovered lineage wins.
    */
   readonly first?: Lineage;
   /** The earlier lineages, oldest first. */
@@ -48,7 +48,7 @@ export interface Ancestry {
 
 export interface Ancestor {
   readonly group: GroupId;
-  /** The newest spec version of this ancestor that its successor knows. */
+  /** The newest spec version of this ancestor that the next lineage knows. */
   readonly specVersion: number;
 }
 
@@ -65,7 +65,7 @@ export interface CharterDeclaration {
   readonly job?: JobState;
 }
 
-/** The last version that ran successfully, and the number of the current version. */
+/** The last version that ran successfully. `successor` identifies the current version. */
 export interface Fallback {
   readonly version: number;
   readonly declaredMs: number;
@@ -79,13 +79,16 @@ export interface Fallback {
 export type Lineage = Pick<Charter, "epoch" | "founder" | "group">;
 
 /**
- * The fields that decide which lineage wins if a deployment has several (see `compareRanks`). They appear in
- * directory records, and in a leader's messages to replicas' nodes and endpoint subscribers.
+ * The fields that decide which lineage wins if a deployment has several (see `compareRanks`). The fields
+ * appear in directory records, and in a leader's messages to replicas' nodes and endpoint subscribers.
  */
 export interface Rank {
   readonly group: GroupId;
   readonly epoch: number;
-  /** Undefined in a promise stored by 0.1.0, in which case `first` is unknown too. */
+  /**
+   * The node that created the Raft group. Undefined in a promise stored by 0.1.0, in which case `first` is
+   * unknown too.
+   */
   readonly founder?: NodeId;
   /** As in `Ancestry`. */
   readonly first?: Lineage | undefined;
@@ -93,12 +96,12 @@ export interface Rank {
 }
 
 /**
- * Compares two lineages. The result is negative if `a` yields to `b`. Directory nodes, cohort members,
+ * Compares two lineages. The result is negative if `b` outranks `a`. Directory nodes, cohort members,
  * replicas' nodes and endpoint subscribers all use this one order.
  *
- * The original, user-created lineages are compared first, so that a cohort gains nothing from a recovery.
- * Among cohorts with the same origin a deleted one wins, because a recovery that did not know of the deletion
- * must not undo it. The cohorts' own lineages are compared last.
+ * The original, user-created lineages are compared first, so that a recovery does not raise a cohort's rank
+ * against an unrelated cohort. Among cohorts with the same origin, a deleted one wins, because a recovery
+ * that did not know of the deletion must not undo it. The cohorts' own lineages are compared last.
  */
 export function compareRanks(a: Rank, b: Rank): number {
   const deletion = Number(a.deleted === true) - Number(b.deleted === true);
@@ -115,8 +118,9 @@ export function rankOfCharter({ group, epoch, founder, ancestry, deleted }: Char
 }
 
 /**
- * Compares by rank, then by version. The result is negative if `a` yields to `b`. A losing lineage therefore
- * never wins through further changes by members that have not yet learned of the loss.
+ * Compares directory records by rank, then by record version. The result is negative if `b` supersedes `a`.
+ * Rank comes first, so an outranked lineage cannot win by updating its record before its members learn that
+ * it was outranked.
  */
 export function compareCharters(a: Charter, b: Charter): number {
   return compareRanks(rankOfCharter(a), rankOfCharter(b)) || a.version - b.version;
@@ -157,7 +161,7 @@ export function isDescendant({ ancestry }: Pick<Charter, "ancestry">, group: Gro
 /**
  * Orders two lineages. The higher epoch wins. Next, the lineage whose creation reached more nodes wins, so
  * that a partitioned node cannot take a deployment name from the rest of its fleet. Remaining ties go to the
- * lower bootstrap node id, and then the lower group id.
+ * lower id of the creating node (`founder`), and then to the lower group id.
  */
 function compareLineages(a: Lineage, b: Lineage): number {
   if (a.epoch !== b.epoch) return a.epoch - b.epoch;
@@ -174,7 +178,10 @@ export function lineageOf(lineage: Lineage): string {
   return `${reachDigitOf(lineage)}.${founder.slice(0, 8)}.${group.slice(-lineageLength)}`;
 }
 
-/** Returns the digit of the group id that encodes how many nodes its creation reached. See `groupIdOf`. */
+/**
+ * Returns the digit of the group id that encodes how many nodes were reached when the group was created. See
+ * `groupIdOf`.
+ */
 function reachDigitOf({ group }: Lineage): string {
   return group.at(-lineageLength) ?? "";
 }

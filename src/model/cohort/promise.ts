@@ -16,21 +16,24 @@ export interface PromiseTerms {
   readonly deployment: DeploymentId;
   readonly namespace: string;
   readonly name: string;
-  /** The cohort's epoch; a node refuses an award of a lower epoch than one it has admitted for the deployment. */
+  /**
+   * The cohort's epoch. A node refuses an award if it has already admitted one with a higher epoch for the
+   * same deployment.
+   */
   readonly epoch: number;
-  /** The slot, from 0. */
+  /** The replica's slot number, from 0. */
   readonly replica: number;
   readonly templateHash: string;
   readonly template: ReplicaTemplate;
-  /** The digests of the template's tags, as far as they are resolved. */
+  /** The digests of the template's image tags that have been resolved so far. */
   readonly pins?: readonly Pin[];
   /** The images of the deployment's other versions. The node does not garbage-collect them. */
   readonly keptImages?: readonly string[];
   /** The replica may run only while it has a lease. */
   readonly guarantee?: "exclusive";
   /**
-   * Set if the replica replaces another. A container without a probe is then ready once its port accepts
-   * connections, or after this time.
+   * Set if the replica replaces an older replica. A container without a probe then becomes ready when its
+   * port accepts connections, or at the latest after this time.
    */
   readonly portWaitMs?: number;
   /** For jobs: the run and attempt that this promise executes. */
@@ -41,9 +44,9 @@ export interface PromiseTerms {
  * The lifecycle phases of a promise's instance, as its node reports them.
  * - `admitted`: nothing has started yet.
  * - `starting`: the image, network or container is being set up.
- * - `backoff`: it exited or failed to start, and will be retried.
- * - `completed`: it exited, and its restart policy does not restart it.
- * - `stopped`: nothing of it remains on the node.
+ * - `backoff`: the instance exited or failed to start, and will be retried.
+ * - `completed`: the instance exited, and the restart policy does not restart it.
+ * - `stopped`: nothing of the instance remains on the node.
  */
 export const instancePhases = [
   "admitted",
@@ -58,10 +61,10 @@ export type InstancePhase = (typeof instancePhases)[number];
 
 /**
  * The phases of one container.
- * - `waiting`: for its image, or for earlier containers.
- * - `backoff`: it exited or failed to start, and will be retried.
- * - `completed`: it exited and is not restarted.
- * - `stopping`: the node is stopping it.
+ * - `waiting`: the container waits for its image, or for earlier containers.
+ * - `backoff`: the container exited or failed to start, and will be retried.
+ * - `completed`: the container exited and is not restarted.
+ * - `stopping`: the node is stopping the container.
  */
 export const containerPhases = [
   "waiting",
@@ -109,11 +112,14 @@ export interface ContainerReport {
    * every node supports the field.
    */
   readonly limitHits?: LimitHits;
-  /** The human-readable reason for the last exit. It is kept after a restart. */
+  /** The human-readable reason for the last exit. The field is kept after a restart. */
   readonly lastEnd?: string;
   /** The human-readable reason for the current phase. */
   readonly message?: string;
-  /** The spec itself prevents the start. The container would fail on any node, so only a new spec helps. */
+  /**
+   * Set if the spec itself prevents the start. The container would fail on any node, so only a new spec
+   * helps.
+   */
   readonly needsChange?: true;
   /** Digest of the image that runs. */
   readonly imageDigest?: string;
@@ -124,14 +130,17 @@ export interface ContainerReport {
   readonly pin?: Pin;
 }
 
-/** Returns the first container of a completed replica that did not succeed. An unknown exit code, as after a power cut, is no success. */
+/**
+ * Returns the first container of a completed replica that did not succeed. An unknown exit code, as after a
+ * power cut, counts as a failure.
+ */
 export function failedContainer<Container extends Pick<ContainerReport, "exitCode">>(
   containers: readonly Container[],
 ): Container | undefined {
   return containers.find(({ exitCode }) => exitCode !== 0);
 }
 
-/** Returns whether a replica is ready or has succeeded. An unknown exit code is no success. */
+/** Returns whether a replica is ready or has succeeded. An unknown exit code counts as a failure. */
 export function isReadyOrDone(replica: {
   readonly ready: boolean;
   readonly phase: string;
@@ -151,7 +160,7 @@ export interface InstanceReport {
   readonly ready: boolean;
   /** The sum over all containers. */
   readonly restarts: number;
-  /** Exit code of the last run that ended. */
+  /** The exit code of the most recent container exit. */
   readonly exitCode?: number;
   /** A human-readable reason: what failed, or what the node is waiting for. */
   readonly message?: string;
@@ -159,7 +168,10 @@ export interface InstanceReport {
   readonly sinceMs: number;
   /** Digest of the image that the first container runs. */
   readonly imageDigest?: string;
-  /** The template's ports with `anyPort`, as the node published them; absent when there are none. */
+  /**
+   * The host ports that the node chose for the template's automatic ports (`anyPort`). Absent if the template
+   * has none.
+   */
   readonly chosenPorts?: readonly PortSpec[];
   /** The encrypted tail of the output, set when a job's attempt has finished. */
   readonly sealedOutput?: string;
@@ -175,8 +187,8 @@ export interface InstanceReport {
 }
 
 /**
- * The `seq` of a report that a promise is not in the promise table. It exceeds any real sequence number,
- * because such a report is final.
+ * The `seq` of a report that says that a promise is not in the node's promise table. The value exceeds any
+ * real sequence number, because no later report may supersede such a report.
  */
 export const absentSeq = 2 ** 40;
 
@@ -185,16 +197,22 @@ export interface CohortRef {
   readonly group: GroupId;
   readonly deployment: DeploymentId;
   readonly epoch: number;
-  /** With `first`, lets the receiver rank this lineage against others (see `Rank`). */
+  /**
+   * The node that created the Raft group. With `first`, lets the receiver rank this lineage against others
+   * (see `Rank`).
+   */
   readonly founder?: NodeId;
   readonly first?: Lineage;
-  /** The Raft term of the leader that sent this. */
+  /** The Raft term of the leader that sent this reference. */
   readonly term: number;
   readonly voters: readonly NodeId[];
-  /** The latest log index that this reflects, because messages can be reordered. Undefined if unknown. */
+  /**
+   * The latest log index that this reference reflects. Lets the receiver detect reordered messages. Undefined
+   * if unknown.
+   */
   readonly asOf?: number;
-  /** The placement rules, including affinity to other deployments. Each replica's node enforces them. */
+  /** The placement rules, including affinity to other deployments. Each replica's node enforces the rules. */
   readonly place?: Place;
-  /** The lineages whose promises this one has inherited. Undefined if there are none. */
+  /** The earlier lineages whose promises the cohort has inherited. Undefined if there are none. */
   readonly groupsBefore?: readonly GroupId[];
 }

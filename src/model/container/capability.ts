@@ -44,7 +44,7 @@ const names = [
   "WAKE_ALARM",
 ] as const;
 
-/** Stands for every capability in a list of those to add or to drop. */
+/** The name that means every capability, in a list of capabilities to add or drop. */
 export const allCapabilities = "ALL";
 
 export const capabilityNames: readonly string[] = names;

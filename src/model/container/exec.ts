@@ -12,13 +12,16 @@ export interface ExecRequest {
   readonly terminal?: { readonly columns: number; readonly rows: number };
   readonly user?: string;
   readonly workingDirectory?: string;
-  /** Standard input is empty from the start, as for a probe. */
+  /** If false, standard input is closed from the start, as for a probe. */
   readonly hasInput?: false;
 }
 
 /** A process started inside a running container, or the container's main process for an attach. */
 export interface ExecSession {
-  /** Output in order; with a terminal all of it is `stdout`. Ends when the process has ended. */
+  /**
+   * The process's output, in order. With a terminal, all output is `stdout`. The stream ends when the process
+   * has exited.
+   */
   readonly output: AsyncIterable<{
     readonly stream: "stdout" | "stderr";
     readonly data: Uint8Array;
@@ -27,7 +30,10 @@ export interface ExecSession {
   /** Closes the process's standard input. */
   closeInput(): Promise<void>;
   resize(columns: number, rows: number): void;
-  /** Sends a signal to the process. Only sessions of a one-off run support this; others ignore it. */
+  /**
+   * Sends a signal to the process. Only sessions of a one-off run support signals; other sessions ignore the
+   * call.
+   */
   signal?(signal: number): void;
   /**
    * Sends SIGKILL to the process, unless it has exited. If `closeInput` has not been called, or if the agent
@@ -36,8 +42,8 @@ export interface ExecSession {
    */
   kill(): void;
   /**
-   * 128 + the signal number if a signal killed the process. Rejects if the code is unknown, as after `kill`
-   * of an attached session.
+   * The exit code, or 128 + the signal number if a signal killed the process. Rejects if the code is unknown,
+   * as after `kill` of an attached session.
    */
   readonly exitCode: Promise<number>;
 }
