@@ -36,8 +36,8 @@ export interface BootstrapDriverOptions {
   /** Returns true once this node is no longer responsible for the bootstrap. */
   readonly isOver?: () => boolean;
   /**
-   * Returns true if this node has been elected leader of the group. It must then not cancel the bootstrap,
-   * because the voters would obey the cancellation as one from their leader (invariant F8 in
+   * Returns true if this node has been elected leader of the group. An elected node must not cancel the
+   * bootstrap, because the voters would obey the cancellation as one from their leader (invariant F8 in
    * docs/internals/protocols/bootstrap.md).
    */
   readonly isElected?: (group: GroupId) => boolean;

@@ -93,8 +93,8 @@ class BootstrapNode {
   #first: InitialPlacement | undefined;
   #initialState: InitialState | undefined;
   /**
-   * The error for the user if the namespace refused the deployment. The state machine's `objected` input does
-   * not include it.
+   * The error for the user if the namespace refused the deployment. Kept here because the state machine's
+   * `objected` input carries no error.
    */
   #objection: Problem | undefined;
 
@@ -188,8 +188,8 @@ class BootstrapNode {
   }
 
   /**
-   * Filters out leaving nodes, unless no others remain. Such a node does not know about this bootstrap, and
-   * may be gone before the cohort can replace it as a voter.
+   * Filters out nodes that are leaving the fleet, unless no others remain. A leaving node does not wait for
+   * this bootstrap, so it may be gone before the cohort can replace it as a voter.
    */
   #withoutLeaving(nodes: readonly NodeId[]): readonly NodeId[] {
     const leaving = this.#ports.membership
@@ -229,7 +229,7 @@ class BootstrapNode {
       );
   }
 
-  /** Sends the first awards on behalf of the leader that this node is about to become. */
+  /** Sends the first awards early, on behalf of the cohort's first leader. */
   #award(): void {
     const { peers, logger } = this.#ports;
     // In a recovery, the new leader takes care of the existing promises.

@@ -42,7 +42,7 @@ export interface InitialSpec {
   /** The digests to which the image tags resolve. Set only if all nodes support pins. */
   readonly pins?: readonly Pin[];
   readonly requestId: string;
-  /** The caller's name. Set only if all nodes support this field. */
+  /** The name of the API caller who made the request. Set only if all nodes support this field. */
   readonly by?: string;
   /** Create the deployment even if no node has capacity for any replica yet. */
   readonly mayWait?: true;
@@ -70,15 +70,15 @@ export interface InitialPlacement {
   /** True if the deployment may be created even though no replica can be scheduled. */
   readonly mayWait: boolean;
   /**
-   * True if the deployment waits for its dependencies. Its replicas are scheduled only when the wait ends,
-   * because a job that it waits for frees capacity when it finishes.
+   * True if the deployment waits for its dependencies. Replicas are scheduled only when the wait ends,
+   * because a dependency may be a job, which frees capacity when it finishes.
    */
   readonly isWaiting: boolean;
 }
 
 /**
- * Maximum number of replicas placed at creation. With more, the bootstrap snapshot would grow and delay the
- * response.
+ * Replicas are placed at creation only if the deployment has at most this many. More placements would enlarge
+ * the bootstrap snapshot and delay the response.
  */
 const initialPlacementsMax = 16;
 const noHomes: Homes = new Map();

@@ -1,9 +1,9 @@
 /**
- * Completion of a bootstrap that the bootstrap node never confirmed, because it died or gave up. The voters
- * keep their initial state, and elect a leader once a majority is up. The user may have seen either success
- * or failure, and another cohort may have been created for the deployment since. The elected leader therefore
- * performs the last bootstrap steps itself: it queries the directory nodes, and acknowledges nothing until
- * they respond.
+ * Completion of a bootstrap that the bootstrap node never confirmed, because that node died or gave up. The
+ * voters keep their initial state, and elect a leader once a majority is up. The user may have seen either
+ * success or failure, and another cohort may have been created for the deployment since. The elected leader
+ * therefore performs the last bootstrap steps itself: it queries the directory nodes, and acknowledges
+ * nothing until they respond.
  */
 import type { Group } from "../cohorts/group.ts";
 import { BootstrapDriver, type BootstrapDriverPorts } from "./bootstrap-driver.ts";

@@ -107,8 +107,8 @@ export async function recoverCohort(
 function withDeclared(state: CohortState, charter: Charter, node: NodeId): CohortState {
   if (!lacksDeclared(state, charter)) return state;
   const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: "declared" } as const;
-  // Only this node applies the entry, so `comparesSettings` can be set even if other nodes run a release that
-  // lacks it.
+  // Only this node applies the command, so `comparesSettings` can be set even if other nodes run a release
+  // without that field.
   const restoreCommand = { ...restoreChangeOf(charter, node), ...stamp, comparesSettings: true } as const;
   return applyCommand(state, restoreCommand, state.index + 1).state;
 }

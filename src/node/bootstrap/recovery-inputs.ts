@@ -92,8 +92,9 @@ function memberOf(member: Group): Member {
 }
 
 /**
- * Returns the member's state with its uncommitted entries applied, or undefined if that throws. An entry from
- * a newer release may be unreadable, and recovery must still be able to inspect the member.
+ * Returns the cohort member's state with its uncommitted entries applied, or undefined if applying them
+ * throws. An entry from a newer release may be unreadable, and recovery must still be able to inspect the
+ * member.
  */
 function newestOf(member: Group): CohortState | undefined {
   try {

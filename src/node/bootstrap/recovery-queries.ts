@@ -47,8 +47,8 @@ export async function runRecoveryQuery(
   const { kind } = request;
   switch (kind) {
     case "look":
-      // Wait until the local member has been created. This rejects if its bootstrap is cancelled meanwhile;
-      // the state machine then sees no member.
+      // Wait until this node's cohort member has been created. `joined` rejects if the bootstrap is cancelled
+      // meanwhile, in which case the state machine sees no member.
       await groups.joined(group).catch(() => undefined);
       return { kind };
     case "meet-fleet":

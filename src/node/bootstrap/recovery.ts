@@ -77,8 +77,8 @@ export class Recovery {
   }
 
   /**
-   * Resolves to whether a newly elected member may act as leader. Called if nothing has confirmed yet that
-   * its cohort is the deployment's current one. Never rejects.
+   * Resolves to whether a newly elected cohort member may act as leader. Called if nothing has confirmed yet
+   * that the member's lineage is the deployment's current one. Never rejects.
    */
   async confirm(member: Group): Promise<boolean> {
     if (this.#isClosed) return false;
@@ -141,16 +141,16 @@ export class Recovery {
   #survey(): void {
     const survey = surveyOf(this.#ports);
     this.#feed(survey);
-    // The voters may have changed since the last membership change, so check again for quorum loss. During a
-    // change of voters, losing a majority of either the old or the new ones counts (invariant A10 in
-    // docs/internals/protocols/bootstrap.md).
+    // The voters may have changed since the fleet's membership last changed, so check again for quorum loss.
+    // During a change of voters, the quorum is lost with a majority of either the old or the new voters
+    // (invariant A10 in docs/internals/protocols/bootstrap.md).
     if (survey.members.some(({ isHeadless: isLeaderless }) => isLeaderless))
       this.fleetChanged(this.#ports.fleet());
   }
 
   /**
    * Runs a query and feeds back its result with this node's current state of the cohort (`here`). There is no
-   * `await` between reading that state and acting on it, so it cannot become stale.
+   * `await` between reading `here` and acting on it, so `here` cannot become stale.
    */
   async #query({ ticket, group, request }: Extract<RecoveryEffect, { readonly kind: "ask" }>): Promise<void> {
     let input: RecoveryInput;

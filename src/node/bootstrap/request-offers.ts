@@ -76,8 +76,8 @@ export async function requestOffers(
   const offers: Offer[] = [];
   const refusals: Refusal[] = [];
   for (const result of responses.values()) {
-    // Reset the node's count of this deployment's replicas. The deployment is new, so they belong to a
-    // deleted one of the same name and are being removed.
+    // Reset the node's count of this deployment's replicas. The deployment is new, so any counted replicas
+    // belong to a deleted deployment of the same name and are being removed.
     if (result.kind === "offer") offers.push({ ...result.offer, held: 0 });
     else refusals.push(result.refusal);
   }
@@ -104,8 +104,8 @@ export async function requestOffers(
 }
 
 /**
- * Returns true if the member would be suitable once it is back. Its full capacity counts, because its
- * replicas may have moved elsewhere by then.
+ * Returns true if the node would be suitable once it is back. The check uses the node's full capacity,
+ * because the replicas that it ran may have moved elsewhere by then.
  */
 function wouldFit({ id, name, status, meta }: MemberRecord, { place, resources }: PlacementRequest): boolean {
   const { condition, labels, taints = [] } = meta;

@@ -1,7 +1,7 @@
 /**
- * Queries the fleet's machines, including those that seem down, for the cohort of a deployment that they
- * know. This keeps an exclusive deployment from being created twice. core/bootstrap/witnesses.ts evaluates
- * the responses.
+ * Queries that ask the fleet's nodes, including those that seem down, whether they know a cohort of a
+ * deployment. The queries keep an exclusive deployment from being created twice. core/bootstrap/witnesses.ts
+ * evaluates the responses.
  */
 import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import type { WitnessResponse } from "../../core/bootstrap/witnesses.ts";

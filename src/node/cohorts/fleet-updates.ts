@@ -1,7 +1,7 @@
 /**
  * Delivery of fleet changes to cohorts. Membership changes are delivered immediately. Node load changes
- * constantly, so it goes immediately only to cohorts that are scheduling a replica. The others get it
- * periodically, and only while the load is unbalanced or a node is nearly full.
+ * constantly, so a load change goes immediately only to cohorts that are scheduling a replica. All other
+ * cohorts get the load periodically, and only while it is unbalanced or a node is nearly full.
  */
 import { isNearlyFull } from "../../core/cohort/leader/leadership-transfer.ts";
 import type { Members } from "../../core/cohort/messages.ts";
@@ -9,7 +9,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Group } from "./group.ts";
 
 const imbalanceIntervalMs = 30_000;
-/** Minimum difference in promise count between nodes. Below it, no cohort rebalances. */
+/** No cohort rebalances unless the promise counts of two nodes differ by at least this much. */
 const imbalanceMin = 3;
 
 export interface FleetUpdatesPorts {

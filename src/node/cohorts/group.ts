@@ -1,11 +1,11 @@
 /**
- * The local member of one deployment's cohort. It connects the Raft state machine to the cohort state
+ * The local member of one deployment's cohort. `Group` connects the Raft state machine to the cohort state
  * machine: committed entries go to the cohort, proposals go to Raft, and the leader's effects become RPCs to
  * other nodes.
  *
- * The group is a bulkhead. An exception quarantines the group and is logged as an error, while the node keeps
- * running. Unreadable data has the same effect: a newer release may have written it, and the group resumes
- * when such a release starts.
+ * An exception quarantines only this group and is logged as an error, while the node keeps running.
+ * Unreadable data also quarantines the group. A newer release may have written that data, so the group
+ * resumes when the node runs such a release.
  */
 import { errorMessage } from "../../model/error-message.ts";
 import { LockClaims } from "./leader/lock-claims.ts";
@@ -79,7 +79,7 @@ export interface GroupPorts {
 export interface GroupOptions {
   readonly self: NodeId;
   readonly seed: number;
-  /** Sequence number of this member among all that this agent run has created. */
+  /** Sequence number of this cohort member among all members that the agent has created since it started. */
   readonly serial: number;
   readonly charter: Charter;
   readonly fleet: Members;
@@ -213,7 +213,7 @@ export class Group {
 
   /**
    * True if this member leads and its state includes every acknowledged change. A newly elected leader may
-   * have applied only part of its log, so its state can be older than earlier responses to users.
+   * have applied only part of its log, so its state can lack changes that users have already seen.
    */
   get isCurrentSteward(): boolean {
     return this.#role.isLeading && this.#standing.kind !== "yielding" && this.#cohort.isActiveSteward;
@@ -272,8 +272,9 @@ export class Group {
   }
 
   /**
-   * A member without state grants no votes. It may be a former voter that lost its data, and its vote could
-   * give a long-absent node a majority in an outdated configuration.
+   * Feeds Raft messages to this member. A member without state ignores all but the leader's messages, and so
+   * grants no votes. Such a member may be a former voter that lost its data, whose vote could give a
+   * long-absent node a majority in an outdated configuration.
    */
   receive(from: NodeId, messages: readonly Message[]): void {
     for (const message of messages) {
@@ -312,8 +313,8 @@ export class Group {
   }
 
   /**
-   * Handles a change that affects only free capacity. Unless the cohort is scheduling, delivery is deferred
-   * until its next input.
+   * Handles a fleet change that affects only free capacity. Unless the cohort is scheduling, delivery is
+   * deferred until the cohort's next input.
    */
   capacityChanged(fleet: Members): void {
     if (this.#cohort.isSearching) this.fleetChanged(fleet);
@@ -339,8 +340,8 @@ export class Group {
   }
 
   /**
-   * Starts an election without waiting for the election timeout, because membership has declared the leader's
-   * node dead.
+   * Starts an election without waiting for the election timeout. Called when the leader's node is dead or its
+   * disk is stalled.
    */
   leaderDied(): void {
     if (this.#role.isLeading) return;

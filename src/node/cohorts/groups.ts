@@ -1,4 +1,4 @@
-/** The registry of cohorts that this node is a member of. It creates, loads, finds and drops them. */
+/** The registry that creates, loads, finds and drops this node's cohort members. */
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import * as v from "valibot";
@@ -41,7 +41,9 @@ export class Groups {
   readonly #groups = new ByDeployment<Group>();
   /** Groups that are being created. */
   readonly #joining = new Map<GroupId, Joining>();
-  /** Groups whose records on disk cannot be decoded. Recreating one would lose acknowledged entries. */
+  /**
+   * Groups whose data on disk cannot be decoded. Recreating such a group would lose acknowledged log entries.
+   */
   readonly #unreadable = new Set<GroupId>();
   #createdCount = 0;
   #isClosed = false;
@@ -124,8 +126,8 @@ export class Groups {
   }
 
   /**
-   * Returns this node's group of the deployment. If it has several lineages, returns the one that takes
-   * precedence.
+   * Returns this node's group of the deployment. If the node has groups of several lineages, returns the one
+   * that takes precedence.
    */
   of(deployment: DeploymentId): Group | undefined {
     let newest: Group | undefined;
@@ -176,8 +178,8 @@ export class Groups {
 
   /**
    * Discards the local state of a group that has lost acknowledged log entries, and rejoins as a learner. The
-   * deletion and the learner's record share one commit, because a crash between them could make the node look
-   * like a voter again.
+   * old state is deleted and the learner is written in one commit, because a crash between the two could make
+   * the node look like a voter again.
    */
   #resetMember({ id, charter, state }: Group, isOverruled: boolean): void {
     const group = this.#groups.get(id);

@@ -25,17 +25,18 @@ export interface HandoverPorts {
 }
 
 /**
- * Timeout for the handover. It lets a new voter catch up with the log and, if necessary, notice that
- * heartbeats have stopped and start an election.
+ * Timeout for the handover. Long enough for a new voter to catch up with the log and, if necessary, to notice
+ * that heartbeats have stopped and start an election.
  */
 const handoverMs = 8_000;
 const pollIntervalMs = 50;
 const requestTimeoutMs = 400;
 
 /**
- * Waits until this node leads no group and is no longer a voter of any group that needs it for quorum. The
- * leaders already know that the node is leaving: they replace it as a voter, and local leaders transfer
- * leadership. On timeout, returns the names of the deployments that would lose quorum permanently.
+ * Waits until this node leads no group and is no longer a voter of any group that needs it for quorum. This
+ * function only waits: each leader already knows that the node is leaving, and replaces it as a voter or
+ * transfers leadership away from it. On timeout, returns the names of the deployments that would lose quorum
+ * permanently.
  */
 export async function handOver(ports: HandoverPorts): Promise<readonly string[]> {
   const { clock, logger, groups, peers, fleet } = ports;

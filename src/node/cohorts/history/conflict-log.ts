@@ -3,8 +3,8 @@ import type { Logger } from "../../../ports/logger.ts";
 
 /**
  * Logs a `conflict` event, which records that an acknowledged change was discarded when two lineages merged.
- * Every member logs it, because the event is the only trace of that change, and the history that contains it
- * can itself be lost.
+ * Every cohort member logs the event, because it is the only trace of that change, and the cohort's event
+ * history can itself be lost.
  */
 export function logConflict(logger: Logger, { kind, deployment, cause }: HistoryEvent): void {
   if (kind === "conflict")

@@ -1,6 +1,6 @@
 /**
- * Publishes history events to subscribers. A slow subscriber is disconnected so that memory use stays
- * bounded.
+ * A hub that publishes history events to subscribers. A slow subscriber is disconnected so that memory use
+ * stays bounded.
  */
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 
