@@ -54,8 +54,8 @@ export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts
   readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
   readonly namespaces: Pick<Namespaces, "admit">;
   /**
-   * True while this node is looking for the other members after a start. Until it finds them, a deployment
-   * that it does not know may exist on them.
+   * True while this node is looking for the other nodes of the fleet after a start. During that search, a
+   * deployment that is unknown here may exist on another node.
    */
   readonly isSearching: () => boolean;
 }

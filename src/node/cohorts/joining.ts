@@ -28,8 +28,8 @@ export class Joining {
   }
 
   /**
-   * Resolves once the member is on disk. If the bootstrap is cancelled, rejects after the member's data has
-   * been deleted.
+   * Resolves once this node's cohort member is on disk. If the bootstrap is cancelled, rejects after the
+   * member's data has been deleted.
    */
   get acknowledged(): Promise<void> {
     return this.#acknowledged.promise;

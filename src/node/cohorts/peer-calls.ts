@@ -1,4 +1,4 @@
-/** Executes a leader's RPCs to other nodes and feeds the responses back to its group. */
+/** Execution of a leader's RPCs to other nodes. The responses are fed back to the leader's group. */
 import { TransportError } from "../../ports/transport.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
@@ -22,17 +22,17 @@ export interface PendingCallPorts {
 const callTimeoutMs = 1_000;
 /** Maximum time that stopping a replica waits for nodes that still route connections to it. */
 const settledTimeoutMs = 2_000;
-/** Longer than other calls, because the receiver of an award writes to its promise table on disk. */
+/** Longer than `callTimeoutMs`, because the receiver of an award writes to its promise table on disk. */
 const awardTimeoutMs = 5_000;
 /**
- * Timeout for fetching resource usage. It is long because a busy machine responds slowly, but shorter than
- * the polling interval, so that a late response is never counted for the next poll.
+ * Timeout for fetching resource usage. It is long, because a busy node responds slowly. It is still shorter
+ * than the polling interval, so that a late response is never counted for the next poll.
  */
 const loadTimeoutMs = 5_000;
 
 /**
- * Never rejects. A failed request for offers is reported to the group as a refusal. The group retries all
- * other calls.
+ * Executes one RPC, and never rejects. A failed request for offers is reported to the group as a refusal. The
+ * group retries all other calls.
  */
 export async function runPendingCall(
   ports: PendingCallPorts,

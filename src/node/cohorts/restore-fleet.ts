@@ -1,6 +1,6 @@
 /**
- * Recreates the deployments, stores, grants and quotas of a fleet that is restored from a backup. Deployments
- * are created concurrently, so that they share disk commits.
+ * Recreation of the deployments, stores, grants and quotas of a fleet that is restored from a backup.
+ * Deployments are created concurrently, so that they share disk commits.
  */
 import type { AccessView } from "../../model/permissions/access.ts";
 import type { Outcome } from "../../model/outcome.ts";
@@ -13,8 +13,8 @@ import type { SavedStore } from "../../model/storage/store.ts";
 
 const concurrency = 32;
 /**
- * After an interrupted restore, the agent first searches for other members and creates nothing. This timeout
- * is longer than that search.
+ * How long a refused creation is retried. After an interrupted restore, the agent refuses creations while it
+ * searches for the fleet's other nodes, so the timeout is longer than that search.
  */
 const retryTimeoutMs = 15_000;
 const retryIntervalMs = 200;
@@ -30,7 +30,7 @@ export interface RestoringPorts {
   readonly quotas: {
     restore(saved: readonly NamedQuota[], createdNamespaces: ReadonlySet<string>): Promise<void>;
   };
-  /** Adds addresses at which to search for the fleet's machines. They persist across restarts. */
+  /** Adds addresses at which to search for the fleet's machines. The addresses persist across restarts. */
   readonly addSearchAddresses: (addresses: readonly string[]) => Promise<void>;
 }
 
@@ -48,8 +48,8 @@ export async function restoreFleet(
     for (const one of rest) await retryUntilCreated(ports.clock, () => ports.restore(one));
   };
   await Promise.all(Array.from({ length: concurrency }, work));
-  // Restore stores after the deployments, because a namespace's first deployment determines whether it is
-  // open to other namespaces.
+  // Restore stores after the deployments. The first cohort in a namespace determines whether the namespace is
+  // open to other namespaces, and that must be a deployment.
   for (const one of stores) await retryUntilCreated(ports.clock, () => ports.stores.restore(one));
   if (users !== undefined) await ports.access.restore(users);
   if (quotas !== undefined)

@@ -31,7 +31,10 @@ const longestRetryMs = 10_000;
 
 export class ConfigDelivery {
   readonly #ports: ConfigDeliveryPorts;
-  /** The pending retry for each deployment and config. A newer version replaces it. */
+  /**
+   * The pending retry for each deployment and config. A newer config version replaces the retry of an older
+   * one.
+   */
   readonly #retries = new Map<string, { readonly setMs: number; readonly cancel: () => void }>();
   #isClosed = false;
 
@@ -40,9 +43,9 @@ export class ConfigDelivery {
   }
 
   /**
-   * Sends the new version to each deployment that uses the config, and returns the effect on each. A
-   * deployment whose leader does not respond is reported as `untold` (not notified). Call this after the
-   * version is stored: a deployment that is declared later then reads it from the store.
+   * Sends the new config version to each deployment that uses the config, and returns the effect on each. A
+   * deployment whose leader does not respond is reported as `untold` (not notified). Call this only after the
+   * version is stored, so that a deployment that is declared later reads the version from the store.
    */
   async deliver(namespace: string, delivery: Delivery): Promise<readonly NotifiedUser[]> {
     const { deployments, clock } = this.#ports;

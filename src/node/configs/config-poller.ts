@@ -1,7 +1,7 @@
 /**
- * Polling for new config versions. A leader checks the store when it is elected, after each new version of
- * the deployment, and every ten minutes. A config version whose delivery failed is therefore still rolled
- * out.
+ * Polling for new config versions. A deployment's leader polls the store after its election, after each
+ * update of the deployment, and every ten minutes. A config version whose delivery failed is therefore still
+ * rolled out.
  */
 import { newerCopiesFor } from "../../model/storage/config.ts";
 import type { GroupId } from "../../model/ids.ts";
@@ -20,8 +20,8 @@ export interface ConfigPollerPorts {
 
 export const configPollIntervalMs = 10 * 60_000;
 /**
- * Initial backoff after a failed poll, doubled each time. After a power failure the store may elect its
- * leader slightly later.
+ * Initial backoff after a failed poll, doubled each time. It is short because, after a power failure, the
+ * store may elect its leader slightly later than the deployment does.
  */
 const retryMs = 2_000;
 

@@ -57,16 +57,16 @@ export interface HistoryPorts {
 }
 
 /**
- * The first timeout is short, because any voter will do. If none responds, the live voters may just be slow
- * and get more time.
+ * The first timeout is short, because any voter can serve the history. If no voter responds, the live ones
+ * may just be slow, and are tried again with the longer timeout.
  */
 const openTimeoutsMs = { first: 1_000, again: 3_000 };
 const reopenPauseMs = 100;
 
 /**
- * Opens the history from the local member if there is one, otherwise from the first voter that responds. With
- * `follow`, the stream reconnects to another member when its source ends, until the deployment is deleted.
- * Returns undefined if the deployment does not exist.
+ * Opens the history from this node's cohort member if there is one, otherwise from the first voter that
+ * responds. With `follow`, the stream reconnects to another member whenever its source ends, until the
+ * deployment is deleted. Returns undefined if the deployment does not exist.
  */
 export async function openHistory(
   ports: HistoryPorts,
@@ -90,8 +90,9 @@ interface StreamStart {
 }
 
 /**
- * Yields the last `tail` events of `source`. With `follow`, then opens a second stream for later events.
- * `source` includes the last event even if `tail` is 0, because its index is where the second stream starts.
+ * Yields the last `tail` events of `source`. With `follow`, it then opens a second stream for later events.
+ * `source` includes the last event even if `tail` is 0, because the second stream starts after that event's
+ * index.
  */
 async function* fromTail(
   ports: HistoryPorts,
@@ -111,8 +112,8 @@ async function* followMembers(
 ): AsyncGenerator<HistoryEvent> {
   const { clock, groups, logger } = ports;
   let { source } = begin;
-  // One log entry can produce several events. After a reconnect the new member resends all events of the last
-  // entry, so count those already yielded.
+  // One log entry can produce several events. After a reconnect, the new source resends all events of the
+  // last entry. `yieldedCount` is how many of them to skip.
   let index = query.sinceIndex;
   let yieldedCount = 0;
   while (!query.signal.aborted && !groups.isClosed) {

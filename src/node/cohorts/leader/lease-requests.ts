@@ -1,7 +1,7 @@
 /**
  * Lease requests that a leader receives from the nodes that run exclusive replicas. The leader first confirms
- * its leadership with a quorum, so a deposed leader grants nothing. The cohort then decides from its current
- * state.
+ * its leadership with a quorum, so a deposed leader grants nothing. The cohort state machine then decides
+ * which leases to grant.
  */
 import type { CohortInput } from "../../../core/cohort/messages.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";

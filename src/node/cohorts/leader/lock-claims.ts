@@ -1,6 +1,6 @@
 /**
- * Requests to acquire or renew a lock (claims), as received by a store's leader. A quorum confirms the
- * leadership before the cohort decides, so a deposed leader grants no lock.
+ * Requests to acquire or renew a lock (claims), as received by a store's leader. The leader confirms its
+ * leadership with a quorum before it decides a claim, so a deposed leader grants no lock.
  */
 import type { CohortInput } from "../../../core/cohort/messages.ts";
 import {

@@ -1,6 +1,6 @@
 /**
  * The other members of one Raft group, and their liveness. A quiescent (idle) group sends no heartbeats, so
- * it relies on this information to detect failures.
+ * it detects failures from the peer health that `PeerMonitor` reports.
  */
 import type { ConsensusMachine } from "../../../core/consensus/consensus-machine.ts";
 import type { ConsensusInput } from "../../../core/consensus/effect.ts";
@@ -9,8 +9,8 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
 
 /**
- * Time without a leader message after which the leader counts as unresponsive. This spans many heartbeats,
- * and is needed because a learner has no election timeout.
+ * Time without a message after which the leader counts as unresponsive. It spans many heartbeats. Raft's
+ * election timeout cannot serve this purpose, because a learner has none.
  */
 const leaderTimeoutMs = 5_000;
 
@@ -60,8 +60,8 @@ export class GroupPeers {
   }
 
   /**
-   * Passes Raft the peers that `PeerMonitor` considers healthy. The group may stop its heartbeats only to
-   * these peers.
+   * Tells Raft which peers `PeerMonitor` considers healthy. A leader may stop sending heartbeats only to a
+   * healthy peer.
    */
   watched(healthy: ReadonlySet<NodeId>): void {
     if (healthy === this.#healthy) return;

@@ -1,14 +1,14 @@
 /**
  * Heartbeat batching: the Raft heartbeats and heartbeat responses of all groups travel in one message per
- * peer. A node shares most of its peers with many groups, so idle traffic grows with the number of peers, not
+ * peer. Many groups on a node have the same peers, so heartbeat traffic grows with the number of peers, not
  * of groups.
  *
- * All groups tick at the same instants, and heartbeats are held until that tick is over (`afterTickMs`). A
- * heartbeat created later waits for the next tick. The delay is at most `tickIntervalMs`, which is small compared
- * with the shortest election timeout. Responses are sent as soon as the turn that created them ends. Only a
- * group's newest heartbeat is sent, because it supersedes earlier ones.
+ * All groups tick at the same instants, and heartbeats are held until `afterTickMs` after the tick. A
+ * heartbeat created later waits for the next tick. The delay is at most `tickIntervalMs`, which is small
+ * compared with the shortest election timeout. Responses are sent as soon as the turn that created them ends.
+ * Only a group's newest heartbeat is sent, because it supersedes earlier ones.
  *
- * Idle groups quiesce and send no heartbeats. `PeerMonitor` monitors the nodes of their members instead.
+ * Idle groups quiesce and send no heartbeats. `PeerMonitor` monitors their members' nodes instead.
  */
 import { defaultConsensusOptions } from "../../../core/consensus/consensus-machine.ts";
 import type { Message } from "../../../core/consensus/message.ts";
@@ -23,7 +23,7 @@ export const beatsChannel = "beats";
 /** The tick interval that all groups share. */
 const tickIntervalMs = defaultConsensusOptions.tickMs;
 const afterTickMs = 5;
-/** Maximum number of heartbeats, and of responses, in one message. This amounts to tens of kilobytes. */
+/** Maximum number of heartbeats, and of responses, in one message. A full message has tens of kilobytes. */
 const beatsPerMessageMax = 512;
 
 type Beat = Extract<Message, { readonly kind: "heartbeat" | "heartbeat-response" }>;

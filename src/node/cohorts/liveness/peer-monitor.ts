@@ -16,13 +16,13 @@ import type { Membership } from "../../fleet/membership/membership.ts";
 import type { GroupPeers } from "./group-peers.ts";
 
 /**
- * Health timeout. It does not exceed an election timeout, so an isolated leader notices as quickly as it
- * would with heartbeats.
+ * A peer is unhealthy after this long without a message. The timeout does not exceed an election timeout, so
+ * a leader notices its isolation as quickly as it would with heartbeats.
  */
 const healthTimeoutMs = 1_000;
 /**
- * The interval at which membership probes each peer in a three-node fleet. Wakeups are the main cost of an
- * idle node, so no extra checks run while probes arrive this often.
+ * The interval at which the membership protocol probes each peer in a three-node fleet. While a peer's probes
+ * arrive this often, it is sent no keepalives, because wakeups are the main CPU cost of an idle node.
  */
 const probeIntervalMs = 620;
 /** A peer from which no probe arrived within `probeIntervalMs` is sent keepalives for this long. */
@@ -48,7 +48,10 @@ export class PeerMonitor {
   /** The last time that a keepalive or heartbeat was sent to each peer. */
   readonly #sentAt = new Map<NodeId, Instant>();
   readonly #bootIds = new Map<NodeId, number | undefined>();
-  /** The healthy peers. The set keeps its identity until its contents change. */
+  /**
+   * The healthy peers. The `Set` object is replaced only when its contents change, so it can be compared by
+   * reference.
+   */
   #healthy: ReadonlySet<NodeId> = new Set();
   #peers: ReadonlySet<NodeId> = new Set();
   #refreshAt: Instant = 0;
@@ -61,8 +64,8 @@ export class PeerMonitor {
   }
 
   /**
-   * Records a direct message from a peer. Starts the checks if necessary, because this may be the node's
-   * first shared group.
+   * Records a direct message from a peer. Starts the periodic checks if they are not running, because the
+   * message may belong to the first group that this node shares with a peer.
    */
   received(from: NodeId): void {
     const { clock } = this.#ports;
@@ -75,7 +78,7 @@ export class PeerMonitor {
     this.#sentAt.set(to, this.#ports.clock.now());
   }
 
-  /** Checks all peers, and schedules the next check if there are any. */
+  /** Checks the health of all peers, and schedules the next check unless there are no peers. */
   check(): void {
     if (this.#isClosed) return;
     this.#timer?.();
@@ -112,7 +115,8 @@ export class PeerMonitor {
     const life = record?.meta.life;
     const isSameLife = this.#bootIds.get(id) === life;
     this.#bootIds.set(id, life);
-    // Without a boot ID, the peer does not support quiescence or the fleet has not enabled it yet.
+    // A peer gossips no boot ID (`life`) if it does not support quiescence, or if the fleet has not enabled
+    // quiescence yet.
     if (life === undefined || record?.status !== "alive") return false;
     this.#sendKeepaliveIfNeeded(id);
     return isSameLife && clock.now() - this.#lastContactAt(id) < healthTimeoutMs;

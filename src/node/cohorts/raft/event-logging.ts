@@ -8,8 +8,8 @@ import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Logger } from "../../../ports/logger.ts";
 
 /**
- * `isResumed` is true if the member started with a log from disk. Otherwise its whole log came from the
- * leader.
+ * Logs one Raft event. `isResumed` is true if the member started with a log from disk, and false if its whole
+ * log came from the leader.
  */
 export function logConsensus(
   logger: Logger,
@@ -19,8 +19,8 @@ export function logConsensus(
 ): void {
   const { group } = charter;
   const about = { deployment: deploymentName(charter), group };
-  // This is no data loss. A member that was removed and joins again may get an old snapshot, and then a
-  // delayed heartbeat that refers to entries of its former log.
+  // `self-forgot` without a log from disk does not mean data loss. A member that was removed and joins again
+  // may get an old snapshot, and then a delayed heartbeat that refers to entries of its former log.
   if (event.kind === "self-forgot" && !isResumed)
     logger.info(
       "the leader expects the log from this node's earlier membership; this node joins the cohort again",

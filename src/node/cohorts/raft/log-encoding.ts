@@ -35,7 +35,7 @@ export function snapshotDataOf(state: CohortState): Uint8Array {
   return encode(encodeState(state));
 }
 
-/** Extracts the proposal number from a proposal that Raft dropped. */
+/** Returns the ID (`proposal`) that the cohort state machine gave to a proposal that Raft dropped. */
 export function proposalOf(
   refused: Extract<ConsensusEffect, { kind: "proposal-dropped" }>["proposal"],
 ): number {
@@ -44,7 +44,10 @@ export function proposalOf(
     : decodeAs(proposalSchema, refused.change.context).proposal;
 }
 
-/** Builds a Raft configuration change. It carries `proposal`, so that a dropped change can be identified. */
+/**
+ * Builds a Raft configuration change. The change carries the proposal's ID, so that it can be identified if
+ * Raft drops it.
+ */
 export function confChangeOf(change: VoterChange, proposal: number): ConfChange {
   const changes: MemberChange[] = [
     ...change.addLearners.map((member): MemberChange => ({ kind: "add-learner", member })),

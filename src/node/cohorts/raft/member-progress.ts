@@ -1,6 +1,6 @@
 /**
- * Tracks which members are close enough to the leader's log to be promoted to voters, or to remain as the
- * voters when others leave.
+ * Tracking of which Raft members have caught up with the leader's log. Only such a member may be promoted to
+ * voter, or be relied on when other voters are removed.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { RaftStatus } from "../../../core/consensus/raw-node.ts";
@@ -9,7 +9,7 @@ import type { RaftStatus } from "../../../core/consensus/raw-node.ts";
 const caughtUpEntries = 64;
 
 export class MemberProgress {
-  /** The status that was last reported to the leader, per member. */
+  /** Whether each member has caught up, as last reported to the cohort state machine. */
   readonly #caughtUp = new Map<NodeId, boolean>();
 
   /** True if all members had caught up at the last call of `changes`. */

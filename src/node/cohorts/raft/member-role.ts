@@ -1,4 +1,7 @@
-/** Tracks this member's Raft role, and decides when the cohort state machine starts acting as the leader. */
+/**
+ * Tracking of this member's Raft role. `MemberRole` decides when the cohort state machine starts acting as
+ * the leader.
+ */
 import { bootstrapTerm } from "../../../core/cohort/bootstrap.ts";
 import type { CohortInput } from "../../../core/cohort/messages.ts";
 import type { ConsensusMachine } from "../../../core/consensus/consensus-machine.ts";
@@ -67,7 +70,9 @@ export class MemberRole {
     });
   }
 
-  /** Notifies the leader when a member catches up with the log or falls behind. */
+  /**
+   * On the leader, notifies the cohort state machine when a member catches up with the log or falls behind.
+   */
   trackProgress(): void {
     const { consensus, member } = this.#ports;
     if (!this.#isLeading) return;

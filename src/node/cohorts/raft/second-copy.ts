@@ -1,7 +1,7 @@
 /**
  * Synchronous replication for two-node fleets, where one node is the voter and the other a learner. An
- * acknowledged write should survive the loss of either, so the response waits until the learner has the
- * entry, provided that it is up.
+ * acknowledged write should survive the loss of either node. So if the learner is up, the response waits
+ * until the learner has the entry.
  */
 import { type Clock, pause } from "../../../ports/clock.ts";
 import type { NodeId } from "../../../model/ids.ts";

@@ -14,7 +14,7 @@ export interface SnapshotsPorts {
 export class Snapshots {
   readonly #ports: SnapshotsPorts;
   readonly #entriesPerSnapshot: number;
-  /** Index of the last entry of any kind that was passed to the cohort. */
+  /** Index of the last log entry that Raft has applied, including entries that carry no cohort command. */
   #appliedIndex: number;
   #appliedSinceLast = 0;
 
@@ -27,7 +27,7 @@ export class Snapshots {
     this.#appliedIndex = options.appliedIndex;
   }
 
-  /** Records that these entries were passed to the cohort. */
+  /** Records that Raft has applied `entries`, and takes a snapshot if one is due. */
   applied(entries: readonly Entry[]): void {
     this.#appliedIndex = entries.at(-1)?.index ?? this.#appliedIndex;
     this.#appliedSinceLast += entries.length;
@@ -40,8 +40,8 @@ export class Snapshots {
 
   /**
    * Takes a snapshot once the cohort state machine has processed all entries passed to it so far. The
-   * snapshot's index includes Raft configuration changes, although they do not alter the state, because a new
-   * learner needs a snapshot whose configuration lists it.
+   * snapshot's index also covers Raft configuration changes, which do not alter the cohort's state: a new
+   * learner needs a snapshot whose configuration includes that learner.
    */
   take(): void {
     const { consensusLane, cohortLane, cohort } = this.#ports;
@@ -56,8 +56,9 @@ export class Snapshots {
   }
 
   /**
-   * Reports each snapshot among `messages` to Raft as delivered. The transport gives no acknowledgement;
-   * after this report, the leader probes the follower and learns whether the snapshot arrived.
+   * Reports each snapshot among `messages` to Raft as delivered, although the transport gives no
+   * acknowledgement. The report makes the leader probe the follower, and so learn whether the snapshot
+   * arrived.
    */
   sent(messages: readonly Message[]): void {
     for (const { kind, to } of messages)

@@ -8,7 +8,10 @@ import type { LogDump } from "../../../core/consensus/consensus-machine.ts";
 import type { StoredState } from "../../../core/consensus/entry-log.ts";
 import { commandOf } from "./log-encoding.ts";
 
-/** Members compare the term and index of their last entry, committed or not, to find the newest state. */
+/**
+ * `term` and `index` are those of the member's last log entry, committed or not. Recovery compares them to
+ * find the newest state.
+ */
 export interface SurvivingState {
   readonly term: number;
   readonly index: number;

@@ -15,7 +15,7 @@ export interface ChangeRequest {
   readonly group: GroupId;
   readonly requestId: string;
   readonly change: UserChange;
-  /** The caller's name, for the history. */
+  /** The API caller's name, for the deployment's event history. */
   readonly by?: string;
 }
 
@@ -50,7 +50,7 @@ export function failedCall(error: unknown): Extract<StewardResponse<never>, { re
 
 /**
  * Returns the request ID for one attempt. The cohort remembers a refusal by request ID, so each retry needs a
- * new one. The ID is deterministic, so a repeated request yields the same IDs.
+ * new ID. The ID is deterministic, so a repeated request yields the same IDs.
  */
 export function attemptId(requestId: string, attempt: number): string {
   return attempt === 1 ? requestId : sha256Hex(`${requestId} ${attempt}`);

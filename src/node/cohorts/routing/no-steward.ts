@@ -9,7 +9,9 @@ import type { UnknownDeployment } from "../../../model/deployment/listed-deploym
 import type { RouteFailure } from "./steward-route.ts";
 import { nodeNameOf, type FleetView } from "../views/deployment-views.ts";
 
-/** Returns a view built from the directory record alone, for a deployment whose members do not respond. */
+/**
+ * Returns a view built from the directory record alone, for a deployment whose cohort members do not respond.
+ */
 export function unknownDeployment(charter: Charter, self: NodeId, view: FleetView): UnknownDeployment {
   const { deployment: id, namespace, name, epoch, voters } = charter;
   return {

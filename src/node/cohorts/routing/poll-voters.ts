@@ -1,7 +1,4 @@
-/**
- * Polls a cohort's voters to learn whether the Raft group has a leader, and whether they know the group at
- * all.
- */
+/** Polling of a cohort's voters, to learn whether they know the Raft group and whether it has a leader. */
 import type { VoterResponse } from "../../../core/bootstrap/recovery/protocol.ts";
 import { anyHasLeader } from "../../../core/bootstrap/recovery/voter-responses.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";

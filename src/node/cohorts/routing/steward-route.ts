@@ -1,6 +1,6 @@
 /**
- * Routes a request from any node to a cohort's leader. It tries the leader known to the local member, then
- * the voters. If a response names the leader, that node is tried next.
+ * Routing of a request from any node to a cohort's leader. The first node tried is the leader known to this
+ * node's cohort member, followed by the voters. If a response names the leader, that node is tried next.
  */
 import type { Charter } from "../../../model/cohort/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
@@ -32,9 +32,12 @@ export interface RouteFailure {
 }
 
 const retryPauseMs = 50;
-/** Timeout for one attempt. The node may have died during the request, and is retried later. */
+/**
+ * Timeout for one attempt, in case the node dies during the request. A node that times out is tried again
+ * later.
+ */
 const attemptTimeoutMs = 500;
-/** A user gets a "no quorum" error within two seconds. */
+/** Deadline for user requests, chosen so that a "no quorum" error arrives within two seconds. */
 const userDeadlineMs = 1_950;
 /**
  * Extra time for an election. Voters take up to 2.4 s to notice that the leader's agent has stopped, and a
@@ -67,8 +70,8 @@ export function callStewardForUser<T>(
 
 /**
  * Retries until a leader responds or the deadline passes. `extensionMs` extends the deadline based on the
- * responses so far. `send` receives the remaining time and must be idempotent. The deadline and the attempt
- * timeout both grow by `leewayMs`, because the leader's voters may be on high-latency links.
+ * responses so far. `send` receives the timeout for its attempt and must be idempotent. The deadline and the
+ * attempt timeout both grow by `leewayMs`, because the leader's voters may be on high-latency links.
  */
 export async function callSteward<T>(
   ports: StewardRoutePorts,

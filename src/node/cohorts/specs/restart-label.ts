@@ -1,6 +1,6 @@
 /**
- * The label that Muster 0.1.0 added to a template to restart a deployment. Stored specs may still have it, so
- * it is ignored when a spec is compared with a manifest.
+ * The label that Muster 0.1.0 added to a template to restart a deployment. Stored specs may still have the
+ * label, so it is ignored when a spec is compared with a manifest.
  */
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -9,8 +9,8 @@ import { templateHashOf } from "../../../wire/encoding/digest.ts";
 const restartLabel = "muster.restarted";
 
 /**
- * Returns the spec to declare. It keeps the current restart label if nothing else in the template changed, so
- * that reapplying a manifest does not undo the restart.
+ * Returns `declared`, plus the current restart label if nothing else in the template changed. Reapplying a
+ * manifest therefore does not undo the restart.
  */
 export function preserveRestartLabel(
   declared: DeploymentSpec,

@@ -1,6 +1,6 @@
 /**
- * Seals (encrypts with the fleet's key) the secret files of a declared spec before it enters the Raft log,
- * and fills in omitted content from the current spec.
+ * Sealing (encryption with the fleet's key) of a declared spec's secret files, before the spec enters the
+ * Raft log. Omitted file content is filled in from the current spec.
  */
 import { programsDigestOf } from "../../../model/deployment/programs.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -15,12 +15,12 @@ import type { DeploymentView } from "../../../model/views.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 
-/** The spec of a deployment at the time it was read. */
+/** A deployment's current spec, as last read by this node. */
 export type CurrentSpec = Pick<DeploymentView, "spec" | "templateHash">;
 
 /**
- * A version that matches no deployment. A request conditional on it is refused with `changed`, unless it
- * repeats a request that already has a result.
+ * A `SpecVersion` that matches no deployment. A request that expects this version is refused with `changed`,
+ * unless the request is a repeat and already has a result.
  */
 export const unmatchableVersion: SpecVersion = { templateHash: "none", replicas: 0 };
 
@@ -72,8 +72,8 @@ export function sealedSpec(
         message: `the content of ${file.path} of ${name} was sealed for another deployment, container or path, and only an operator may move a sealed file`,
         next: "provide the file's content in plain text",
       });
-    // Derive `binary` from the plaintext, because a file whose content is omitted or already sealed may not
-    // state it.
+    // Derive `binary` from the plaintext, because the flag may be missing from a file whose content is
+    // omitted or already sealed.
     const { binary: _binary, ...rest } = file;
     return { ...rest, ...contentOfBytes(plain), content: sealed };
   });

@@ -41,13 +41,15 @@ import {
 } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 
-/** The node's membership information, used to look up the names and statuses of nodes. */
+/** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
   readonly fleetPrefix: string;
   member(id: NodeId): MemberRecord | undefined;
 }
 
-/** Returns true if the node is alive or suspect. Its agent may still be slow to respond. */
+/**
+ * Returns true if the node is alive or suspect. A suspect node counts, because its agent may only be slow.
+ */
 export function mayRespond(fleet: Pick<FleetView, "member">, id: NodeId): boolean {
   const status = fleet.member(id)?.status;
   return status === "alive" || status === "suspect";
@@ -106,14 +108,14 @@ export function promiseView(
 }
 
 /**
- * Returns true if the promise's node is gone and the log has not recorded that yet. Without a leader, this
- * can last a long time.
+ * Returns true if the promise's node is dead or has left, and the Raft log has not recorded that yet. Without
+ * a leader, the log can lag for a long time.
  */
 function isOfLostNode(state: CohortState, promise: PromiseRecord, fleet: FleetView): boolean {
   const status = fleet.member(promise.node)?.status;
   if (promise.stage === "broken") return false;
-  // The promise of a run-once replica stays in the log even after membership has dropped its node, so an
-  // unknown node counts as lost too.
+  // The promise of a run-once replica stays in the cohort's state even after the fleet's membership has
+  // dropped its node, so an unknown node counts as dead too.
   if (isSpent(state, promise)) return promise.phase !== "completed" && !isUp(fleet, promise.node);
   return status === "dead" || status === "left";
 }
@@ -166,8 +168,8 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
 }
 
 /**
- * Returns the promises to display. A broken promise is shown until its slot has a live one, because it
- * explains why a replica is missing.
+ * Returns the promises to display. A broken promise explains why a replica is missing, so it is shown until
+ * its slot has an unbroken promise.
  */
 function shownPromises(state: CohortState): readonly PromiseRecord[] {
   const served = new Set<number>();
@@ -234,7 +236,7 @@ function heldUpdateField(state: CohortState): Pick<DeploymentView, "heldUpdate">
   return { heldUpdate: { templateHash, declaredMs, ...about, awaits: heldFor(state), reasons } };
 }
 
-/** Reports a held update that was cancelled before it started as a failed update. */
+/** Returns a `failure` for a held update that was cancelled before it started. */
 function heldFailure({ heldUpdate }: CohortState): Pick<RolloutView, "failure"> {
   if (heldUpdate?.failure === undefined) return {};
   return { failure: { ...heldUpdate.failure, templateHash: heldUpdate.templateHash, wasHeld: true } };
@@ -262,9 +264,9 @@ function desiredOf({ status, spec, job }: CohortState): number {
 }
 
 /**
- * Returns true if no replica of the first version has run yet. The first version has no rollout state, so
- * this is read from the history. Returns false if the history is truncated, and for a job, whose runs show
- * its status.
+ * Returns true if no replica of the first version has run yet. The first version has no rollout state, so the
+ * answer comes from the event history. Returns false if that history is truncated. Also returns false for a
+ * job, whose status is shown by its runs.
  */
 function hasYetToStart({ spec, job, promises, history, historyCount }: CohortState): boolean {
   return (

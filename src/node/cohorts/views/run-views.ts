@@ -16,7 +16,7 @@ function nextDueOf({ plan }: JobState): Pick<JobView, "nextDueMs"> {
   return plan?.nextMs === undefined ? {} : { nextDueMs: plan.nextMs };
 }
 
-/** The number of finished runs in a deployment's view. */
+/** Maximum number of finished runs in a deployment's view. */
 const recentMax = 5;
 
 export function jobView(job: JobState, spec: DeploymentSpec, nameOf: NameOf): JobView {

@@ -45,8 +45,8 @@ export function whyOf(state: CohortState, obstacles: readonly Obstacle[]): reado
 }
 
 /**
- * Counts the unscheduled replicas. The count is not in the log, because no entry is written when one replica
- * is scheduled and the reasons stay the same.
+ * Counts the unscheduled replicas. The count is not stored with the reasons in the Raft log, because the
+ * reasons are rewritten only when they change, and a stored count would become stale.
  */
 function countUnscheduled(state: CohortState): number {
   const taken = new Set([...state.promises.values()].filter(isOccupying).map(({ replica }) => replica));
