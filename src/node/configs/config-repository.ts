@@ -1,7 +1,7 @@
 /**
- * Storage of a namespace's configs in its key-value store. Each version is a separate value under
- * `NAME@VERSION`: a line of JSON, then the content. The highest number is current. A version is created by a
- * single put-if-absent, so two writers cannot create the same one.
+ * Storage of a namespace's configs in its key-value store. Each config version is a separate value under the
+ * key `NAME@VERSION`. The value is a JSON header, a newline and the content. The highest version is current.
+ * A version is created by a single put-if-absent, so two writers cannot create the same version.
  */
 import * as v from "valibot";
 import type { ConfigKey } from "../../api/configs.ts";
@@ -92,13 +92,16 @@ export class ConfigRepository {
   ): AsyncOutcome<boolean> {
     const bytes = Buffer.from(`${JSON.stringify(head)}\n${content}`);
     const added = await this.#values.add(namespace, `${name}@${version}`, bytes);
-    // If this cleanup fails, the next write repeats it.
+    // Remove versions beyond `configVersionsMax`. If the removal fails, the next write repeats it.
     if (added.ok && added.value && version > configVersionsMax)
       await this.remove({ namespace, name }, version - configVersionsMax);
     return added;
   }
 
-  /** Removes versions oldest first, so that an interrupted removal cannot make an old version current. */
+  /**
+   * Removes all versions up to `upTo`, oldest first, so that an interrupted removal cannot make an old
+   * version current.
+   */
   async remove({ namespace, name }: ConfigKey, upTo: number): AsyncOutcome<undefined> {
     const numbers = await this.numbers(namespace, { name, stale: false });
     if (!numbers.ok) return numbers;

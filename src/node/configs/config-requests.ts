@@ -239,9 +239,9 @@ function versionView({
 }
 
 /**
- * Returns the version that an undo restores. If a deployment failed to roll out the newest version, this is
- * the version that it still runs, because those in between may have failed too. Otherwise it is the latest
- * version with different content.
+ * Returns the config version that an undo restores. If a deployment failed to roll out the newest version,
+ * returns the version that this deployment still runs, because the versions in between may have failed too.
+ * Otherwise returns the latest version whose content differs from the newest.
  */
 function versionToUndoTo(
   [newest, ...earlier]: readonly StoredConfigVersion[],
@@ -280,8 +280,8 @@ function usersIn(views: readonly ListedDeployment[], config: string): readonly C
 }
 
 /**
- * Checks a new version against the deployments that use it. An editor must not control the files of a
- * deployment that only operators may change.
+ * Checks a new config version against the deployments that use the config. A user with the `editor` role must
+ * not control the files of a deployment that only operators may change.
  */
 function usersProblem(
   views: readonly ListedDeployment[],

@@ -33,8 +33,8 @@ export class ConfigValues {
   }
 
   /**
-   * Returns false if the key exists. The caller seals secrets itself, because the store would decrypt its own
-   * secret values for any reader.
+   * Creates a value, or returns false if the key exists. The caller seals secrets itself, because the store
+   * would decrypt a value marked `secret` for any reader.
    */
   async add(namespace: string, key: string, bytes: Uint8Array): AsyncOutcome<boolean> {
     const value = { key, bytes, secret: false };

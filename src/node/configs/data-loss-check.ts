@@ -1,6 +1,6 @@
 /**
- * A check before a config or secret changes. A new version replaces the replicas that use it, which deletes
- * their unnamed data: the files that they wrote outside named volumes.
+ * The data loss check before a config or secret changes. A new version replaces the replicas that use the
+ * config. The replacement deletes their unnamed data: the files that they wrote outside named volumes.
  */
 import { copyOf, isReloaded, isSameContent, type ConfigCopy } from "../../model/storage/config.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -13,8 +13,9 @@ import type { LivePromises } from "../promises/promise-gathering.ts";
 export type PromisesOn = (nodes: ReadonlySet<NodeId>) => Promise<LivePromises>;
 
 /**
- * Returns an error if a replica that the version `next` would replace has unnamed data, or cannot be checked
- * because its machine is up but does not respond. `subject` names the config or secret.
+ * Returns an error if the config version `next` would replace a replica that has unnamed data. Also returns
+ * an error if such a replica cannot be checked, because its node is up but does not respond. `subject` names
+ * the config or secret.
  */
 export async function replacementProblem(
   promisesOn: PromisesOn,

@@ -1,7 +1,7 @@
 /**
- * Embeds the current content of each referenced config and secret in a declared spec. An embedded version is
- * called a copy. Copies supplied in the request are ignored, because a sealed value could belong to someone
- * else.
+ * Embedding of the current content of each referenced config and secret in a declared spec. An embedded
+ * config version is called a copy. Copies supplied in the request are ignored, because a caller could supply
+ * the sealed value of someone else's secret.
  */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { advise } from "../../model/problems/advice-text.ts";
@@ -45,8 +45,8 @@ export async function withFirstCopies(
   if (source !== undefined && !held.ok) return held;
   const own = held.ok ? (held.value.spec.template.configs ?? []) : [];
   const stored = read.ok ? read.value.map(copyFrom) : [];
-  // A one-off prefers the copies of its source deployment. Other deployments prefer the store, and fall back
-  // to the copies that they already have.
+  // A one-off run prefers the config copies of its source deployment. Other deployments prefer the store, and
+  // fall back to the copies that they already have.
   const known = source === undefined ? [...stored, ...own] : [...own, ...stored];
   const name = names.find((one) => copyOf(known, one) === undefined);
   if (name !== undefined && !read.ok) return read;

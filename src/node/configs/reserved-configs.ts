@@ -10,9 +10,9 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
 /**
- * Returns why an editor may not change the config `name`, which `subject` describes. Held updates and earlier
- * versions count too: a held update continues automatically, a rollback restores an earlier version, and both
- * then get the config's newest content.
+ * Returns an error if a user with the `editor` role may not change the config `name`. `subject` names the
+ * config in the message. A deployment's held update and earlier versions count too: either can become current
+ * (by itself or by a rollback), and would then get the config's newest content.
  */
 export function reservedProblem(
   views: readonly DeploymentView[],

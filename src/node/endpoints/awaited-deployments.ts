@@ -1,4 +1,7 @@
-/** Reports the progress of dependencies to the deployment leaders on this node that are waiting for them. */
+/**
+ * Reporting of dependencies' progress to the deployment leaders on this node that wait for those
+ * dependencies.
+ */
 import type { Followed } from "../../core/endpoints/machine.ts";
 import type { DeploymentId, DeploymentName, GroupId } from "../../model/ids.ts";
 import type { Prerequisites, Standing } from "../../model/deployment/start-order.ts";
@@ -73,7 +76,7 @@ export class AwaitedDeployments {
 
 function notify({ group, names }: Waiting, followed: Followed): void {
   const deployment = names.get(followed.deployment);
-  // Ignore endpoints that are not fresh: they came from a leader that is gone, and the dependency may have
+  // Ignore endpoints that are not fresh: they came from a former leader of the dependency, which may have
   // been deleted since.
   if (deployment === undefined || !followed.isFresh) return;
   const other = { kind: "other", deployment, standing: standingOf(followed) } as const;

@@ -1,6 +1,6 @@
 /**
- * Notifies this node's routing components of endpoint changes, one change at a time per deployment, and
- * acknowledges each change once they have applied it.
+ * Notification of this node's routing components about endpoint changes, one change at a time per deployment.
+ * A change is acknowledged to the deployment's leader once all components have applied it.
  */
 import type { PendingAck } from "../../core/endpoints/protocol.ts";
 import type { Followed } from "../../core/endpoints/machine.ts";
@@ -31,7 +31,7 @@ export class EndpointListeners {
   readonly #last = new Set<FollowingListener>();
   /**
    * Deployments whose listeners are still running. `isNews` is true if another change has arrived meanwhile,
-   * and `debts` lists the acks to send once that change is applied.
+   * and `debts` lists the acks to send once that later change is applied.
    */
   readonly #busy = new Map<DeploymentId, { isNews: boolean; readonly debts: PendingAck[] }>();
 
@@ -45,8 +45,8 @@ export class EndpointListeners {
   }
 
   /**
-   * Adds a listener that runs after the others have applied a change. The listener must enforce its own
-   * timeout. It delays the ack, but not later changes.
+   * Adds a listener that runs after the `listen` listeners have applied a change. The added listener must
+   * enforce its own timeout. While it runs, the ack waits, but later changes do not.
    */
   listenLast(listener: FollowingListener): void {
     this.#last.add(listener);

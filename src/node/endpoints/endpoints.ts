@@ -1,9 +1,9 @@
 /**
- * Tracks the endpoints (ready replicas) of deployments for the components of this node that route
+ * Tracking of the endpoints (ready replicas) of deployments, for the components of this node that route
  * connections: DNS, load balancing and ingress routes.
  *
- * To follow a deployment is to subscribe to its endpoints at its leader. Every node follows the deployments
- * that publish ports. Other deployments are followed only on request.
+ * A node follows a deployment by subscribing to the endpoints at the deployment's leader. Every node follows
+ * the deployments that publish ports. Other deployments are followed only on request.
  */
 import { endpointsOf } from "../../core/cohort/endpoints.ts";
 import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
@@ -48,7 +48,7 @@ export interface FollowingPorts {
     of(deployment: DeploymentId): Group | undefined;
   };
   readonly charterOf: (deployment: DeploymentId) => Promise<Charter | undefined>;
-  /** `isSettled` is false while this node is still looking for the other members after a start. */
+  /** `isSettled` is false while this node is still looking for the fleet's other nodes after a start. */
   readonly membership: { readonly isSettled: boolean };
 }
 
@@ -59,13 +59,13 @@ export class Following {
   readonly #lane: MachineLane<EndpointsInput, EndpointsEffect>;
   readonly #listeners: EndpointListeners;
   readonly #awaited: AwaitedDeployments;
-  /** The number of unmatched `follow` calls for each deployment. */
+  /** For each deployment, the number of `follow` calls minus the number of `unfollow` calls. */
   readonly #followerCounts = new Map<DeploymentId, number>();
   /** The cohorts that this node leads, each with the state that was last published. */
   readonly #leading = new Map<GroupId, CohortState>();
   /**
-   * The cohorts that this node leads and whose latest state is not published yet. They are published in one
-   * batch, however many log entries were applied.
+   * The cohorts that this node leads and whose latest state is not published yet. Their states are published
+   * in one batch, instead of once per log entry.
    */
   readonly #dirty = new Set<GroupId>();
   readonly #waits = new Map<number, () => void>();
@@ -122,8 +122,8 @@ export class Following {
   }
 
   /**
-   * Adds a listener that runs after the others, so that programs learn of a replica only once this node can
-   * route to it.
+   * Adds a listener that runs after the `listen` listeners, so that programs learn of a replica only once
+   * this node can route to it.
    */
   listenLast(listener: FollowingListener): void {
     this.#listeners.listenLast(listener);
@@ -139,8 +139,8 @@ export class Following {
 
   /**
    * Resolves once every live node that follows the deployment routes new connections according to the
-   * cohort's current state, or after the timeout. Resolves without waiting unless this node is the leader,
-   * because only the leader receives the acks.
+   * cohort's current state, or after the timeout. Only the leader receives the acks, so on any other node
+   * this method resolves without waiting.
    */
   async settled(group: Group, timeoutMs: number): Promise<void> {
     if (this.#isClosed) return;
@@ -242,8 +242,9 @@ export class Following {
   async #find(deployment: DeploymentId): Promise<void> {
     const { charterOf, groups, membership } = this.#ports;
     const published = await charterOf(deployment).catch(() => "unknown" as const);
-    // In a fleet of two, the directory nodes and the voters may all be dead. If the deployment has routes for
-    // programs such as the ingress, fall back to the record of the local cohort member.
+    // In a fleet of two, the nodes that had the directory record and the voters may all be dead. If the
+    // deployment has routes for programs such as the ingress, fall back to the copy of the record in this
+    // node's cohort member.
     const own = groups.of(deployment);
     const named = own?.state?.status === "active" && own.state.spec.programs !== undefined ? own : undefined;
     const charter = typeof published === "object" ? published : (named?.charter ?? published);

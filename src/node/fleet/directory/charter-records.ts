@@ -16,7 +16,10 @@ export function indexRefOf(namespace: string): RecordRef<"index"> {
   return { kind: "index", key: namespaceKeyOf(namespace) };
 }
 
-/** Returns the ref of the namespace's index of stores, which is separate from its index of deployments. */
+/**
+ * Returns the kind and key of the record that lists a namespace's stores. Deployments are listed in a
+ * separate record.
+ */
 export function storeIndexRefOf(namespace: string): RecordRef<"index"> {
   return indexRefOf(`${storePrefix}${namespace}`);
 }

@@ -1,6 +1,6 @@
 /**
  * The directory record that lists the nodes with a deployment's volume data. The record outlives the
- * deployment. Each node registers its own data until that data is deleted.
+ * deployment. Each node adds an entry for its own data, which stays valid until that data is deleted.
  */
 import type { RecordRef } from "../../../core/directory/record.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";

@@ -51,8 +51,8 @@ export interface DirectoryPorts {
 }
 
 /**
- * The state machine always responds within this time, whatever its peers do, unless the local database
- * refuses commits.
+ * The state machine responds within this time even if its peers do not. The exception is a local database
+ * that refuses commits.
  */
 const responseTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
@@ -73,8 +73,8 @@ export interface LookedUp {
 }
 
 /**
- * The result of a claim: the entry that may be published, which is the caller's own or that of an earlier
- * claim.
+ * The result of `claimEntry`. `entry` is the entry that may be published: the caller's own, or that of an
+ * earlier claim.
  */
 export interface Claimed<Entry> {
   readonly entry: Entry;
@@ -114,8 +114,8 @@ export class Directory {
     const stored = await readableRecords(this.#ports, "directory", eitherRecordSchema);
     const { records, rewritten, obsoleteKeys } = migrateRows(stored);
     const writes = [...obsoleteKeys.map(deletionOf), ...rewritten.flatMap(writesOf)];
-    // The turn retries a failed commit and orders it before the state machine's own writes, so no legacy row
-    // outlives its record.
+    // Write through the turn, which retries a failed commit and orders it before the state machine's own
+    // writes. A legacy row therefore cannot remain on disk after its record is deleted.
     if (writes.length > 0) turn.enqueue(() => turn.runEffects(this.#lane, [{ kind: "write", writes }]));
     this.#lane.feed({ kind: "start", records });
   }
@@ -156,8 +156,8 @@ export class Directory {
   }
 
   /**
-   * Claims the right to publish the first entry of an epoch, so that only one of several concurrent creators
-   * wins. Resolves to undefined if the directory nodes took too long.
+   * Claims the right to publish a record's first entry of an epoch, so that only one of several concurrent
+   * creators wins. Resolves to undefined if the directory nodes took too long.
    */
   async claimEntry<K extends RecordKind>(
     ref: RecordRef<K>,
@@ -181,8 +181,8 @@ export class Directory {
   }
 
   /**
-   * Returns the locally stored deployment record, without any network call. Normally only its directory nodes
-   * have it.
+   * Returns the deployment's directory record from local storage, without any network call. Normally only the
+   * deployment's directory nodes store that record.
    */
   held(deployment: DeploymentId): Charter | undefined {
     return this.heldEntries({ kind: "charter", key: deployment })[0];
@@ -245,16 +245,16 @@ export class Directory {
   }
 
   /**
-   * Resolves once the responding directory nodes have the deployment record and its index entry. Sends both
-   * even if they are already in flight.
+   * Resolves once the responding directory nodes have the deployment's record and index entry. Unlike
+   * `publish`, always sends both, even if the local copies are up to date.
    */
   async confirm(charter: Charter): Promise<void> {
     await Promise.all(recordsOf(charter).map((record) => this.#put(record)));
   }
 
   /**
-   * Returns the deployment's records that differ from the local copies. The other records need not be
-   * published, because the state machine already replicates the local copies.
+   * Returns those of the deployment's directory records that differ from the local copies. An unchanged
+   * record need not be published, because the state machine already replicates the local copy.
    */
   #changedRecords(charter: Charter): readonly DirectoryRecord[] {
     return recordsOf(charter).filter((record) => {

@@ -2,7 +2,7 @@
  * A directory record that is replicated to every node and stored on its disk, so that reads are local.
  *
  * A change is broadcast to all nodes immediately. For anti-entropy, each node periodically compares its copy
- * with a directory node's. Both use direct RPCs.
+ * of the record with a directory node's. Broadcasts and comparisons use direct RPCs.
  */
 import * as v from "valibot";
 import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
@@ -46,7 +46,7 @@ const fastPollIntervalMs = 500;
  * After this many polls without a response from a directory node, a starting node uses the copy on its disk.
  */
 const initialPollsMax = 5;
-/** Allows for a disk write on the receiving node. */
+/** Timeout for each call of a broadcast. Long enough for a disk write on the receiving node. */
 const broadcastTimeoutMs = 2_000;
 
 const searching: Problem = {
@@ -99,7 +99,7 @@ export class FleetRecord<K extends RecordKind> {
     this.#cancel();
   }
 
-  /** The locally known entries, sorted by name. The array keeps its identity until an entry changes. */
+  /** The locally known entries, sorted by name. The same array object is returned until an entry changes. */
   get entries(): readonly Entries[K][] {
     return this.#known.all;
   }
@@ -122,8 +122,8 @@ export class FleetRecord<K extends RecordKind> {
   }
 
   /**
-   * Returns an error while this node is still looking for its fleet. A write must wait for that, because its
-   * response lists the members that were not reached.
+   * Returns an error while this node is still looking for its fleet. Writes are refused during that search,
+   * because a write's response must list the nodes that were not reached, and they are not all known yet.
    */
   unsettled(): Problem | undefined {
     return this.#ports.membership.isSettled ? undefined : searching;
@@ -144,8 +144,8 @@ export class FleetRecord<K extends RecordKind> {
   }
 
   /**
-   * Broadcasts the entries to all nodes and merges their responses. Resolves with the names of the nodes that
-   * did not confirm a durable write. With no entries, this only fetches.
+   * Broadcasts `entries` to all nodes and merges their responses. Resolves with the names of the nodes that
+   * did not confirm a durable write. If `entries` is empty, the call only fetches the other nodes' entries.
    */
   async broadcast(entries: readonly Entries[K][]): Promise<readonly string[]> {
     const { directory, logger } = this.#ports;
@@ -191,8 +191,8 @@ export class FleetRecord<K extends RecordKind> {
   }
 
   /**
-   * Synchronizes with one directory node, and returns whether it responded. Entries that it lacks are
-   * broadcast, because other nodes may have missed them too.
+   * Synchronizes with one directory node, and returns whether it responded. Entries that the directory node
+   * lacks are broadcast, because other nodes may have missed them too.
    */
   async #compare(directoryNode: NodeId): Promise<boolean> {
     try {
@@ -221,8 +221,8 @@ export class FleetRecord<K extends RecordKind> {
     const { membership, peers } = this.#ports;
     if (!membership.isSettled) return fastPollIntervalMs;
     const directoryNodes = this.#directoryNodes();
-    // The directory nodes all poll the nearest one, so that they cannot split into two groups that never
-    // synchronize.
+    // Every directory node polls the other directory node nearest to the key, so that the directory nodes
+    // cannot split into two sets that never synchronize.
     const directoryNode = directoryNodes.includes(peers.self)
       ? directoryNodes.find((id) => id !== peers.self)
       : directoryNodes[Number.parseInt(peers.self.slice(0, 8), 16) % directoryNodes.length];

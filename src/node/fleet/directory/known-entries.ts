@@ -10,7 +10,7 @@ export class KnownEntries<Entry> {
     this.#kind = kind;
   }
 
-  /** All entries, sorted by name. The array keeps its identity until an entry changes. */
+  /** All entries, sorted by name. The same array object is returned until an entry changes. */
   get all(): readonly Entry[] {
     return this.#all;
   }
@@ -33,7 +33,7 @@ export class KnownEntries<Entry> {
     return hasChanged;
   }
 
-  /** Returns the entries that would change the copy `theirs`. */
+  /** Returns the local entries that another node's entries (`theirs`) lack or have in an older form. */
   missingFrom(theirs: readonly Entry[]): readonly Entry[] {
     const { name, merge } = this.#kind;
     const byName = new Map(theirs.map((entry) => [name(entry), entry]));

@@ -1,18 +1,19 @@
 /**
- * Tracks which node has a volume that several deployments share. That node is called the volume's home. Two
- * deployments that are created concurrently must not each start their own copy, so a node claims the volume
- * before it promises a replica that mounts it, and only one claim succeeds.
+ * Tracking of which node has a volume that several deployments share. That node is called the volume's home.
+ * Two deployments that are created concurrently must not each create the volume on a different node. A node
+ * therefore claims the volume before it promises a replica that mounts the volume, and only one claim
+ * succeeds.
  *
  * Each shared volume has one directory record. Claims use the same mechanism as concurrent creations of a
  * deployment (`claims.ts`), and the higher epoch wins. The invariants are from
  * docs/internals/protocols/placement.md:
  *
  * - S1: Only the home creates the volume on disk, and only after the record marks it as created (`isMade`).
- * - S2: Until then the volume has no data. Another node may become the home if the current one is dead or has
- *   no promise that mounts the volume.
- * - S3: Once created, the volume is abandoned only by a user, or when the fleet forgets the machine.
+ * - S2: Before `isMade`, another node may become the home if the current home is dead or has no promise that
+ *   mounts the volume.
+ * - S3: Once created, the volume is abandoned only by a user, or when the fleet forgets the home.
  * - S4: A node that restarted before creating the volume may have been replaced as the home by a node that is
- *   now unreachable. It continues only if it sees more than half of the fleet.
+ *   now unreachable. The restarted node continues only if it sees more than half of the fleet.
  */
 import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-location.ts";
 import type { RecordRef } from "../../../core/directory/record.ts";
@@ -51,7 +52,7 @@ export class VolumeHomes {
     this.#self = self;
   }
 
-  /** Returns undefined if no node has the volume or a valid claim to it. */
+  /** Returns the volume's directory record, or undefined if no node has the volume or a valid claim to it. */
   async of(volume: SharedVolume): Promise<VolumeHome | undefined> {
     const home = await this.#known(volume);
     return home === undefined || (await this.#isVoid(home)) ? undefined : home;
@@ -68,8 +69,8 @@ export class VolumeHomes {
   }
 
   /**
-   * Marks the volume as created on this node. Call this before creating it on disk. Rejects with VolumeError
-   * if another node has the volume by now, or if that cannot be determined yet.
+   * Marks the volume as created on this node. Call this before creating the volume on disk. Rejects with
+   * VolumeError if another node has the volume by now, or if this node cannot rule that out yet.
    */
   async beforeCreate(volume: SharedVolume): Promise<void> {
     const { clock, membership } = this.#ports;
@@ -86,7 +87,8 @@ export class VolumeHomes {
   }
 
   /**
-   * Registers this node for a volume directory that already exists on disk, unless the volume has a record.
+   * Registers this node as the home of a volume that already exists on its disk, unless the volume has a
+   * directory record.
    */
   async registerExisting(volume: SharedVolume): Promise<void> {
     if ((await this.#known(volume)) === undefined)

@@ -1,8 +1,8 @@
 /**
  * Detection of cloned machines. If a machine is cloned with its agent's data, two machines have one identity,
- * and each sees its own ID gossiped with a foreign address. They compare uptimes, and the one that started
- * later is the copy and exits. Otherwise votes, promises and reports from two machines under one ID would
- * make every cohort with that member unsafe.
+ * and each sees its own ID gossiped with a foreign address. The two agents compare uptimes, and the one that
+ * started later counts as the clone and exits. Otherwise votes, promises and reports from two machines under
+ * one ID would make every cohort that includes that ID unsafe.
  */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";
@@ -26,10 +26,11 @@ export interface CloneDetectorPorts {
   readonly transport: Pick<Transport, "call">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Called if this machine is a copy of the machine at the given address. */
+  /** Called if this machine is a clone of the machine at the given address. */
   readonly isCopy: (of: Address) => void;
   /**
-   * Called if this machine is the original. It must then gossip its own record again, to override the copy's.
+   * Called if this machine is the original. The agent must then gossip its membership record again, to
+   * override the clone's.
    */
   readonly isOriginal: () => void;
 }
@@ -50,14 +51,14 @@ export class CloneDetector {
     this.#startedAt = ports.clock.now();
   }
 
-  /** True if this machine is the copy, or a check is still in progress. */
+  /** True if this machine is the clone, or a check is still in progress. */
   get mayBeCopy(): boolean {
     return this.#isCopy || this.#isChecking;
   }
 
   /**
    * Checks whether a clone runs at addresses that gossip attributes to this node's ID. Usually they are just
-   * its old addresses, where no machine or a different one responds. Never rejects.
+   * this node's old addresses, where nothing or a different node responds. Never rejects.
    */
   async check(addresses: readonly Address[]): Promise<void> {
     if (this.#isChecking) return;
@@ -76,7 +77,10 @@ export class CloneDetector {
     }
   }
 
-  /** Handles the other machine's check. The response says whether the caller is the copy. */
+  /**
+   * Handles a clone check from the other machine with this ID. The response says whether the caller is the
+   * clone.
+   */
   respond(from: NodeId, payload: Uint8Array): Uint8Array {
     if (from !== this.#self.id)
       throw new Error("only a machine with this node's own identity may request a clone check");

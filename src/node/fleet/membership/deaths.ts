@@ -1,6 +1,7 @@
 /**
- * The last death of each member that this agent has observed, in its own wall-clock time. The member's return
- * is recorded too, so that a client that only sees current states still learns of a short outage.
+ * The last death of each fleet member, as observed by this agent and in this agent's wall-clock time. The
+ * member's return is recorded too, so that a client that only sees current states still learns of a short
+ * outage.
  */
 import type { Instant } from "../../../core/machine.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -9,8 +10,8 @@ import type { NodeView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
 
 /**
- * `heardMs` is the time of the last contact, and is set while the member is dead. `returnedMs` is set after
- * it has returned.
+ * `heardMs` is the time of the last contact, and is set while the fleet member is dead. `returnedMs` is the
+ * time at which the member came back.
  */
 export type Death = Pick<NodeView, "heardMs" | "returnedMs">;
 

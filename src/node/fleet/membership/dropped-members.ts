@@ -1,6 +1,6 @@
 /**
- * Tracks machines that have been dead for so long that membership has dropped them. They may still be running
- * behind a network partition.
+ * Tracking of machines that have been dead for so long that the membership protocol has dropped them. Such a
+ * machine may still be running behind a network partition.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { Membership } from "./membership.ts";

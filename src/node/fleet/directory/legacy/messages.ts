@@ -1,15 +1,16 @@
 /**
- * Decoding of directory messages in the legacy form, which is the wire format of 0.1.0. A 0.2.0 agent sends
- * that form in three cases: until it has found its fleet after a start, to a peer that it does not know yet,
- * and while it remembers a 0.1.0 machine. It always reads the current form, so replies need no translation.
+ * Decoding of directory messages in the legacy form, which is the wire format of Muster 0.1.0. A 0.2.0 agent
+ * sends that form in three cases: until it has found its fleet after a start, to a peer that it does not know
+ * yet, and while it remembers a 0.1.0 machine. A 0.2.0 agent can always read the current form, so replies
+ * need no translation.
  *
  * A ref (a record's kind and key) or a hash in the legacy form does not name the real kind of its record. The
  * kind is taken from the local record with the same key.
  *
- * Anti-entropy compares records in pages, and a page's key range is not translated, although the two forms
- * sort differently. At a page boundary this node may therefore return a record that the sender has, which is
- * harmless. It may also fail to request a record that it lacks, which it then gets in a comparison that it
- * starts itself.
+ * Anti-entropy compares records in pages. A page's key range is not translated, although the two forms sort
+ * differently. At a page boundary this node may therefore return a record that the sender already has, which
+ * is harmless. This node may also fail to request a record that it lacks, and gets that record later, in a
+ * comparison that it starts itself.
  */
 import * as v from "valibot";
 import { recordKinds } from "../../../../core/directory/kinds/table.ts";
@@ -49,8 +50,8 @@ export const eitherMessageSchema: v.GenericSchema<unknown, DirectoryMessage> = v
 ]);
 
 /**
- * Converts legacy refs and hashes. A ref without a local record is unchanged, and the response uses the same
- * ref.
+ * Converts legacy refs and hashes. A ref without a local record is left unchanged, so the response repeats
+ * the sender's ref.
  */
 export function withNewRefs(message: DirectoryMessage, held: HeldHere): DirectoryMessage {
   const localRecordFor = ({ kind, key }: RecordRef): DirectoryRecord | undefined =>
@@ -78,7 +79,7 @@ interface Hashes {
   readonly new: string;
 }
 
-/** A cache of hashes. Records are immutable, so it is never invalidated. */
+/** A cache of record hashes. Records are immutable, so a cached hash never becomes stale. */
 const hashed = new WeakMap<DirectoryRecord, Hashes>();
 
 function hashesOf(record: DirectoryRecord): Hashes {

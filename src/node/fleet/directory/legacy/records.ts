@@ -1,7 +1,8 @@
 /**
  * The legacy form of directory records, which has only the kinds `charter` and `index`. A volume's location
- * is stored as a `charter`, and namespaces and data locations as an `index`. Keys are the same in both forms,
- * and the translation is lossless. Muster reads this form and never writes it.
+ * is stored as a `charter`, and namespaces and data locations as an `index`. Keys are the same in the legacy
+ * and the current form, and the translation is lossless. This release reads the legacy form and never writes
+ * it.
  */
 import * as v from "valibot";
 import type { DataPlaceEntry } from "../../../../core/directory/kinds/data-locations.ts";
@@ -58,7 +59,7 @@ export function newFormOf(record: OldRecord | DirectoryRecord): DirectoryRecord 
   return isOfPlaces ? { kind: "data-places", key, entries: entries.map(placeIn) } : record;
 }
 
-/** Returns the legacy form, from which 0.2.0 computes the hashes of its legacy messages. */
+/** Returns a record's legacy form, from which Muster 0.2.0 computes the hashes in its legacy messages. */
 export function oldFormOf(record: DirectoryRecord): OldRecord | undefined {
   const { key } = record;
   if (record.kind === "index") return record;
@@ -94,7 +95,10 @@ export function namespacesIn(known: KnownNamespaces): readonly NamespaceEntry[] 
   return known.map((one) => (Array.isArray(one) ? namespaceOf(one[0], one[1]) : one));
 }
 
-/** A legacy namespace is a name and a version, which is even while the namespace is open. */
+/**
+ * Converts a legacy namespace entry, which is a name and a counter. An even `version` means that the
+ * namespace is open to other namespaces.
+ */
 function namespaceOf(name: string, version: number): NamespaceEntry {
   return { name, isOpen: version % 2 === 0, reopenings: Math.floor(version / 2) };
 }
@@ -119,8 +123,8 @@ function placeIn({ name, id, epoch, isPresent }: IndexEntry): DataPlaceEntry {
 }
 
 /**
- * Converts a volume's location to the legacy form. Its version starts at 1, and is incremented when the
- * volume is created on disk and when it is abandoned.
+ * Converts a volume's location to the legacy form. The `version` field starts at 1, and is incremented when
+ * the volume is created on disk and when it is abandoned.
  */
 function charterOfHome(key: string, { volume, node, epoch, reach, isMade, isGivenUp }: VolumeHome): Charter {
   const [namespace = "", name = ""] = volume.split("/");

@@ -1,6 +1,6 @@
 /**
- * The migration of directory rows in the local database from the legacy format. 0.1.0 wrote all rows in that
- * format, and 0.2.0 writes some until it has found its fleet after a start.
+ * The migration of directory rows in the local database from the legacy format. Muster 0.1.0 wrote all rows
+ * in that format. A 0.2.0 agent writes legacy rows only between its start and finding its fleet.
  */
 import { refText, type DirectoryRecord } from "../../../../core/directory/record.ts";
 import { joinRows, rowsOf } from "../../../../core/directory/rows.ts";
@@ -16,8 +16,8 @@ export interface MigratedRows {
 }
 
 /**
- * Joins stored rows of either format into records. A database of format 1 has all entries of an index in one
- * row, which is rewritten as one row per entry.
+ * Joins stored rows of the legacy or current format into records. A format 1 database stores a whole index in
+ * one row, and such an index is rewritten as one row per entry.
  */
 export function migrateRows(stored: ReadonlyMap<string, OldRecord | DirectoryRecord>): MigratedRows {
   const parts: DirectoryRecord[] = [];
