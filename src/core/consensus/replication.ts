@@ -12,8 +12,9 @@ import type { Progress } from "./tracker/progress.ts";
 export const denialsMax = 5;
 
 /**
- * Sends `to` the entries that it lacks, or a snapshot if they are compacted. Returns false if nothing was
- * sent, because of flow control or because there are no entries and `sendIfEmpty` is false.
+ * Sends member `to` the entries that it lacks, or a snapshot if those entries are compacted. Returns false if
+ * nothing was sent, for example because of flow control or because there are no entries and `sendIfEmpty` is
+ * false.
  */
 export function maybeSendAppend(raft: RaftState, to: MemberId, sendIfEmpty: boolean): boolean {
   const progress = raft.tracker.progress.get(to);
@@ -21,7 +22,8 @@ export function maybeSendAppend(raft: RaftState, to: MemberId, sendIfEmpty: bool
   const prevIndex = progress.next - 1;
   const prevTerm = raft.log.term(prevIndex);
   if (prevTerm === undefined) return maybeSendSnapshot(raft, to, progress);
-  // With a full window an empty append still goes out, to learn whether the earlier ones arrived.
+  // If the in-flight window is full, only an empty append is sent. The response shows whether the earlier
+  // appends arrived.
   const isThrottled = progress.mode === "replicate" && progress.inflights.isFull;
   const entries = isThrottled ? [] : raft.log.batch(progress.next, raft.options.appendBytesMax);
   if (entries.length === 0 && !sendIfEmpty) return false;
@@ -37,7 +39,7 @@ export function maybeSendAppend(raft: RaftState, to: MemberId, sendIfEmpty: bool
 
 /**
  * Marks a voter that lost acknowledged entries as inactive. Such a voter can neither vote nor count toward a
- * commit, so the leader steps down if a majority is in this state (invariant C10 in
+ * commit, so the leader steps down if a majority of voters has lost entries (invariant C10 in
  * docs/internals/protocols/consensus.md).
  */
 export function markDataLoss(raft: RaftState, member: MemberId, progress: Progress): void {
@@ -49,8 +51,8 @@ export function markDataLoss(raft: RaftState, member: MemberId, progress: Progre
 
 function maybeSendSnapshot(raft: RaftState, to: MemberId, progress: Progress): boolean {
   if (progress.denials > 0 && !progress.isLearner) {
-    // This voter seems to have lost entries, and the log is compacted too far to confirm that by probing.
-    // Send no snapshot, which would let it vote as if it had lost nothing.
+    // This voter seems to have lost entries, and the log is compacted too far to confirm the loss by probing.
+    // Send no snapshot, because a snapshot would hide the loss and let the voter vote again.
     markDataLoss(raft, to, progress);
     return false;
   }
@@ -81,7 +83,8 @@ export function broadcastHeartbeat(raft: RaftState): void {
   for (const to of raft.tracker.members) {
     if (to === raft.id) continue;
     const progress = defined(raft.tracker.progress.get(to), "a member's progress");
-    // Cap the commit index at `match`, because the follower's entries beyond it may differ from the leader's.
+    // Cap the commit index at `match`, because the follower's entries after `match` may differ from the
+    // leader's.
     const commit = Math.min(progress.match, raft.log.committed);
     raft.send({
       kind: "heartbeat",

@@ -13,8 +13,8 @@ export class TickClock {
   /** Returns the number of elapsed ticks not yet taken, or 0 if time went backwards. */
   pending(now: Instant): number {
     const ticks = Math.max(0, Math.floor((now - this.#last) / this.#tickMs));
-    // Correct for floating-point division, which may give just under a whole number. A tick must be pending
-    // at the instant that `after` returns for it.
+    // Correct for floating-point division, which may give just under a whole number. At the instant
+    // `after(n)`, n ticks must be pending.
     return this.after(ticks + 1) <= now ? ticks + 1 : ticks;
   }
 

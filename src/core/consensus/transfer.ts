@@ -3,8 +3,9 @@ import type { RaftState } from "./raft-state.ts";
 import { maybeSendAppend } from "./replication.ts";
 
 /**
- * Transfers leadership to `target` (Raft dissertation 3.10): catches it up, then tells it to campaign
- * immediately. Proposals are refused during the transfer, which is aborted after an election timeout.
+ * Transfers leadership to `target` (Raft dissertation 3.10): brings the target's log up to date, then tells
+ * the target to campaign immediately. Proposals are refused during the transfer, which is aborted after an
+ * election timeout.
  */
 export function startTransfer(raft: RaftState, target: MemberId): void {
   if (raft.role !== "leader") {

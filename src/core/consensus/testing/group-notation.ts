@@ -1,6 +1,6 @@
 /**
- * Parsing and formatting for scripted Raft tests. In their notation, `7@2` is the entry at index 7 of term 2,
- * and `a>b` is a message from a to b.
+ * Parsing and formatting for scripted Raft tests. In a script, `7@2` is the entry at index 7 of term 2, and
+ * `a>b` is a message from a to b.
  */
 import type { ConfChange, MemberChange } from "../confchange/conf-change.ts";
 import type { ConfState, Entry, MemberId, Snapshot } from "../entry.ts";

@@ -6,7 +6,7 @@ import type { Progress, ProgressMode } from "../tracker/progress.ts";
 
 /**
  * Formats Raft messages, entries and states in the notation of etcd-io/raft's test transcripts, so that the
- * output can be compared with theirs.
+ * output can be compared with those transcripts.
  */
 
 export const roleNames: Readonly<Record<Role, string>> = {

@@ -29,9 +29,9 @@ const electionTicks = 3;
 const heartbeatTicks = 1;
 
 /**
- * Replays the interaction scenarios of etcd-io/raft against RawNode. Members are numbered from 1 and share
- * one message queue, and only the directives drive them. The output matches etcd's, except for log lines.
- * Test code.
+ * Test code that replays the interaction scenarios of etcd-io/raft against RawNode. Members are numbered from
+ * 1, share one message queue, and act only on a scenario's directives. The output matches etcd's, except for
+ * log lines.
  */
 export class Replay {
   readonly #nodes: ReplayNode[] = [];

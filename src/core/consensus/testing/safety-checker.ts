@@ -65,8 +65,8 @@ export class SafetyChecker {
 
   /**
    * Leader completeness, checked against applied entries: a new leader's log must extend past all applied
-   * entries of lower terms. Later terms are excluded, because delayed votes can elect a leader of a lower
-   * term late.
+   * entries of lower terms. Entries of higher terms are excluded, because delayed votes can elect a leader
+   * after a higher term has already begun.
    */
   #checkCompleteness(status: RaftStatus): void {
     const earlier = [...this.#appliedTerms].filter(([, term]) => term < status.term);

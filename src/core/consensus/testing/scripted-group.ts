@@ -53,7 +53,10 @@ interface Member {
 }
 
 const electionTicks = 10;
-/** Larger than the encoded size of one entry of a script, and smaller than that of two. */
+/**
+ * A size between the encoded size of one script entry and that of two entries, so that `batch=N` sets the
+ * append size limit.
+ */
 const bytesPerEntry = 40;
 
 export class ScriptedGroup {

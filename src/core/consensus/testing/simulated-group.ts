@@ -68,7 +68,7 @@ export class SimulatedGroup {
   #isFaulty = true;
   /**
    * Membership changes and crashes per thousand simulation steps. Some runs have no membership changes, so
-   * that their group keeps its full size.
+   * that the group keeps its full size.
    */
   readonly #changeRate: number;
   readonly #crashRate: number;
@@ -148,7 +148,8 @@ export class SimulatedGroup {
     const members = [...conf.voters, ...conf.learners].map((id) =>
       defined(this.#members.get(id), "a member"),
     );
-    // Crash the removed members, because one that never learned of its removal would request votes forever.
+    // Crash the removed members, because a member that never learned of its removal would request votes
+    // forever.
     for (const member of this.#live()) if (!members.includes(member)) this.#crash(member);
     if (members.length === 1) return;
     const isQuiesced = (): boolean =>

@@ -21,7 +21,10 @@ export class Inflights {
     return this.#flights.length;
   }
 
-  /** The byte limit is soft: the message that crosses it is still admitted, the next is not. */
+  /**
+   * Whether the window is full. The byte limit is soft: the message that crosses the limit is still admitted,
+   * and the next message is not.
+   */
   get isFull(): boolean {
     return this.#flights.length >= this.#messagesMax || this.#bytes >= this.#bytesMax;
   }

@@ -16,7 +16,8 @@ export interface FlowLimits {
 
 /**
  * The leader's replication state for one follower. `match` is the last index known to be on the follower, and
- * `next` is the next index to send. `match < next` always holds, and the entries between them are in flight.
+ * `next` is the next index to send. `match < next` always holds, and the entries between the two indexes are
+ * in flight.
  */
 export class Progress {
   match: number;
@@ -35,7 +36,7 @@ export class Progress {
   snapshotAge = 0;
   /**
    * Number of consecutive rejections showing that the follower lost acknowledged entries, or is a voter with
-   * an empty log. A single rejection is no proof, because it may be a delayed message.
+   * an empty log. A single rejection is no proof, because the rejection may be a delayed message.
    */
   denials = 0;
   /** The greatest commit index that was sent and that the follower may be able to act on. */
@@ -139,7 +140,9 @@ export class Progress {
     return true;
   }
 
-  /** Resets the progress of a learner that lost its log. Its earlier acknowledgements are discarded. */
+  /**
+   * Resets the progress of a learner that lost its log, discarding the learner's earlier acknowledgements.
+   */
   resetMatch(): void {
     this.match = 0;
     this.denials = 0;
