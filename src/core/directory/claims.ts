@@ -1,11 +1,12 @@
 /**
- * Claims decide which node may publish the first record of an epoch: a deployment's directory record, or the
+ * Claims decide which node may publish the first directory record of an epoch, for a deployment or for the
  * location of a volume.
  *
  * Records merge without a quorum, and a fixed order picks the winner. If two concurrent creations were both
  * published, one would be acknowledged and then overwritten by the other. The node that received the create
- * request (the bootstrap node) therefore first sends a claim to the directory nodes. They keep the claim in
- * memory until it expires and never turn it into a record, so a claim that arrives late does no harm.
+ * request (the bootstrap node) therefore first sends a claim to the directory nodes. A directory node keeps a
+ * claim in memory until the claim expires. A claim never turns into a record, so a claim that arrives late
+ * does no harm.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -42,8 +43,8 @@ interface PendingClaim {
 export const lateMs = 100;
 
 /**
- * Maximum number of claims kept. Further claims are granted without being recorded, which is no worse than a
- * directory node that does not respond.
+ * Maximum number of claims kept. Further claims are granted without being remembered, which is as safe as if
+ * this directory node had not responded.
  */
 const grantedMax = 4_096;
 
@@ -79,7 +80,8 @@ export class Claims {
   }
 
   /**
-   * Starts a claim on the bootstrap node. `own` is this node's response as a directory node, if it is one.
+   * Starts a claim on the bootstrap node. `own` is the local response, if this node is itself a directory
+   * node for the key.
    */
   start(
     sequence: number,
@@ -155,9 +157,9 @@ function isTaken(record: DirectoryRecord, held: DirectoryRecord): boolean {
 }
 
 /**
- * Picks the winning record. A published record wins, however few directory nodes have it, and among several
- * the merge winner does. Otherwise the claim that arrived first at the most directory nodes wins, with ties
- * broken by merge order.
+ * Picks the winning record. A published record wins, however few directory nodes have it. Among several
+ * published records, the merge order decides. If none is published, the claim that arrived first at the most
+ * directory nodes wins, and the merge order breaks ties.
  */
 function pickWinner(responses: readonly ClaimResponse[]): DirectoryRecord | undefined {
   const published = responses.filter(({ isPublished }) => isPublished).map(({ record }) => record);

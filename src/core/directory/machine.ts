@@ -1,8 +1,8 @@
 /**
- * The directory: small records, each stored on the live nodes whose IDs are nearest to its key. No quorum is
- * needed, because writes merge and can be applied in any order. This file handles puts and gets;
- * replicator.ts keeps the copies in sync. docs/internals/protocols/directory.md lists the invariants and
- * limits.
+ * The directory: small records, each stored on the live nodes whose IDs are nearest to the record's key. No
+ * quorum is needed, because writes merge and can be applied in any order. This file handles puts and gets;
+ * replicator.ts keeps the nodes' copies in sync. docs/internals/protocols/directory.md lists the invariants
+ * and limits.
  */
 import { assert, unreachable } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -41,8 +41,8 @@ interface Put {
 }
 
 /**
- * Records with more entries than this are not hashed after each change, because hashing would cost more than
- * the change.
+ * Records with more entries than this limit are not hashed after each change, because hashing would cost more
+ * than applying the change.
  */
 const eagerHashEntriesMax = 100;
 
@@ -156,7 +156,8 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     const waitingFor = this.#otherDirectoryNodes(record.key);
     const endsAt = now + this.#options.putTimeoutMs + this.#leewayMs;
     this.#puts.set(sequence, { requestId, record: held.record, waitingFor, ackedBy: new Set(), endsAt });
-    // Send only the entries that were put. Anti-entropy supplies any others that a directory node lacks.
+    // Send only the entries that were put. Anti-entropy supplies any other entries that a directory node
+    // lacks.
     const copies = [this.#replicator.copyOf(held, now, record)];
     for (const to of waitingFor) this.#outbox.send(to, { kind: "store", sequence, copies });
     this.#replicator.postponeRetryUntil(endsAt);
@@ -217,7 +218,8 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     for (const copy of message.copies) {
       const held = this.#replicator.mergeFrom(from, copy, now);
       if (held === undefined) continue;
-      // Large records get no digest here. The sender compares them once, after a series of changes has ended.
+      // The response has no digest for a large record, to avoid hashing after each change. The sender
+      // compares such a record once, after a series of changes has ended.
       if (sizeOf(held.record) <= eagerHashEntriesMax) digests.push(digestOf(held));
       const here = this.#replicator.copyOf(held, now, copy.record);
       if (isNews(copy.record, here.record)) newer.push(here);
@@ -257,7 +259,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       if (put.waitingFor.size > 0 && now < put.endsAt) continue;
       this.#puts.delete(sequence);
       const { requestId, ackedBy } = put;
-      // Include changes that arrived in the meantime, which may have won over this put.
+      // Include changes that arrived while the put was pending, because they may have won over the put.
       const record = this.#replicator.get(put.record)?.record ?? put.record;
       this.#outbox.push({ kind: "put-done", requestId, acks: ackedBy.size + 1, record });
     }
@@ -280,7 +282,8 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     let newest: DirectoryRecord | undefined;
     for (const { record } of copies) newest = newest === undefined ? record : mergeRecords(newest, record);
     if (newest !== undefined) {
-      // Merge each copy separately, so that the surviving tombstones keep their age.
+      // Merge each copy separately instead of merging `newest`, because only the copies carry the age of
+      // their tombstones.
       if (this.directoryNodesOf(get.ref.key).includes(this.#id)) {
         for (const copy of copies) this.#replicator.merge(copy, now);
       }

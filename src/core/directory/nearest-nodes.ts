@@ -6,7 +6,7 @@ import type { NodeId } from "../../model/ids.ts";
 
 /**
  * Returns the `count` IDs nearest to `key`, nearest first. `sortedIds` must be ascending, unique, and hex
- * strings of equal length. Walks the binary trie that the order implies, so the cost is about count * log(n).
+ * strings of equal length. Searches the sorted IDs as a binary trie, so the cost is about count * log(n).
  */
 export function nearestIds(key: string, sortedIds: readonly NodeId[], count: number): NodeId[] {
   const found: NodeId[] = [];

@@ -1,11 +1,11 @@
-/** Messages, inputs, effects and options of the directory machine. */
+/** Messages, inputs, effects and options of the directory state machine. */
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { ClaimOutcome } from "./claims.ts";
 import type { DirectoryRecord, RecordRef } from "./record.ts";
 
 /**
- * A record in transit. It includes the age of its tombstones, so that all nodes drop them at about the same
+ * A record in transit, with the age of each tombstone, so that all nodes drop a tombstone at about the same
  * time.
  */
 export interface Copy {
@@ -21,8 +21,8 @@ export type DirectoryMessage =
   /** Asks the receiver to merge these copies and report the result. */
   | { readonly kind: "store"; readonly sequence: number; readonly copies: readonly Copy[] }
   /**
-   * The digests of the merged records, which are durable at the sender. `newer` has the copies that differ
-   * from those sent.
+   * The response to "store". `digests` describe the merged records, which the responder has stored durably.
+   * `newer` has the responder's copies that contain changes missing from the request.
    */
   | {
       readonly kind: "stored";
@@ -35,7 +35,10 @@ export type DirectoryMessage =
    * first.
    */
   | { readonly kind: "claim"; readonly sequence: number; readonly record: DirectoryRecord }
-  /** The winning claim at this node. `record` is the requester's own if its claim was first. */
+  /**
+   * The winning claim at the responding node. `record` is the requester's own record if the requester's claim
+   * came first.
+   */
   | {
       readonly kind: "claimed";
       readonly sequence: number;
@@ -90,12 +93,13 @@ export type DirectoryEffect =
   /** Stores the listed entries. The record's other entries are unchanged. */
   | { readonly kind: "persist"; readonly record: DirectoryRecord }
   /**
-   * Deletes a record, or the listed entries of it, from the local store. The deletion need not be durable.
+   * Deletes the listed entries of a record, possibly all of them, from the local database. The deletion need
+   * not be durable.
    */
   | { readonly kind: "unpersist"; readonly record: DirectoryRecord }
   /**
-   * `acks` nodes, including this one, have stored the record durably. `record` is the merged result; compare
-   * it with the put to see which write won.
+   * `acks` nodes, including the local node, have stored the record durably. `record` is the merged result;
+   * compare it with the record that was put to see which write won.
    */
   | {
       readonly kind: "put-done";
@@ -106,7 +110,8 @@ export type DirectoryEffect =
   | { readonly kind: "put-refused"; readonly requestId: number; readonly reason: string }
   | ({ readonly kind: "claim-done" } & ClaimOutcome)
   /**
-   * The merged copies of the directory nodes that responded in time. `isComplete` is true if all of them did.
+   * The merged copies from the directory nodes that responded in time. `isComplete` is true if all directory
+   * nodes responded.
    */
   | {
       readonly kind: "reply";
@@ -123,7 +128,10 @@ export type DirectoryEvent =
   | { readonly kind: "record-changed"; readonly record: DirectoryRecord }
   /** A record was handed over to its directory nodes, or its tombstones expired. */
   | { readonly kind: "record-dropped"; readonly ref: RecordRef; readonly reason: "handed-over" | "expired" }
-  /** Two lineages of one deployment were merged, and the losing one must shut down. */
+  /**
+   * Directory records of two lineages of one deployment met in a merge, and the losing lineage must shut
+   * down.
+   */
   | { readonly kind: "charter-deposed"; readonly loser: Charter; readonly winner: Charter }
   | { readonly kind: "message-rejected"; readonly from: NodeId; readonly reason: string };
 
@@ -134,8 +142,8 @@ export interface DirectoryOptions {
   /** Timeout after which a get returns the responses received so far. */
   readonly getTimeoutMs: number;
   /**
-   * Lifetime of a claim. During this time no other node may create the deployment, so the claimant can
-   * publish its record.
+   * Lifetime of a claim. No other node may create the deployment while the claim lasts, which gives the
+   * claimant time to publish its record.
    */
   readonly claimMs: number;
   /** Timeout after which a put completes with the acks received so far. */

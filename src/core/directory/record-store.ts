@@ -1,4 +1,4 @@
-/** A locally stored record, with the age of its tombstones and the nodes known to have it. */
+/** A locally stored record, with the age of its tombstones and the nodes known to have the record. */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Copy } from "./protocol.ts";
@@ -39,14 +39,15 @@ export interface Merged {
   readonly before: DirectoryRecord | undefined;
 }
 
-/** The result of a sweep: records that became empty, and records that lost some entries. */
+/** The result of a sweep: records that became empty, and records from which some tombstones were removed. */
 export interface Swept {
   readonly gone: readonly StoredRecord[];
   readonly changed: readonly { readonly held: StoredRecord; readonly dropped: DirectoryRecord }[];
 }
 
 /**
- * Returns the record's hash. Hashing a large index is slow, so it is done lazily, once per series of changes.
+ * Returns the record's hash. Hashing a large record is slow, so the hash is computed lazily, once per series
+ * of changes.
  */
 export function hashOf(held: StoredRecord): string {
   return (held.hash ??= recordHash(held.record));
@@ -152,8 +153,9 @@ export class RecordStore {
   }
 
   /**
-   * Removes the tombstones that must not be added: expired ones, and evicted ones while the record is nearly
-   * full. An expired tombstone is kept if it deletes a local entry, and the next sweep drops it.
+   * Removes from an incoming copy the tombstones that must not be added: expired tombstones and, while the
+   * record is nearly full, tombstones that were evicted before. An expired tombstone is kept if it deletes a
+   * local entry; the next sweep drops that tombstone.
    */
   #withoutExpired(copy: Copy, known: StoredRecord | undefined, now: Instant): DirectoryRecord | undefined {
     const added = copy.gone.filter(({ name }) => known === undefined || !hasName(known.record, name));
@@ -170,7 +172,10 @@ export class RecordStore {
   }
 }
 
-/** A record that reaches `evictionStartSize` entries evicts tombstones early, until it is down to `evictionTargetSize`. */
+/**
+ * A record that reaches `evictionStartSize` entries evicts tombstones early, until only `evictionTargetSize`
+ * entries remain.
+ */
 const evictionStartSize = entriesMax * 0.9;
 const evictionTargetSize = entriesMax * 0.7;
 /** Allowed error in a tombstone's age, which differs between nodes by the network delay. */
@@ -178,8 +183,9 @@ const ageErrorMs = 1_000;
 
 /**
  * Picks the oldest tombstones to evict, so that names which are constantly created and deleted cannot fill
- * the record. Nodes disagree slightly on tombstone ages. A tombstone within `ageErrorMs` of the newest
- * evicted one is therefore accepted again from a peer, so that all nodes end up keeping it.
+ * the record. Nodes disagree slightly on tombstone ages, so a peer may keep a tombstone that this node
+ * evicts. To let the copies converge, a tombstone within `ageErrorMs` of the newest evicted one is accepted
+ * again from a peer.
  */
 function evictOldestTombstones(held: StoredRecord): readonly string[] {
   const size = sizeOf(held.record);
@@ -199,8 +205,8 @@ function hasName(record: DirectoryRecord, name: string): boolean {
 }
 
 /**
- * Updates the creation time of each tombstone named in `copy`, to the earliest time that either side knows
- * for that same tombstone.
+ * Updates the creation time of each tombstone named in `copy`, to the earliest time that either the local
+ * record or the copy has for that same tombstone.
  */
 function updateTombstoneAges(
   { record, goneSince }: StoredRecord,

@@ -133,7 +133,7 @@ export function difference<K extends RecordKind>(
   );
 }
 
-/** Whether merging `more` into `record` would change its hash. */
+/** Returns whether merging `more` into `record` would change the hash of `record`. */
 export function isNews<K extends RecordKind>(record: DirectoryRecord<K>, more: DirectoryRecord<K>): boolean {
   const { kind } = record;
   return more.entries.some((entry) => {

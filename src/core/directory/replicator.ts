@@ -1,8 +1,8 @@
 /**
  * Replicates the local records to their directory nodes. A record is settled once every live directory node
- * has confirmed an identical copy. Until then the replicator keeps retrying and does not drop the record
- * (invariant D3 in docs/internals/protocols/directory.md). It also runs periodic anti-entropy with a random
- * neighbour, because a peer may lose a record after confirming it.
+ * has confirmed an identical copy. The replicator keeps retrying an unsettled record and never drops one
+ * (invariant D3 in docs/internals/protocols/directory.md). The replicator also runs periodic anti-entropy
+ * with a random neighbour, because a peer may lose a record after confirming it.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -41,7 +41,7 @@ export class Replicator {
   readonly #parts: ReplicatorParts;
   readonly #options: DirectoryOptions;
   readonly #store: RecordStore;
-  /** Records that one of their directory nodes may lack, keyed by `refText`. */
+  /** Records that at least one of their directory nodes has not confirmed, keyed by `refText`. */
   readonly #unsettled = new Map<string, RecordRef>();
   /** All live nodes, sorted, including this one. */
   #live: readonly NodeId[];
@@ -103,8 +103,8 @@ export class Replicator {
       for (const id of held.confirmed) if (!present.has(id)) held.confirmed.delete(id);
       this.#review(held);
     }
-    // Contact new directory nodes immediately. They fetch missing records from the first node that offers
-    // them.
+    // Contact new directory nodes immediately. A new directory node fetches each missing record from the
+    // first node that sends it the record's digest.
     this.#retryAt = now;
   }
 
@@ -113,7 +113,7 @@ export class Replicator {
     this.#retryAt = Math.max(this.#retryAt, at);
   }
 
-  /** Merges a copy. Returns undefined if the result has only expired tombstones. */
+  /** Merges a copy. Returns undefined if the record is unknown and the copy has only expired tombstones. */
   merge(copy: Copy, now: Instant): StoredRecord | undefined {
     const merged = this.#store.merge(copy, now);
     if (merged === undefined) return undefined;
@@ -249,8 +249,8 @@ export class Replicator {
   }
 
   /**
-   * Sends a random neighbour one page of digests of records that it should also store. The next round
-   * continues with the next page.
+   * Sends a random neighbour one page of digests, for records that the neighbour should also store. The next
+   * round continues with the next page.
    */
   #compareWithNeighbour(): void {
     const { id, rng, outbox } = this.#parts;

@@ -1,12 +1,12 @@
 /**
  * The directory record kind for user permissions. All users are in one record. Entries are never removed, so
- * a stale copy cannot restore a revoked grant.
+ * a stale copy of the record cannot restore a revoked grant.
  *
- * A user's entry keeps the last change from each agent that ever changed it. A new change marks the changes
- * known to its agent as replaced. Several changes stay in effect only if they were concurrent, and the user
- * then gets the intersection of their permissions. No clock is involved. Concurrent grants for different
- * tokens, or for a token and an account, allow nothing, because either change may have been meant to revoke
- * the other.
+ * A user's entry keeps the last change from each agent that ever changed the entry. A new change marks all
+ * changes that the writing agent knows of as replaced. Several changes stay in effect only if they were
+ * concurrent, and the user then gets the intersection of their permissions. No clock is involved. Concurrent
+ * grants for different tokens, or for a token and an account, allow nothing, because either change may have
+ * been meant to revoke the other.
  */
 import * as v from "valibot";
 import type { Grant } from "../../../model/permissions/access.ts";
@@ -55,7 +55,7 @@ export function changedAccess(known: AccessEntry, writer: string, says: Given | 
   return { name: known.name, changes: latestPerWriter([...replaced, { writer, count, says }]) };
 }
 
-/** Returns the intersection of all changes in effect, or undefined if it allows nothing. */
+/** Returns the intersection of all changes in effect, or undefined if the intersection allows nothing. */
 export function grantOf({ name, changes }: AccessEntry): Grant | undefined {
   if (changes.some(({ says }) => says === "taken-back")) return undefined;
   const [first, ...others] = changes.flatMap(({ says }) => (typeof says === "string" ? [] : [says]));
@@ -79,8 +79,8 @@ function latestPerWriter(changes: readonly Change[]): readonly Change[] {
 }
 
 /**
- * Returns the later of two changes by one writer. A writer never reuses a count; comparing the text only
- * makes the order total.
+ * Returns the later of two changes by one writer. For equal counts, the change that is marked "replaced"
+ * wins. A writer never reuses a count, so comparing the text only makes the order total.
  */
 function laterOf(a: Change, b: Change): Change {
   const isReplaced = ({ says }: Change): number => Number(says === "replaced");

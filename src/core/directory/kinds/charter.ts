@@ -22,8 +22,8 @@ export const charter: Kind<Charter> = {
 
 /**
  * Returns the canonical text, independent of field order. Omits the fields that older Muster releases drop,
- * because their copies would otherwise never compare equal. No difference is hidden, since the record's
- * version determines its `declaration`.
+ * because a copy on an older node would otherwise never compare equal. Omitting `declaration` hides no
+ * difference, since the record's `version` determines that field.
  */
 function text({ declaration: _declaration, ancestry: _ancestry, ...rest }: Charter): string {
   return JSON.stringify(Object.entries(rest).sort(([a], [b]) => compareText(a, b)));

@@ -29,8 +29,8 @@ export const deploymentIndex: Kind<IndexEntry> = {
   }),
   name: ({ name }) => name,
   /**
-   * Ordered like deployment records: by epoch, lineage and version. On a tie the tombstone wins, then the
-   * lower ID.
+   * Entries are ordered like the deployments' directory records: by epoch, lineage and version. On a tie the
+   * tombstone wins, then the lower ID.
    */
   merge(a, b) {
     const order =

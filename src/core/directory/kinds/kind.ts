@@ -18,8 +18,8 @@ export interface Kind<Entry> {
    */
   readonly merge: (a: Entry, b: Entry) => Entry;
   /**
-   * Returns the canonical one-line text of an entry. Nodes compare its hash, so all releases in a fleet must
-   * produce the same text.
+   * Returns the canonical one-line text of an entry. Nodes compare hashes of the text, so all Muster releases
+   * in a fleet must produce the same text.
    */
   readonly text: (entry: Entry) => string;
   /** Returns a validation error for an entry that fits the schema but is invalid under this key. */
@@ -35,7 +35,10 @@ export interface Kind<Entry> {
 
 export interface Creation {
   readonly epoch: number;
-  /** Equal in all entries that come from one claim, and in no others of the record. */
+  /**
+   * Identifies the claim: within one record, two entries have the same value exactly if they come from the
+   * same claim.
+   */
   readonly lineage: string;
 }
 

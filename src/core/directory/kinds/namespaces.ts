@@ -12,14 +12,17 @@ export interface NamespaceEntry {
 export const namespaces: Kind<NamespaceEntry> = {
   schema: namespaceEntrySchema,
   name: ({ name }) => name,
-  /** The entry with more reopenings wins. On a tie the closed entry wins, because closing follows opening. */
+  /**
+   * The entry with more reopenings wins. On a tie the closed entry wins, because closing keeps the count and
+   * is therefore the later change.
+   */
   merge: (a, b) => ((a.reopenings - b.reopenings || Number(b.isOpen) - Number(a.isOpen)) >= 0 ? a : b),
   text: ({ name, isOpen, reopenings }) => JSON.stringify([name, isOpen, reopenings]),
 };
 
 /**
- * Returns an open entry that loses to every other entry of its name, so it only affects a namespace without
- * an entry.
+ * Returns an open entry that loses to every other entry with the same name. Writing this entry therefore only
+ * affects a namespace that has no entry yet.
  */
 export function firstEntryOf(name: string): NamespaceEntry {
   return { name, isOpen: true, reopenings: 0 };

@@ -8,7 +8,7 @@ import { countSchema, nameSchema } from "../../../wire/schemas/scalars.ts";
 import type { Kind } from "./kind.ts";
 
 export interface QuotaEntry extends NamedQuota {
-  /** Wall-clock time of the change, raised if necessary to be later than the entry that it replaces. */
+  /** Wall-clock time of the change, raised if necessary to be later than the `atMs` of the replaced entry. */
   readonly atMs: number;
 }
 

@@ -13,7 +13,7 @@ export interface VolumeHome {
   readonly epoch: number;
   /** The number of nodes that `node` saw alive when it claimed the volume, capped at `reachMax`. */
   readonly reach: number;
-  /** The volume's directory exists, so it may contain data. */
+  /** The volume's directory exists on the node's file system, so the volume may contain data. */
   readonly isMade: boolean;
   /** The volume was released and may be created on another node. */
   readonly isGivenUp: boolean;
@@ -32,8 +32,8 @@ export const volumeHome: Kind<VolumeHome> = {
   }),
   name: () => "",
   /**
-   * If both sides of a partition claimed the volume, the node that saw more nodes wins. For the same node,
-   * the later state wins.
+   * The higher epoch wins. If both sides of a partition claimed the volume in one epoch, the node that saw
+   * more live nodes wins. For the same node, the later state wins: given up, then made, then only claimed.
    */
   merge(a, b) {
     const order =

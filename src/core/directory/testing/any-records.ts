@@ -1,6 +1,6 @@
 /**
- * Generators of random records of every kind. They use few distinct values, so that ties are common. The
- * compiler requires a generator for each kind.
+ * Generators of random records of every kind. The generators use few distinct values, so that ties are
+ * common. The compiler requires a generator for each kind.
  */
 import fc from "fast-check";
 import { roles } from "../../../model/permissions/caller.ts";
