@@ -1,6 +1,7 @@
 /**
- * Local health awareness (Lifeguard 4.1). A node that misses acks, runs late, or learns that it is suspected
- * may itself be the problem. Its score rises, and its probe timeouts grow with the score.
+ * Local health awareness (Lifeguard 4.1). A node that misses acks, runs late, or learns that others suspect
+ * it may itself be the faulty node. Such a node raises its health score, and its probe timeouts grow with the
+ * score.
  */
 export class Awareness {
   readonly #scoreMax: number;

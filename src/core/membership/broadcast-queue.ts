@@ -1,16 +1,18 @@
 /**
  * The queue of membership updates to gossip, like memberlist's TransmitLimitedQueue. Each update is sent a
- * limited number of times, least transmitted first. A newer update about a member replaces the older one.
+ * limited number of times, least transmitted first. A newer update about a fleet member replaces the older
+ * update.
  *
  * Suspicions, deaths and refutations take priority over ordinary alive updates. Alive updates carry a node's
- * free capacity, which changes constantly in a large fleet, so they would otherwise delay the urgent ones.
+ * free capacity, which changes constantly in a large fleet, so without priorities they would delay the urgent
+ * updates.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Update } from "./protocol.ts";
 
 /**
- * Beyond this size, the most transmitted update is dropped. That update has spread furthest, and push/pull
- * repairs any gaps.
+ * When the queue is full, the most transmitted update of the lowest priority is dropped. That update has
+ * spread furthest, and push/pull repairs any gaps.
  */
 const QUEUE_MAX = 1024;
 

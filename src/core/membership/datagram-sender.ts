@@ -1,6 +1,6 @@
 /**
- * Builds membership datagrams. Each has the message body, then any claim that the receiver is suspect or dead
- * (so that it can refute the claim), then as much gossip as fits.
+ * Builds membership datagrams. Each datagram has the message body, then any suspect or dead update about the
+ * receiver (so that the receiver can refute the update), then as much gossip as fits.
  */
 import type { NodeId } from "../../model/ids.ts";
 import { updateBytes, type BroadcastQueue } from "./broadcast-queue.ts";

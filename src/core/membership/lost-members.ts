@@ -1,11 +1,14 @@
 /**
- * Members that were dropped from the member list after being dead for too long. They may be alive on the
- * other side of a long partition, so each is pinged periodically. A single response reconnects both sides.
+ * Fleet members that were dropped from the member list after being dead for too long. Such a member may be
+ * alive on the other side of a long partition, so each is pinged periodically. A single response reconnects
+ * both sides.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 
-/** Beyond this size, the member that is next in ping order is dropped and never pinged again. */
+/**
+ * When the list exceeds this size, the member that is next in ping order is dropped and never pinged again.
+ */
 const LOST_MAX = 256;
 
 export interface LostMember {

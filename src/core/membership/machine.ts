@@ -2,10 +2,10 @@
  * Fleet membership: SWIM (Das, Gupta, Motivala 2002) with Lifeguard's local health awareness, dynamic
  * suspicion timeouts and buddy system (Dadgar, Phillips, Currey 2018).
  *
- * Each node probes one member per period. Updates are piggybacked on probes and also gossiped separately, and
- * nodes periodically exchange their full state (push/pull). Every member thus knows all others at a constant
- * cost per member. docs/internals/protocols/membership.md lists the messages, the invariants and the
- * deviations from the papers.
+ * A member is a node of the fleet. Each node probes one member per period. Updates are piggybacked on probes
+ * and also gossiped separately, and nodes periodically exchange their full state (push/pull). Every node thus
+ * knows all others, at a constant cost per node. docs/internals/protocols/membership.md lists the messages,
+ * the invariants and the deviations from the papers.
  */
 import { unreachable } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -24,7 +24,10 @@ import { RoundTrips } from "./round-trips.ts";
 import { pushPullIntervalMs } from "./timing.ts";
 import { isCutOff, isPresent, View } from "./view.ts";
 
-/** Minimum interval between unscheduled push/pull exchanges, which unknown and returning members trigger. */
+/**
+ * Minimum interval between unscheduled push/pull exchanges. A datagram from an unknown or returning member
+ * triggers such an exchange.
+ */
 const EXTRA_PUSH_PULL_MS = 100;
 
 /** The local node's identity and its RNG. */
@@ -69,8 +72,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   #due: { readonly at: Instant | undefined } | undefined;
 
   /**
-   * A restarted node needs no stored state. It starts at incarnation 0, and raises its incarnation when it
-   * learns that other members remember a higher one.
+   * A restarted node needs no stored state. The node starts at incarnation 0, and raises its incarnation on
+   * learning that other members remember a higher one.
    */
   constructor(local: LocalMember, options: MembershipOptions) {
     const { rng, ...facts } = local;
@@ -99,12 +102,15 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     );
   }
 
-  /** The local node as it is announced. */
+  /** The local node's member record, as gossiped to other members. */
   get self(): MemberRecord {
     return this.#roster.self;
   }
 
-  /** The Lifeguard local health score: 0 when healthy, up to `awarenessMax - 1`. */
+  /**
+   * With this many other members or more, membership changes trigger no early push/pull, because the full
+   * state is too large to exchange that often.
+   */
   get healthScore(): number {
     return this.#awareness.score;
   }
@@ -232,7 +238,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
 
   /**
    * Detects a pause of this process, and extends the probe and suspicion timers, so that the pause does not
-   * make other members look dead. This is an addition to Lifeguard (invariant M6 in
+   * make other members look dead. Lifeguard has no such rule (invariant M6 in
    * docs/internals/protocols/membership.md).
    */
   #detectLocalPause(now: Instant): void {
@@ -365,7 +371,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
 
   /**
    * Schedules an early push/pull after a membership change in a small fleet, for nodes that missed the
-   * gossip. This is an addition to SWIM.
+   * gossip. SWIM has no such rule.
    */
   #scheduleEarlyPushPull(now: Instant): void {
     if (!this.#roster.takeChurnFlag() || this.#view.presentCount >= SETTLE_MEMBERS) return;
@@ -388,8 +394,9 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   }
 
   /**
-   * Pings one member that was dropped from the member list after being dead for a long time. If that node is
-   * alive, it no longer knows this one and starts a push/pull, which merges both sides of the partition.
+   * Pings one member that was dropped from the member list after being dead for a long time. If the pinged
+   * node is alive, it has dropped the local node too. A ping from an unknown sender makes the pinged node
+   * start a push/pull, which merges both sides of the partition.
    */
   #pingLost(now: Instant): void {
     const lost = this.#lost.due(now, (id) => this.#view.get(id) !== undefined);

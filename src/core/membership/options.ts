@@ -3,11 +3,14 @@
  * nodes a machine that loses power is declared dead by the others after about 1 s at the median.
  */
 export interface MembershipOptions {
-  /** One member is probed per period. Shorter finds failures sooner and costs proportionally more datagrams. */
+  /**
+   * One member is probed per period. A shorter period finds failures sooner and costs proportionally more
+   * datagrams.
+   */
   readonly probeIntervalMs: number;
   /**
-   * Total time allowed for one probe. After a failed probe, the next starts immediately. At most
-   * probeIntervalMs.
+   * Total time allowed for one probe; at most `probeIntervalMs`. After a failed probe, the next probe starts
+   * immediately.
    */
   readonly probeTimeoutMs: number;
   /**
@@ -20,8 +23,8 @@ export interface MembershipOptions {
   /** Minimum suspicion timeout = suspicionMult * max(1, log10(n)) * probeTimeoutMs. */
   readonly suspicionMult: number;
   /**
-   * An unconfirmed suspicion lasts this many times the minimum timeout, if the fleet is large enough to
-   * confirm it.
+   * An unconfirmed suspicion lasts this many times the minimum timeout. Applies only if the fleet has enough
+   * members to confirm a suspicion.
    */
   readonly suspicionMaxFactor: number;
   /** Number of independent confirmations that reduce a suspicion to the minimum timeout. */
@@ -30,7 +33,9 @@ export interface MembershipOptions {
   readonly refusedGraceMs: number;
   /** Timeouts scale by up to this factor as local health worsens (score 0 .. max - 1). */
   readonly awarenessMax: number;
-  /** A step that is later than its deadline by more than this means that the local process was paused. */
+  /**
+   * If a step runs more than this long after its deadline, the local process is assumed to have been paused.
+   */
   readonly lateWakeMs: number;
   /**
    * Interval of dedicated gossip datagrams while updates are queued. Updates are also piggybacked on probes.
@@ -40,7 +45,7 @@ export interface MembershipOptions {
   readonly gossipFanout: number;
   /** Each update is sent retransmitMult * ceil(log10(n + 1)) times. */
   readonly retransmitMult: number;
-  /** Approximate ceiling for one datagram, so that it fits a common MTU after encryption. */
+  /** Approximate size limit of one datagram, chosen so that a datagram fits a common MTU after encryption. */
   readonly datagramBytes: number;
   /** Interval of full state exchanges with a random member. Grows with the fleet beyond 32 members. */
   readonly pushPullIntervalMs: number;

@@ -1,8 +1,8 @@
 /**
- * Failure detection (SWIM 3.1, Lifeguard 4.1). Each period, one member gets a direct ping. If that times out,
- * indirect pings through other members ("relays") run in parallel with a TCP connection attempt (the "stream
- * probe"). If those fail too, the member is suspected and the next probe starts immediately. This file also
- * relays pings for other members.
+ * Failure detection (SWIM 3.1, Lifeguard 4.1). Each period, one fleet member gets a direct ping. If the ping
+ * times out, indirect pings through other members ("relays") run in parallel with a TCP connection attempt
+ * (the "stream probe"). If all attempts fail, the member is suspected and the next probe starts immediately.
+ * This file also relays pings for other members.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -16,23 +16,23 @@ import type { Roster } from "./roster.ts";
 import { isCutOff, type View } from "./view.ts";
 
 /**
- * Maximum number of concurrent indirect pings for other members. Further requests are dropped, so the
- * requester misses our nack.
+ * Maximum number of concurrent indirect pings on behalf of other members. Further requests are dropped
+ * without a nack.
  */
 const RELAYS_MAX = 256;
 /**
- * A nack is sent after this fraction of the requester's ping timeout, so that it arrives before the
- * requester's probe ends.
+ * A relay sends its nack after this fraction of the requester's ping timeout, so that the nack arrives before
+ * the requester's probe ends.
  */
 const NACK_SHARE = 0.8;
 /**
- * A stream probe times out after this fraction of the remaining probe time, so that its result arrives before
- * the probe ends.
+ * A stream probe times out after this fraction of the remaining probe time, so that the result arrives before
+ * the whole probe ends.
  */
 const STREAM_SHARE = 0.8;
 /**
- * On a busy node the stream probe's result is late. The probe is then extended by STREAM_WAIT_MS, at most
- * STREAM_WAITS_MAX times.
+ * On a busy node, the stream probe's result may be late. While the result is missing, the whole probe is
+ * extended by STREAM_WAIT_MS, at most STREAM_WAITS_MAX times.
  */
 const STREAM_WAIT_MS = 10;
 const STREAM_WAITS_MAX = 30;
@@ -51,8 +51,8 @@ interface Probe {
   readonly incarnation: number;
   readonly sequence: number;
   /**
-   * The timeout of the direct ping. It includes the extra time for a distant member, but is not scaled by
-   * local health.
+   * The timeout of the direct ping. Includes the extra time for a distant member, but is not scaled by local
+   * health.
    */
   readonly pingTimeoutMs: number;
   readonly pingEndsAt: Instant;
@@ -113,8 +113,8 @@ export class Prober {
   }
 
   /**
-   * Discards the running probe and the relayed pings after this process was paused. Their timers expired
-   * because of the pause, not because a member failed.
+   * Discards the running probe and the relayed pings after this process was paused. Their timeouts were
+   * caused by the pause, not by a member's failure.
    */
   restart(now: Instant): void {
     if (this.#probe !== undefined) this.#parts.view.probeSoon(this.#probe.id);
@@ -145,12 +145,13 @@ export class Prober {
   }
 
   /**
-   * Starts the next probe early if it is due soon, because another member's ping has already woken this node.
+   * Starts the next probe early if that probe is due soon, because another member's ping has already woken
+   * this node.
    *
-   * This is an addition to SWIM. Wake-ups are most of an idle node's cost. With this rule, members converge
-   * on probing at the same instants, so each wakes once per period instead of once per peer. A probe normally
-   * starts only slightly early, and a larger shift is rate-limited. Without these limits, members on a slow
-   * network would keep triggering each other's probes and probe too often.
+   * SWIM has no such rule. Wake-ups are most of an idle node's cost. With early starts, members converge on
+   * probing at the same instants, so each node wakes once per period instead of once per peer. A probe
+   * normally starts only slightly early, and a larger shift is rate-limited. Without these limits, members on
+   * a slow network would keep triggering each other's probes and probe too often.
    */
   alignNextProbe(wokenBy: NodeId, now: Instant): void {
     const { probeIntervalMs } = this.#options;
@@ -169,7 +170,7 @@ export class Prober {
     this.#ping(address, id, now);
   }
 
-  /** Handles an ack. `from` is the probed member, or the relay that forwarded its ack. */
+  /** Handles an ack. `from` is the probed member, or the relay that forwarded the probed member's ack. */
   onAck(sequence: number, from: NodeId, now: Instant): void {
     this.#parts.roundTrips.onAck(from, sequence, now);
     const relay = this.#relays.get(sequence);
@@ -221,8 +222,8 @@ export class Prober {
   #begin(now: Instant): void {
     const { view, awareness, roundTrips } = this.#parts;
     const periodMs = awareness.scaled(this.#options.probeIntervalMs);
-    // After a probe that started early, wait slightly longer, so that the same member's ping arrives first in
-    // the next period too.
+    // If another member's ping started this probe early, lengthen the period slightly, so that the same
+    // member's ping arrives before the local timer in the next period too.
     this.#nextAt =
       now + periodMs + (this.#wokenBy === undefined ? 0 : this.#options.probeIntervalMs * EXTRA_PERIOD_SHARE);
     const member = view.nextProbed(this.#wokenBy);
@@ -236,7 +237,8 @@ export class Prober {
       incarnation,
       sequence: this.#ping(addresses[0] ?? "", id, now),
       pingTimeoutMs: pingTimeoutMs + leewayMs,
-      // Local health scales only the base timeout, because it does not affect the network delay.
+      // Local health scales only the base timeout, not `leewayMs`, because local health does not affect the
+      // network delay.
       pingEndsAt: now + awareness.scaled(pingTimeoutMs) + leewayMs,
       endsAt: now + awareness.scaled(probeTimeoutMs) + (leewayMs * probeTimeoutMs) / pingTimeoutMs,
       streamWaits: 0,
@@ -281,8 +283,8 @@ export class Prober {
   }
 
   #conclude(probe: Probe, now: Instant): void {
-    // Wait briefly for the TCP probe's result, because only it distinguishes a dead machine from a slow agent
-    // (invariant M12 in docs/internals/protocols/membership.md).
+    // Wait briefly for the stream probe's result, because only the stream probe distinguishes a dead machine
+    // from a slow agent (invariant M12 in docs/internals/protocols/membership.md).
     if (probe.stream === "pending" && probe.streamWaits < STREAM_WAITS_MAX) {
       probe.streamWaits += 1;
       probe.endsAt = now + STREAM_WAIT_MS;
@@ -292,8 +294,8 @@ export class Prober {
     // After a failed probe, start the next one immediately.
     this.#nextAt = now;
     const { awareness, roster } = this.#parts;
-    // Missing nacks suggest a local problem. Without relays, every failed probe counts against local health
-    // (Lifeguard 4.1).
+    // A relay that gets no ack sends a nack, so missing nacks suggest a problem on the local node. Without
+    // relays, every failed probe counts against local health (Lifeguard 4.1).
     awareness.adjust(probe.relays === 0 ? 1 : Math.max(0, probe.nacksDue - probe.nacks));
     const isMachineUp = probe.stream === "refused" || probe.stream === "accepted";
     roster.accuse({ id: probe.id, incarnation: probe.incarnation }, isMachineUp ? "refused" : "timeout", now);
@@ -314,7 +316,7 @@ export class Prober {
     if (!wasCutOff && isCutOff(member))
       outbox.event({ kind: "member-cut-off", member: member.record, through: from });
     // The direct ping may have failed because of one lost datagram or because the link is down. Probe again
-    // soon to find out which.
+    // soon to tell the two cases apart.
     if (probes === 1) view.probeSoon(id);
   }
 

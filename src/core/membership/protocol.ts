@@ -1,4 +1,4 @@
-/** Inputs, effects, events and messages of the membership machine. */
+/** Inputs, effects, events and messages of the membership state machine. */
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberMeta, MemberRecord } from "../../model/fleet/member.ts";
 import type { LostMember } from "./lost-members.ts";
@@ -19,8 +19,9 @@ export type Update =
       /** The member whose own probe failed. */
       readonly accuser: NodeId;
       /**
-       * A counter that orders the probe results for one incarnation. An even value means that the probe timed
-       * out, and an odd value that only the agent did not respond (see suspicion.ts).
+       * A counter that orders the probe results for one incarnation. An even value means that the member's
+       * machine did not respond at all. An odd value means that the machine responded but the agent did not
+       * (see suspicion.ts).
        */
       readonly evidence: number;
     }
@@ -51,7 +52,8 @@ export type MessageBody =
       readonly targetAddress: string;
       readonly sequence: number;
       /**
-       * The requester's ping timeout. The relay uses it to send its nack before the requester's probe ends.
+       * The requester's ping timeout. The relay needs this value to send a nack before the requester's probe
+       * ends.
        */
       readonly pingTimeoutMs: number;
     }
@@ -68,8 +70,8 @@ export interface FullState {
     /** For a suspect or dead member: the `evidence` counter of the suspicion (see `Update`). */
     readonly evidence: number;
     /**
-     * For a dead or left member: the time since it died or left, so that all nodes drop it at about the same
-     * time.
+     * For a member that is dead or has left: the time since the death or departure, so that all nodes drop
+     * the member at about the same time.
      */
     readonly goneForMs: number;
   }[];
@@ -77,8 +79,9 @@ export interface FullState {
 
 /**
  * The result of a stream probe, which is a TCP connection attempt to a member. `accepted` means that the
- * machine accepted the connection but the agent did not respond, as when it is frozen or starved; this counts
- * as refused. `accepted` may be reported immediately and followed by `answered`, or reported at the timeout.
+ * machine accepted the connection but the agent did not respond, as when the agent is frozen or starved of
+ * CPU. `accepted` is treated like `refused`. The driver may report `accepted` immediately and `answered`
+ * later, or report `accepted` at the timeout.
  */
 export type StreamProbeOutcome = "answered" | "accepted" | "refused" | "timeout";
 
@@ -92,7 +95,7 @@ export type MembershipInput =
   | { readonly kind: "stream-probe-result"; readonly member: NodeId; readonly outcome: StreamProbeOutcome }
   | { readonly kind: "join"; readonly addresses: readonly string[] }
   /**
-   * Members that this node knew before its agent restarted. If one is missing from the member list, it is
+   * Members that this node knew before its agent restarted. Each one that is missing from the member list is
    * pinged periodically.
    */
   | { readonly kind: "remember"; readonly members: readonly LostMember[] }
@@ -145,7 +148,7 @@ export type MembershipEvent =
       readonly accuser: NodeId;
       readonly isOwnProbe: boolean;
     }
-  /** A member is suspect, but its machine responds. It has a grace period of refusedGraceMs. */
+  /** A member is suspect, but its machine responds. The member gets a grace period of `refusedGraceMs`. */
   | {
       readonly kind: "member-refused";
       readonly member: MemberRecord;
@@ -154,18 +157,18 @@ export type MembershipEvent =
     }
   /** A suspect proved that it is alive. */
   | { readonly kind: "member-refuted"; readonly member: MemberRecord; readonly suspectedForMs: number }
-  /** A member responds only to indirect pings. Traffic for it is relayed by `through`. */
+  /** A member responds only to indirect pings. Traffic for that member is relayed by `through`. */
   | { readonly kind: "member-cut-off"; readonly member: MemberRecord; readonly through: NodeId }
   /** A member that responded only to indirect pings responds directly again. */
   | { readonly kind: "member-reached"; readonly member: MemberRecord }
   | { readonly kind: "member-dead"; readonly member: MemberRecord; readonly detection: Detection }
   | { readonly kind: "member-left"; readonly member: MemberRecord }
   /**
-   * A member that died or left long ago was dropped from the member list. If it was dead, it is still pinged
+   * A member that died or left long ago was dropped from the member list. A member that died is still pinged
    * periodically.
    */
   | { readonly kind: "member-forgotten"; readonly member: MemberRecord }
-  /** A member that was dropped from the member list is no longer pinged either. */
+  /** Pings have stopped for a member that was dropped from the member list earlier. */
   | { readonly kind: "member-given-up"; readonly id: NodeId }
   /**
    * The local node learned that others consider it suspect or dead, and refuted that by raising its
@@ -190,7 +193,7 @@ export interface Detection {
   /** The node that declared the death: the local node, or the member whose update arrived first. */
   readonly accuser: NodeId;
   readonly isOwnVerdict: boolean;
-  /** Number of members known to have probed the member without success. */
+  /** Number of nodes known to have probed the dead member without success. */
   readonly accusers: number;
   /** Time from the first suspicion seen here to the death, or 0 if there was no suspicion. */
   readonly suspectedForMs: number;
