@@ -1,10 +1,11 @@
 /**
- * The member state machine: merges gossip and local probe results into this node's view of the fleet.
+ * The state machine for the status of fleet members: merges gossip and local probe results into this node's
+ * view of the fleet.
  *
- * Of two updates about a member, the greater incarnation wins. At the same incarnation, dead and left
- * override suspect, and suspect overrides alive. A reported death of an alive member only makes it suspect.
- * Only a member can raise its own incarnation, so only it can refute (SWIM 4.2). The numbered invariants are
- * in docs/internals/protocols/membership.md.
+ * When two updates are about the same member, the greater incarnation wins. At the same incarnation, dead and
+ * left override suspect, and suspect overrides alive. A gossiped death only turns an alive member into a
+ * suspect. Only the member itself can raise its incarnation, so no other node can refute on its behalf (SWIM
+ * 4.2). The numbered invariants are in docs/internals/protocols/membership.md.
  */
 import { assert } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -32,7 +33,7 @@ export interface RosterParts {
 }
 
 /**
- * A suspect or dead update to send directly to the member that it is about, so that the member can refute it
+ * A suspect or dead update to send directly to the accused member, so that the member can refute the update
  * immediately.
  */
 export interface Notice {
@@ -116,7 +117,7 @@ export class Roster {
       this.#applyLeft(member, member.record.incarnation, now);
   }
 
-  /** Merges one gossiped update. Returns true if it revived a dead or left member. */
+  /** Merges one gossiped update. Returns true if the update revived a member that was dead or had left. */
   apply(update: Update, now: Instant): boolean {
     if (this.#banned.has(update.kind === "alive" ? update.record.id : update.id)) return false;
     if (update.kind === "alive") {
@@ -138,9 +139,9 @@ export class Roster {
   }
 
   /**
-   * Merges another member's full state. If that state lists a live member as suspect or dead, the status is
-   * not adopted, because it may be outdated. Instead, the listed member is probed immediately, and a notice
-   * is returned so that it can refute the claim.
+   * Merges another node's full state. If that state lists a member as suspect or dead while this node
+   * considers the member present, the listed status may be outdated and is not adopted. Instead, the member
+   * is probed immediately, and a notice is returned so that the member can refute the status.
    */
   applyState(state: FullState, now: Instant): Notice[] {
     const notices: Notice[] = [];
@@ -156,8 +157,8 @@ export class Roster {
         this.#remember(record, evidence, now - goneForMs, now);
       } else if (record.status === "alive") {
         this.#applyAlive(record, now);
-        // This node may consider the member dead while the sender considers it alive, as after a partition.
-        // Notify the member, because only it can refute its death.
+        // This node may consider the member dead while the sender considers the member alive, as after a
+        // partition. Notify the member, because only the member itself can refute its death.
         const notice = this.noticeFor(record.id);
         if (notice?.kind === "dead") notices.push({ member: record, update: notice });
       } else if (record.status === "left") {
@@ -196,8 +197,8 @@ export class Roster {
   }
 
   /**
-   * Returns the update that a suspect, dead or left member needs in order to refute (Lifeguard 4.3, the buddy
-   * system).
+   * Returns the update that tells a member that it is considered suspect, dead or departed, so that the
+   * member can refute that status (Lifeguard 4.3, the buddy system).
    */
   noticeFor(id: NodeId): Update | undefined {
     const member = this.#parts.view.get(id);
@@ -338,9 +339,9 @@ export class Roster {
   }
 
   /**
-   * Handles a death declared by another member. The death is accepted if this node has also suspected the
-   * member for a while. An unexpected death may come from the other side of a partition that just healed, so
-   * the member gets time to refute.
+   * Handles a death declared by another node. The death is accepted if this node has also suspected the
+   * member for a while. An unexpected death report may come from the other side of a partition that just
+   * healed, so the member only becomes suspect and gets time to refute.
    */
   #handleReportedDeath(member: Member, update: DeadUpdate, now: Instant): void {
     const isSuspectedLocally =
@@ -401,8 +402,8 @@ export class Roster {
   }
 
   /**
-   * Handles another member's record of this node. If that record is newer or wrong, for example from before
-   * this agent restarted, this node announces a higher incarnation.
+   * Handles the member record that another node has about the local node. If that record is newer or wrong,
+   * for example from before this agent restarted, the local node announces a higher incarnation.
    */
   #handleOwnRecord(record: MemberRecord): void {
     const { incarnation, status } = this.#self;
@@ -425,8 +426,8 @@ export class Roster {
   }
 
   /**
-   * Sets the incarnation to one more than the greater of the current and the given one, and gossips the new
-   * record.
+   * Sets the incarnation to one more than the greater of the current incarnation and `change.incarnation`,
+   * and gossips the updated member record.
    */
   #bumpIncarnation(
     change: Partial<Pick<MemberRecord, "addresses" | "meta" | "status" | "incarnation">>,

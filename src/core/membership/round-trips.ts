@@ -1,10 +1,10 @@
 /**
- * Round-trip time (RTT) estimates from membership pings. Every timeout for a member is extended by its
- * *leeway*: the amount by which 2.5 RTTs exceed the LAN ping timeout. A nearby member has no leeway.
+ * Round-trip time (RTT) estimates from membership pings. Every timeout for a fleet member is extended by that
+ * member's *leeway*: the amount by which 2.5 RTTs exceed the LAN ping timeout. A nearby member has no leeway.
  *
- * A member that pauses and then acks all queued pings must not appear distant. For that reason, only one ping
- * per member is timed at once, even past the end of its probe, and only the shorter of two consecutive
- * samples counts.
+ * A member that pauses and then acks all queued pings must not appear distant. Two rules prevent that. Only
+ * one ping per member is timed at once, even if its probe has already ended. Also, only the shorter of two
+ * consecutive samples counts.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -16,8 +16,8 @@ const ROUND_TRIP_MAX_MS = 1_000;
 /** The assumed RTT until any member has responded. */
 const FIRST_GUESS_MS = 200;
 /**
- * Decay factor of the estimate. A long RTT is remembered for a while, because on a jittery link the next may
- * be long too.
+ * Decay factor of the estimate. A long RTT is remembered for a while, because on a jittery link the next RTT
+ * may be long too.
  */
 const DECAY_FACTOR = 0.9;
 
@@ -56,7 +56,7 @@ export class RoundTrips {
     for (const member of this.#view.all()) delete member.timed;
   }
 
-  /** Returns a member's estimated RTT. A member without a sample is assumed to be as far as the farthest. */
+  /** Returns a member's estimated RTT. A member without a sample gets the RTT of the farthest member. */
   roundTripMs(id: NodeId): number {
     return estimateOf(this.#view.get(id)) ?? this.#farthestMs();
   }

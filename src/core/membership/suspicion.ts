@@ -1,17 +1,18 @@
 /**
- * The state and timeout of a suspicion against one incarnation of one member.
+ * The state and timeout of a suspicion against one incarnation of one fleet member.
  *
  * A probe can fail in two ways: nothing responds ("timeout"), or the machine responds but its agent does not
  * ("refused"). A refusal earns a longer grace period, because the agent may only be restarting.
  *
  * Probes may disagree over time and gossip arrives in any order, so each result carries a counter, the
  * evidence stamp. Even stamps (including 0) mean "timeout", odd stamps mean "refused", and a greater stamp is
- * newer. A node's own probe confirms the greatest known stamp if it agrees with it, and creates the next
- * stamp if it disagrees.
+ * newer. A local probe whose result matches the greatest known stamp confirms that stamp. A local probe with
+ * the other result creates the next stamp.
  *
  * - An odd stamp grants the grace period, counted once per incarnation from the first refusal.
- * - An even stamp from another member never shortens the grace period, because the machine may be unreachable
- *   from that member only. The stamp is remembered, so that the next local refusal gets a greater one.
+ * - An even stamp from another node never shortens the grace period, because the suspect's machine may be
+ *   unreachable from that node only. The stamp is remembered, so that the next local refusal gets a greater
+ *   stamp.
  * - Only a local probe without any response ends the grace period and starts the ordinary suspicion timeout.
  */
 import type { NodeId } from "../../model/ids.ts";

@@ -1,6 +1,6 @@
 /**
- * The protocol's timing formulas. They match hashicorp/memberlist's, and are tested with its published test
- * values.
+ * The timing formulas of the membership protocol. The formulas match hashicorp/memberlist's, and are tested
+ * with memberlist's published test values.
  */
 
 /**
@@ -12,8 +12,8 @@ export function suspicionTimeoutMs(mult: number, n: number, intervalMs: number):
 }
 
 /**
- * The bounds of a suspicion timeout, and the number of confirmations that reduce it from the maximum to the
- * minimum.
+ * The bounds of a suspicion timeout, and the number of confirmations that reduce the timeout from the maximum
+ * to the minimum.
  */
 export interface SuspicionBounds {
   readonly minMs: number;

@@ -1,7 +1,7 @@
 /**
  * The member list: all other nodes known to this node. Only this file decides which members are kept, sampled
  * and probed. The list is complete, not a partial view, because the directory and the cohorts depend on
- * knowing all members.
+ * knowing every node of the fleet.
  */
 import { assert } from "../../model/assert.ts";
 import { shuffled, type Rng } from "../rng.ts";
@@ -15,8 +15,8 @@ const URGENT_MAX = 64;
 
 /**
  * With up to this many other members, the probe order is fixed instead of reshuffled each round as in SWIM.
- * With two members, reshuffling could put three periods between two probes of one member, which is a third of
- * the failure detection time.
+ * With two other members, reshuffling could put three periods between two probes of one member, and so delay
+ * failure detection.
  */
 const STEADY_MEMBERS = 2;
 
@@ -28,8 +28,8 @@ export interface Member {
   /** Present exactly while the status is suspect. */
   suspicion: Suspicion | undefined;
   /**
-   * The evidence stamp (see suspicion.ts) with which the member was last declared dead. It is included in
-   * full state exchanges.
+   * The evidence stamp (see suspicion.ts) with which the member was last declared dead. The stamp is included
+   * in full state exchanges.
    */
   evidence: number;
   /**
@@ -106,7 +106,7 @@ export class View {
     return this.#members.values();
   }
 
-  /** Alive and suspect members; the local node is not among them. */
+  /** The number of alive and suspect members, excluding the local node. */
   get presentCount(): number {
     return this.#present;
   }
@@ -125,11 +125,12 @@ export class View {
   /**
    * Returns the next member to probe: a member queued by `probeSoon`, or else the next alive or suspect
    * member of the round. Each member is probed once per round, and larger rounds are shuffled (SWIM 4.3).
-   * Priority probes alternate with regular ones, so that constantly suspected members cannot starve the rest.
+   * Priority probes alternate with regular probes, so that constantly suspected members cannot starve the
+   * rest.
    *
-   * `last` is the member that just pinged this node. If it is next in the round, it swaps places with the
-   * member after it. In a fleet of three, the members then probe each other in a ring, so each is probed in
-   * every period.
+   * `last` is the member that just pinged this node. If `last` is next in the round, the member after `last`
+   * is probed first. In a fleet of three, this swap makes the nodes probe each other in a ring, so each node
+   * is probed in every period.
    */
   nextProbed(last?: NodeId): Member | undefined {
     const urgent = this.#wasUrgent ? undefined : this.#nextUrgent();
@@ -147,7 +148,8 @@ export class View {
   }
 
   #nextInTurn(last: NodeId | undefined): Member | undefined {
-    // Try the rest of this round, then one full new round. Both may have no present member.
+    // Try the rest of this round, then one full new round. Stop after that, because no member may be alive or
+    // suspect.
     for (let pass = 0; pass < 2; pass++) {
       const next = this.#round.at(-2);
       if (last !== undefined && next !== undefined && this.#round.at(-1) === last)

@@ -63,8 +63,8 @@ export class SimulatedFleet {
   readonly pings: Instant[] = [];
   #longestDatagram = 0;
   /**
-   * Whether `traceHash` and `longestDatagram` are maintained. This is optional, because it costs a JSON
-   * encoding of every effect.
+   * Whether `traceHash` and `longestDatagram` are maintained. Tracing is optional, because it encodes every
+   * effect as JSON.
    */
   readonly #isTraced: boolean;
   readonly #options: MembershipOptions;
@@ -116,7 +116,7 @@ export class SimulatedFleet {
     return defined(this.nodes[index], `node ${index}`);
   }
 
-  /** A hash of every effect of every node and its time. */
+  /** A hash of every effect of every node, together with the time of each effect. */
   get traceHash(): number {
     assert(this.#isTraced, "the fleet is traced");
     return this.#hash >>> 0;
@@ -308,7 +308,7 @@ export class SimulatedFleet {
   }
 
   /**
-   * Simulates a TCP stream. Packet loss only slows it down, and it arrives complete unless the link is down.
+   * Simulates a TCP stream. Packet loss only delays the data, which arrives complete unless the link is down.
    */
   #stream(from: SimulatedNode, address: string, deliver: (to: SimulatedNode) => void): void {
     const to = this.nodes.find((node) => node.address === address);
