@@ -2,9 +2,9 @@ import type { PromiseId } from "../../model/ids.ts";
 import type { PromiseTableRecord, SupervisorEffect, SupervisorEvent } from "./protocol.ts";
 
 /**
- * Collects the supervisor's effects for one input, and orders them around the single `persist` effect. This
- * ensures, for example, that an award is acknowledged only after its promise is on disk (invariant K1 in
- * docs/internals/protocols/supervisor.md).
+ * Collects the supervisor's effects for one input, and places each before or after the single `persist`
+ * effect. The order ensures, for example, that an award is acknowledged only after the promise is on disk
+ * (invariant K1 in docs/internals/protocols/supervisor.md).
  */
 export class Effects {
   readonly #before: SupervisorEffect[] = [];

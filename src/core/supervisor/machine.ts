@@ -1,10 +1,10 @@
 /**
- * The supervisor: the state machine that runs the replicas in one node's promise table. For each promise it
- * decides the next step, which is one operation such as pulling an image or starting a container. It sends
- * status reports to cohorts, but needs no other node to keep its replicas running.
+ * The supervisor: the state machine that runs the replicas in one node's promise table. For each promise, the
+ * supervisor decides the next step, which is one operation such as pulling an image or starting a container.
+ * The supervisor sends status reports to cohorts, but needs no other node to keep replicas running.
  *
- * It is level-triggered: after every input, the next steps follow from the whole state, not from the input.
- * docs/internals/protocols/supervisor.md describes the state and the invariants.
+ * The supervisor is level-triggered: after every input, the next steps follow from the whole state, not from
+ * the input. docs/internals/protocols/supervisor.md describes the state and the invariants.
  */
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -62,8 +62,9 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   /** Container exits that arrived before the `start` input. */
   #early: ObservedContainer[] = [];
   /**
-   * A counter that is incremented when a step starts or finishes. It shows whether a container has changed
-   * since the runtime's container list was requested.
+   * A counter that is incremented when a step starts or finishes, a container exits, or the runtime's
+   * container list is requested. Comparing counter values shows whether a container has changed since a list
+   * was requested.
    */
   #serial = 0;
   /** The value of `#serial` when the pending container list was requested. */
@@ -82,11 +83,12 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
 
   step(input: SupervisorInput, now: Instant): readonly SupervisorEffect[] {
     this.#effects = new Effects();
-    // These inputs can be ignored, because `start` provides the complete state.
+    // Before `start`, timeouts and endpoint changes can be ignored, because `start` provides the complete
+    // state.
     if (!this.#isStarted && (input.kind === "timeout" || input.kind === "endpoints-changed")) return [];
     if (!this.#isStarted && input.kind === "container-ended") {
-      // The exit watch starts before containers are listed, so the list in `start` may be older than this
-      // exit.
+      // Keep the exit for later. The agent subscribes to exits before it lists the containers, so the list in
+      // `start` may be older than this exit.
       this.#early.push(input.status);
       return [];
     }
@@ -108,7 +110,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   }
 
   /**
-   * Returns the promises that have not stopped yet. The placement core uses them to compute free capacity.
+   * Returns the promises that have not stopped yet. The placement core computes the node's free capacity from
+   * this list.
    */
   summary(): readonly HeldPromise[] {
     return this.#table.summary();
@@ -141,8 +144,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   }
 
   /**
-   * Returns a live view of the released promises that are still known. An award for one of them is a late
-   * duplicate.
+   * Returns a live view of the released promises that are still known. An award for any of these promises is
+   * a late duplicate.
    */
   released(): ReadonlySet<PromiseId> {
     return this.#table.released;
@@ -191,7 +194,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         return markAttached(this.#table.instances.get(input.promise), input.containerId);
       case "endpoints-changed":
         this.#observeAt = now;
-        // A pending list of containers and endpoints may predate the change, so request another after it.
+        // A pending list of containers and endpoints may predate the change, so request another list once the
+        // pending one arrives.
         this.#observesAgain = this.#observation !== undefined;
         return;
       case "families-seen":
@@ -243,8 +247,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   }
 
   /**
-   * Finds the instance and container that a finished step belongs to, and frees the step's concurrency slot.
-   * Returns undefined if no such step is in flight.
+   * Finds the instance and container that a finished step belongs to, and releases the step's share of the
+   * concurrency limit. Returns undefined if no such step is in flight.
    */
   #takeInFlight({
     promise,
@@ -294,7 +298,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   }
 
   /**
-   * Releases a promise on the node's own initiative. The leader receives a `stopped` report with the reason.
+   * Releases a promise on the node's own initiative. The leader receives a `stopped` status report with the
+   * reason.
    */
   #returnPromise(promise: PromiseId, reason: string, now: Instant): void {
     const instance = this.#table.instances.get(promise);
@@ -309,7 +314,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     instance.needsVisit = true;
     for (const part of instance.parts) {
       const { isDone, retries } = entryOf(instance, part);
-      // Restarting one container also restarts the sidecars that were stopped when it finished.
+      // Restarting one container also restarts the sidecars that were stopped when the replica's main
+      // containers finished.
       const isSelected = container === undefined || part.name === container || (isDone && isSidecar(part));
       if (part.isInit || !isSelected) continue;
       if (isDone) updateContainerEntry(instance, part, { isDone: false });
@@ -437,8 +443,9 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
 
   #observe(now: Instant): void {
     if (this.#observation !== undefined) return;
-    // Stop polling the runtime only when the table is empty and one more list has been received. An operation
-    // that a crashed agent started may still create a container later.
+    // Stop polling the runtime only when the promise table is empty and a container list was requested after
+    // the last change. The extra list is needed because an operation that a crashed agent started may still
+    // create a container later.
     if (this.#table.instances.size === 0 && this.#lastObservation === this.#serial) {
       this.#observeAt = undefined;
       return;

@@ -12,15 +12,15 @@ export interface SupervisorOptions {
   /** Minimum delay after a permanent failure. */
   readonly permanentBackoffMs: number;
   /**
-   * Number of consecutive failures caused by the machine after which the node gives the promise back, so that
-   * the replica is scheduled elsewhere.
+   * Number of consecutive failures caused by this host, not by the spec, after which the node gives the
+   * promise back, so that the replica is scheduled elsewhere.
    */
   readonly ownFailuresMax: number;
   /** Minimum time between the stop signal and SIGKILL, even if a hook has used up the stop timeout. */
   readonly stopGraceMs: number;
   /** Time to wait for an exit after SIGKILL, before the container is removed anyway. */
   readonly killGraceMs: number;
-  /** A start that takes no longer than this is not reported as `starting`. */
+  /** A container start that takes no longer than this delay is not reported to the leader as `starting`. */
   readonly startingReportDelayMs: number;
   /**
    * Interval between lease renewals of an exclusive instance. `leaseRetryMs` is the retry delay if the leader
@@ -41,8 +41,8 @@ export interface SupervisorOptions {
   /** Interval at which the supervisor's state is compared with the runtime's container list. */
   readonly observeIntervalMs: number;
   /**
-   * Time after which a stopped promise is removed even if the leader has not acked its final status report.
-   * Its tombstone is then kept for the same duration.
+   * Time after which a stopped promise is removed even if the leader has not acked the promise's final status
+   * report. The tombstone that replaces the promise is kept for the same duration.
    */
   readonly forgetAfterMs: number;
   /** Maximum number of tombstones. The oldest are removed first. */

@@ -36,15 +36,15 @@ export interface ContainerEntry {
    */
   readonly retries?: number;
   /**
-   * True if the container has exited and will not restart: it is a successful init container, or the restart
-   * policy forbids it.
+   * True if the container has exited and will not restart, either because it is a successful init container
+   * or because the restart policy forbids a restart.
    */
   readonly isDone: boolean;
   /** True if the latest run passed its startup probe, or has none. */
   readonly hasStartedUp: boolean;
   /**
    * True if the wait for the container to listen on its port timed out, and the port has not opened since.
-   * After a restart, the container is then ready without waiting again.
+   * While the flag is set, a restarted container is ready without waiting again.
    */
   readonly isPortSilent?: boolean;
   readonly phase: ContainerPhase;
@@ -67,7 +67,7 @@ export interface ContainerEntry {
 export interface PromiseEntry {
   readonly kind: "promise";
   readonly terms: PromiseTerms;
-  /** The cohort that receives the reports. */
+  /** The cohort that receives the status reports. */
   readonly cohort: CohortRef;
   /** Position in the order of admission; older promises are started first. */
   readonly order: number;
@@ -81,7 +81,7 @@ export interface PromiseEntry {
   readonly seq: number;
   /** The exit code of the last container that exited. A successful init container does not count. */
   readonly exitCode?: number;
-  /** The replica's status message: the reason why it is waiting or has failed. */
+  /** The replica's status message: the reason why the replica is waiting or has failed. */
   readonly message?: string;
   /** The host ports chosen for the replica's network endpoint. `network` has the endpoint's addresses. */
   readonly chosenPorts?: readonly PortSpec[];
@@ -92,7 +92,7 @@ export interface PromiseEntry {
   readonly sinceMs: number;
 }
 
-/** The marker of a released promise, kept so that a late duplicate of its award is refused. */
+/** The marker of a released promise, kept so that a late duplicate of the promise's award is refused. */
 export interface Tombstone {
   readonly kind: "tombstone";
   readonly promise: PromiseId;
@@ -109,11 +109,14 @@ export interface ObservedContainer {
   readonly labels: Readonly<Record<string, string>>;
   readonly phase: "created" | "running" | "exited" | "unknown";
   /**
-   * In phase `unknown`, a container with a pid is still running but has lost its monitor process. Without a
-   * pid, it has exited.
+   * In phase `unknown`, a container with a pid is still running but has lost its monitor process. A container
+   * without a pid has exited.
    */
   readonly pid?: number;
-  /** True if the program never started, because the process that created the container died first. */
+  /**
+   * True if the container's main process never started, because the process that created the container died
+   * first.
+   */
   readonly isUnbegun?: boolean;
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
@@ -136,8 +139,8 @@ export interface ObservedEndpoint {
 
 export type StepName =
   /**
-   * Ensure that the container's image is on the node, by its pin or else its pull policy. `abort` cancels
-   * this step.
+   * Ensure that the container's image is on the node: the pinned digest if there is one, or else the tag
+   * according to the pull policy. `abort` cancels this step.
    */
   | "ensure-image"
   /** Create the replica's network endpoint. */
@@ -147,9 +150,9 @@ export type StepName =
   | "start"
   /** Run the container's pre-stop hook, for at most the stop timeout. */
   | "pre-stop"
-  /** Send the stop signal to the container's program. */
+  /** Send the stop signal to the container's main process. */
   | "stop"
-  /** Send SIGKILL to the container's program. */
+  /** Send SIGKILL to the container's main process. */
   | "kill"
   | "remove"
   | "detach";
@@ -194,23 +197,27 @@ export type SupervisorInput =
       readonly wallMs: number;
     }
   /**
-   * Release these promises. For a promise that is not in the table, a late award is refused from this point.
+   * Release the listed promises. If a listed promise is not in the promise table, any later award of that
+   * promise is refused.
    */
   | {
       readonly kind: "release";
       readonly promises: readonly PromiseId[];
       readonly reason: string;
       /**
-       * The cohort that gets a `stopped` report for promises that are not in the table. If undefined, no such
-       * report is sent.
+       * The cohort that gets a `stopped` report for promises that are not in the promise table. If undefined,
+       * no such report is sent.
        */
       readonly cohort?: CohortRef;
     }
-  /** The cohort's members changed, or it was recovered. All reports are resent to the new members. */
+  /**
+   * The cohort's members changed, or the cohort was recovered. All reports are resent to the new cohort
+   * members.
+   */
   | { readonly kind: "cohort-changed"; readonly cohort: CohortRef }
   /**
-   * A leader requests reports for all of its group's promises. With `isAnew`, they get higher sequence
-   * numbers.
+   * A leader requests reports for all promises of its Raft group. With `isAnew`, the reports get higher
+   * sequence numbers.
    */
   | { readonly kind: "inquired"; readonly group: GroupId; readonly isAnew: boolean }
   /**
@@ -218,7 +225,10 @@ export type SupervisorInput =
    * sequence numbers.
    */
   | { readonly kind: "number-anew" }
-  /** The leader has received these reports. A promise that was reported as stopped may leave the table. */
+  /**
+   * The leader has received the listed reports. A promise that was reported as stopped may be removed from
+   * the promise table.
+   */
   | {
       readonly kind: "acked";
       readonly acks: readonly {
@@ -282,7 +292,7 @@ export type SupervisorInput =
     }
   /** Endpoint addresses have changed. The supervisor responds with an immediate `observe` effect. */
   | { readonly kind: "endpoints-changed" }
-  /** The address families on which the replica's programs listen, as far as the node can tell. */
+  /** The address families on which the replica's processes listen, as far as the node can tell. */
   | {
       readonly kind: "families-seen";
       readonly promise: PromiseId;
@@ -317,8 +327,8 @@ export type SupervisorInput =
     }
   | { readonly kind: "timeout" }
   /**
-   * These promises are about to stop. They keep running but must get no new connections. Without `promises`,
-   * this applies to all, because the node is about to leave.
+   * The replicas of the listed promises are about to stop. The replicas keep running but must get no new
+   * connections. Without `promises`, the input applies to all promises, because the node is about to leave.
    */
   | { readonly kind: "withdraw"; readonly promises?: readonly PromiseId[]; readonly reason: string }
   /** The node returns these promises to their cohorts, which schedule the replicas elsewhere. */
@@ -330,8 +340,8 @@ export type SupervisorInput =
   | { readonly kind: "halt" }
   /**
    * Stops the containers of the matching promises, including promises admitted later, while their volumes are
-   * moved. The promises stay in the table. Applies until the next `hold` input, and may arrive before
-   * `start`.
+   * moved. The promises stay in the promise table. The hold applies until the next `hold` input. This input
+   * may arrive before `start`.
    */
   | { readonly kind: "hold"; readonly isHeld: (terms: PromiseTerms) => boolean }
   /** The node is leaving the fleet. All promises are released, and no more are admitted. */
@@ -343,9 +353,9 @@ export interface SweepTarget {
 }
 
 /**
- * The supervisor's effects. The driver executes them in array order, and the effects of an earlier input
- * first. Effects after a `persist` wait until it is durable. The driver starts `step`, `sweep` and `observe`
- * in order but does not wait for them; their results come back as inputs.
+ * The supervisor's effects. The driver executes effects in array order, and the effects of an earlier input
+ * first. Effects after a `persist` wait until that write is durable. The driver starts `step`, `sweep` and
+ * `observe` effects in order without waiting for them to finish; their results come back as inputs.
  */
 export type SupervisorEffect =
   /** Write all changes in one commit. A record replaces the existing record of the same promise. */
@@ -356,7 +366,7 @@ export type SupervisorEffect =
     }
   /**
    * The response to `admit`, executed after the promises are durable. A promise is refused if it was already
-   * released, if a different promise has its id, or if the node is leaving.
+   * released, if a different promise has the same ID, or if the node is leaving or shutting down.
    */
   | {
       readonly kind: "admission";
@@ -367,7 +377,10 @@ export type SupervisorEffect =
    * Start a step. Each container has at most one step in flight. The result is `step-done` or `step-failed`.
    */
   | StepEffect
-  /** Cancel the `ensure-image` step in flight. It still results in `step-done` or `step-failed`. */
+  /**
+   * Cancel the `ensure-image` step in flight. The cancelled step still results in `step-done` or
+   * `step-failed`.
+   */
   | { readonly kind: "abort"; readonly promise: PromiseId; readonly container: string }
   | ProbeEffect
   /** Request a lease from the cohort's leader. A grant comes back as `leased`. */
@@ -405,15 +418,15 @@ export interface StepEffect {
 export interface ContainerRun {
   readonly id: string;
   readonly attempt: number;
-  /** The container's template. Its name is unique within the replica. */
+  /** The container's template. The template's name is unique within the replica. */
   readonly template: ContainerTemplate;
   /** The image that the tag must resolve to. Undefined if it is not pinned yet. */
   readonly pin?: Pin;
   /** The digest of the image that was pulled for the container. */
   readonly imageDigest?: string;
   /**
-   * For `create`: the id of the previous, exited container. It is removed once the new one is created, and
-   * the new one inherits its output.
+   * For `create`: the ID of the previous, exited container. The new container inherits the previous
+   * container's output, and the previous container is removed once the new one is created.
    */
   readonly replaces?: string;
 }
@@ -463,7 +476,10 @@ export type SupervisorEvent =
       readonly code: string;
       readonly message: string;
     }
-  /** This machine cannot run the replica. The promise is returned, so that another machine can. */
+  /**
+   * This node cannot run the replica. The promise is given back, so that the leader can schedule the replica
+   * on another node.
+   */
   | {
       readonly name: "gave-up";
       readonly promise: PromiseId;
@@ -493,7 +509,10 @@ export type SupervisorEvent =
       readonly ready: boolean;
       readonly cause: string;
     }
-  /** A running container is about to be stopped. Its restart policy decides what happens next. */
+  /**
+   * A running container is about to be stopped. After the exit, the restart policy decides whether the
+   * container runs again.
+   */
   | {
       readonly name: "ending";
       readonly promise: PromiseId;

@@ -1,6 +1,6 @@
 /**
  * Records that a client has attached to a container of a one-off run, which allows the container to start.
- * The start waits for this, so that the client misses no output, and so that the command never runs without
+ * Waiting for the client ensures that the client misses no output, and that the command never runs without
  * the client's knowledge, on this node or another.
  */
 import { containerIdOf } from "./container-ids.ts";

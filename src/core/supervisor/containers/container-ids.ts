@@ -1,6 +1,6 @@
 /**
- * IDs and labels of containers and network endpoints. A restarted agent uses them to match each container and
- * endpoint to its promise.
+ * IDs and labels of containers and network endpoints. A restarted agent uses these IDs and labels to find the
+ * promise that owns each container and endpoint.
  */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
@@ -15,7 +15,7 @@ const nameCharactersMax = 63;
 
 /**
  * Returns the ID of a replica's network endpoint: `name-replica-hash`. The 64-bit hash of the promise ID
- * makes it unique on the node.
+ * makes the endpoint ID unique on the node.
  */
 export function endpointIdOf(terms: PromiseTerms): string {
   const safe = terms.name

@@ -41,7 +41,10 @@ export function remainsOf(status: ObservedContainer | undefined): "doubtful" | "
   return status?.phase === "unknown" && status.pid !== undefined ? "doubtful" : "logs";
 }
 
-/** Treats a container as exited if it survives SIGKILL for too long. Removing it is the last resort. */
+/**
+ * Treats a container as exited if it survives SIGKILL for too long. The supervisor then removes the container
+ * as a last resort.
+ */
 export function abandonUnkillable(instance: Instance, part: Part, now: Instant): void {
   const { ending, state } = part;
   if (state.kind !== "running" || part.inFlight !== undefined) return;
@@ -70,14 +73,14 @@ export function applyRestartPolicy(
   // A container that exited without ever running is a failed start, which is retried under every restart
   // policy.
   const hasRun = entry.startedAttempt === state.attempt;
-  // If the node stopped the container, that counts as a failure regardless of the exit code.
+  // A stop initiated by the node counts as a failure, regardless of the exit code.
   const exitCode = part.ending === undefined ? state.exitCode : undefined;
   part.ending = undefined;
   if (hasRun && isFinal(instance, part, exitCode)) {
     updateContainerEntry(instance, part, { isDone: true });
     if (part.isInit && exitCode === 0) {
       setPartMessage(instance, part, undefined);
-      // Reset the count, because the init container runs again if the network is recreated.
+      // Reset the retry count, because the init container runs again if the replica's network is recreated.
       if (entry.retries !== undefined) updateContainerEntry(instance, part, { retries: 0 });
     }
     return cause;
@@ -132,7 +135,10 @@ export function restartRun(part: Part, cause: string, now: Instant): void {
   else part.retryAt = undefined;
 }
 
-/** Starts to stop a container whose promise is still active. Its restart policy decides what happens next. */
+/**
+ * Starts to stop a container whose promise is still active. After the exit, the restart policy decides
+ * whether the container runs again.
+ */
 export function beginStop(part: Part, cause: string, now: Instant): void {
   part.ending ??= { sent: "nothing", until: now, killAt: undefined, cause };
 }

@@ -1,9 +1,10 @@
 /**
- * Halts a replica: stops its containers gracefully but keeps the promise. This is used before a machine
- * shutdown. After the reboot, the agent restarts each container regardless of its exit code, because the node
- * caused the exit. A container that runs only once is not restarted.
+ * Halting a replica: its containers are stopped gracefully, but the promise is kept. Replicas are halted
+ * before a machine shutdown. After the reboot, the agent restarts each container regardless of the exit code,
+ * because the node caused the exit. A container that runs only once is not restarted.
  *
- * A replica whose volumes are being moved is halted in the same way, and resumes when the move allows it.
+ * A replica whose volumes are being moved is halted in the same way, and resumes when the move no longer
+ * needs it stopped.
  */
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "./exits.ts";

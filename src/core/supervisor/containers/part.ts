@@ -1,5 +1,5 @@
 /**
- * The supervisor's in-memory state of one container of a replica, called a "part" in the code. It has the
+ * The supervisor's in-memory state of one container of a replica, called a "part" in the code. A part has the
  * container's current run, and the operation ("step") in flight, such as an image pull, a start or a stop.
  */
 import type { Probe } from "../../../model/container/probe.ts";
@@ -12,14 +12,15 @@ import type { ContainerEntry, ProbePurpose, StepName } from "../protocol.ts";
 export type RunState =
   | { readonly kind: "none" }
   /**
-   * The container is being created, or an operation on it failed, so it may or may not exist, in any state.
+   * The container is being created, or an operation on the container failed. The container may not exist, or
+   * may exist in any state.
    */
   | {
       readonly kind: "unsure";
       readonly attempt: number;
       /**
-       * The attempt of the exited run that this one replaces. That container may exist until this one is
-       * created.
+       * The attempt number of the exited run that this run replaces. The exited container may exist until the
+       * new container is created.
        */
       readonly replaces: number | undefined;
     }
@@ -39,9 +40,9 @@ export type RunState =
       /** True once the restart policy has been applied to this exit. */
       readonly isSettled: boolean;
       /**
-       * The remains of the exited container. `logs`: it is kept for its output. `nothing`: it was removed.
-       * `doubtful`: it may still be running, because it survived SIGKILL or lost its monitor process, so it
-       * must be removed before the restart policy is applied.
+       * The remains of the exited container. `logs`: the container is kept for its output. `nothing`: the
+       * container was removed. `doubtful`: the container survived SIGKILL or lost its monitor process, and
+       * may still be running. A `doubtful` container must be removed before the restart policy is applied.
        */
       readonly remains: "logs" | "doubtful" | "nothing";
     };
@@ -54,13 +55,16 @@ export interface StopProgress {
   readonly until: Instant;
   /** The time at which SIGKILL is due. Undefined before the first action. */
   readonly killAt: Instant | undefined;
-  /** The reason for stopping a container whose promise is still active. Undefined for a release. */
+  /**
+   * The reason for stopping a container whose promise is still active. Undefined if the container stops
+   * because its promise was released.
+   */
   readonly cause: string | undefined;
 }
 
 /**
- * A class of steps with its own concurrency limit. Slow pulls then do not delay starts, starts do not delay
- * stops, and hooks delay none of them.
+ * A class of steps with its own concurrency limit. With separate limits, slow pulls do not delay starts,
+ * starts do not delay stops, and hooks delay no other class.
  */
 export type Lane = "image" | "start" | "stop" | "hook";
 
@@ -96,7 +100,10 @@ export interface Part {
    * True if the container has started since the replica's network was created, so later containers may start.
    */
   hasStarted: boolean;
-  /** True once this agent process has begun to start the container, for example by pulling its image. */
+  /**
+   * True once this agent process has begun to start the container, for example by pulling the container's
+   * image.
+   */
   isBegun: boolean;
   inFlight: StepInFlight | undefined;
   isAborting: boolean;
@@ -110,8 +117,8 @@ export interface Part {
   /** The probes of the current run. Empty unless the container is running. */
   probes: ProbeRun[];
   /**
-   * The supervisor's step counter at the last change to this container. A container list that was requested
-   * from the runtime at a lower count is outdated for this container.
+   * The value of the supervisor's step counter at the last change to this container. A container list that
+   * was requested from the runtime at a lower counter value is outdated for this container.
    */
   touched: number;
 }
@@ -120,7 +127,10 @@ export function isSidecar({ isInit, template }: Part): boolean {
   return !isInit && template.sidecar === true;
 }
 
-/** Returns whether `part` starts before `other`, and so stops after it. The order is init containers, sidecars, then the others. */
+/**
+ * Returns whether `part` starts before `other`, and so stops after `other`. Init containers start first, then
+ * sidecars, then the remaining containers.
+ */
 export function startsBefore(part: Part, other: Part): boolean {
   const stageOf = (one: Part): number => (one.isInit ? 0 : isSidecar(one) ? 1 : 2);
   return (stageOf(part) - stageOf(other) || part.index - other.index) < 0;

@@ -37,8 +37,8 @@ function doubled(times: number, options: SupervisorOptions): number {
 }
 
 /**
- * Returns a human-readable cause of a container's exit. Do not reword it: the text is stored in the
- * deployment's history, and `format/event-cause.ts` matches it.
+ * Returns a human-readable cause of a container's exit. Do not reword the returned texts: they are stored in
+ * the deployment's history, and `format/event-cause.ts` matches them.
  */
 export function describeExit(status: ObservedContainer | undefined): string {
   if (status?.message !== undefined) return status.message;

@@ -1,6 +1,6 @@
 /**
- * Sidecars: containers that start before a replica's other containers, run as long as they do, and stop after
- * them.
+ * Sidecars: containers that start before a replica's main containers, run as long as the main containers run,
+ * and stop last.
  */
 import { sidecarStopCause } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
@@ -16,9 +16,8 @@ import { mayRun } from "../reconcile/next-step.ts";
 import { isSidecar } from "./part.ts";
 
 /**
- * Stops the sidecars in reverse order once all other containers have exited permanently. A stopped sidecar is
- * recorded with exit code 0, whatever its real code, so that the other containers decide the replica's
- * result.
+ * Stops the sidecars in reverse order once all main containers have exited permanently. A stopped sidecar is
+ * recorded with exit code 0, whatever its real code, so that the main containers decide the replica's result.
  */
 export function stopSidecars(instance: Instance, now: Instant): void {
   const open = instance.parts.filter((part) => !part.isInit && !entryOf(instance, part).isDone);

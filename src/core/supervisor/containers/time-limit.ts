@@ -1,6 +1,6 @@
 /**
- * Enforces the time limit of a job attempt on the node itself, so that it also applies when no leader is
- * reachable.
+ * Enforces the time limit of a job attempt on the node itself, so that the limit also applies when no leader
+ * is reachable.
  */
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "./exits.ts";

@@ -1,8 +1,8 @@
 /**
- * The default readiness check for a replica that replaces another and has no probes. The replica is ready
- * once a declared port accepts connections, because a process starts some time before it listens. The process
- * may never open the port, so after a timeout the replica counts as ready anyway, and its status message says
- * so.
+ * The default readiness check for a replica that replaces another replica and has no probes. A process starts
+ * some time before it listens, so the replica is ready only once a declared port accepts connections. The
+ * process may never open the port, so after a timeout the replica counts as ready anyway, with a status
+ * message that names the closed port.
  */
 import type { Probe } from "../../../model/container/probe.ts";
 import type { Instant } from "../../machine.ts";
@@ -10,7 +10,8 @@ import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "..
 import type { Part, ProbeRun } from "../containers/part.ts";
 
 /**
- * The port is probed often during the wait. After the timeout, it is probed only to clear the status message.
+ * The port is probed often during the wait. After the timeout, probes continue at a low rate, only to clear
+ * the status message if the port opens.
  */
 const awaitedPeriodMs = 200;
 const afterTimeoutPeriodMs = 10_000;

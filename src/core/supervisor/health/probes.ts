@@ -1,7 +1,7 @@
 /**
- * Schedules health probes and applies their results. The startup probe runs first, until its first success,
- * and the other probes wait for it. A container without a startup probe counts as started immediately. A
- * container without a readiness probe is ready from then on, unless `port-wait.ts` applies.
+ * Schedules health probes and applies their results. The startup probe runs first, and the other probes begin
+ * after its first success. A container without a startup probe counts as started immediately. A container
+ * without a readiness probe is ready as soon as it counts as started, unless `port-wait.ts` applies.
  */
 import { isHealthCheck } from "../../../model/container/health-check.ts";
 import type { Probes } from "../../../model/container/probe.ts";
@@ -89,8 +89,8 @@ const periodMsMin = 100;
 
 /**
  * Bounds of the readiness probe interval while a container is not ready. Probing more often than configured
- * avoids a wait of a full period when the container becomes ready just after a probe. Within these bounds,
- * the interval equals the container's uptime, so a container that starts quickly is detected early.
+ * avoids a wait of a full period when the container becomes ready just after a probe. Within the bounds, the
+ * interval equals the container's uptime, so a container that becomes ready quickly is detected early.
  */
 const unreadyPeriodMsMin = 1_000;
 const unreadyPeriodMsMax = 5_000;
@@ -107,7 +107,7 @@ export function probeBegun(instance: Instance, part: Part, run: ProbeRun, now: I
   run.nextAt = now + periodOf(instance, part, run, now);
 }
 
-/** Applies a probe result. The caller has checked that it belongs to the current run. */
+/** Applies a probe result. The caller has checked that the result belongs to the container's current run. */
 export function probed(instance: Instance, part: Part, result: Probed, now: Instant): void {
   const run = part.probes.find(({ purpose }) => purpose === result.purpose);
   if (run === undefined || !run.isInFlight) return;

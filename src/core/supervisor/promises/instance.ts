@@ -30,11 +30,14 @@ export interface Instance {
   /** Earliest time for the next `attach` or `detach`. */
   retryAt: Instant | undefined;
   networkFailures: number;
-  /** The lease that allows the instance to run. Undefined if it needs none. */
+  /** The lease that allows the instance to run. Undefined if the instance needs no lease. */
   lease: Lease | undefined;
-  /** True if the instance is about to stop. It then reports not ready, regardless of its probes. */
+  /**
+   * True if the instance is about to stop. Such an instance is reported as not ready, regardless of its
+   * probes.
+   */
   isWithdrawn: boolean;
-  /** True if an input has affected the instance since the supervisor last reconciled it. */
+  /** True if an input has affected the instance since the instance was last reconciled. */
   needsVisit: boolean;
   /**
    * For a one-off run: the container that a client has attached to. Not persisted, because the attachment
@@ -42,13 +45,13 @@ export interface Instance {
    */
   attendedId?: string;
   /**
-   * True if the instance waits for other promises: for a concurrency limit, or for an earlier replica of its
-   * slot to stop.
+   * True if the instance waits for other promises: either a concurrency limit is reached, or an earlier
+   * instance of the same slot has not stopped.
    */
   isQueued: boolean;
   /**
-   * The class of operations whose concurrency limit is all that the instance waits for. Undefined if it waits
-   * for anything else, in which case it is reconciled after every input.
+   * Set if the instance waits only for the concurrency limit of this class of operations. Undefined if a
+   * queued instance waits for anything else; such an instance is reconciled after every input.
    */
   queuedFor: Lane | undefined;
   /** The time at which the instance must be reconciled again. */
@@ -57,7 +60,10 @@ export interface Instance {
   startingReportAt: Instant | undefined;
   /** The serialized content of the latest status report, used to detect changes. */
   reported: string;
-  /** The last entry that was compared with `reported` and had no changes. */
+  /**
+   * The last entry whose status report matched `reported`. While `entry` is this same object, no comparison
+   * is needed.
+   */
   reportedEntry: PromiseEntry | undefined;
   ackedSeq: number;
   resendAt: Instant | undefined;
@@ -103,7 +109,7 @@ export function runIdOf({ endpointId, entry }: Instance, { index, state }: Part)
   return containerIdAt(endpointId, index, attempt);
 }
 
-/** Returns the id of the exited container that the one being created replaces. */
+/** Returns the ID of the exited container that is being replaced, while its replacement is being created. */
 export function replacedIdOf({ endpointId }: Instance, { index, state }: Part): string | undefined {
   if (state.kind !== "unsure" || state.replaces === undefined) return undefined;
   return containerIdAt(endpointId, index, state.replaces);
@@ -132,7 +138,8 @@ export function pinOf(instance: Instance, part: Part): Pin | undefined {
 
 /**
  * Records the digest that the container's image tag resolved to. Unless the promise already specifies that
- * digest, it is persisted before the container is created, so that a restarted agent knows which image runs.
+ * digest, the digest is persisted before the container is created, so that a restarted agent knows which
+ * image runs.
  */
 export function setPin(instance: Instance, part: Part, pin: Pin): void {
   if (pinOf(instance, part)?.digest !== pin.digest) instance.isDirty = true;
@@ -140,8 +147,8 @@ export function setPin(instance: Instance, part: Part, pin: Pin): void {
 }
 
 /**
- * Records the image's health check. It is persisted before the container is created, so that a restarted
- * agent keeps running it.
+ * Records the image's health check. The check is persisted before the container is created, so that a
+ * restarted agent keeps running the check.
  */
 export function setImageProbe(instance: Instance, part: Part, probe: Probe | undefined): void {
   const { imageProbe: before, ...entry } = entryOf(instance, part);
@@ -150,7 +157,7 @@ export function setImageProbe(instance: Instance, part: Part, probe: Probe | und
   instance.isDirty = true;
 }
 
-/** Sets the replica's status message for the next report. Undefined clears it. */
+/** Sets the replica's status message for the next status report. Undefined clears the message. */
 export function setMessage(instance: Instance, message: string | undefined): void {
   if (instance.entry.message === message) return;
   const { message: _, ...entry } = instance.entry;
@@ -174,8 +181,8 @@ export function setProblems(instance: Instance, { problems, ttlMs }: ProblemRepo
 
 /**
  * Records the network endpoint's addresses and the host ports that the node chose. An empty port list is
- * omitted. The address families on which the replica listens are kept, because they depend on its processes
- * and not on the endpoint.
+ * omitted. The recorded address families on which the replica listens are kept, because they depend on the
+ * replica's processes and not on the endpoint.
  */
 export function setEndpoint(
   instance: Instance,
@@ -190,7 +197,7 @@ export function setEndpoint(
   };
 }
 
-/** Sets one container's status message for the next report. Undefined clears it. */
+/** Sets one container's status message for the next status report. Undefined clears the message. */
 export function setPartMessage(
   instance: Instance,
   part: Part,
@@ -203,7 +210,7 @@ export function setPartMessage(
   else replacePart(instance, part, { ...entry, message, ...(needsChange ? { needsChange } : {}) });
 }
 
-/** Records how a container's last run exited. `exitCode` is undefined if it is unknown. */
+/** Records how a container's last run exited. `exitCode` is undefined if the exit code is unknown. */
 export function setExit(
   instance: Instance,
   part: Part,

@@ -1,7 +1,7 @@
 /**
- * The lease of an exclusive deployment's instance, which the deployment's leader renews. No container starts
- * without a lease, and running containers are stopped before it expires. A separate guard process kills any
- * that remain at expiry, even if the agent has died.
+ * The lease of an exclusive deployment's instance. The deployment's leader renews the lease. No container
+ * starts without a lease, and running containers are stopped before the lease expires. A separate guard
+ * process kills any containers that remain at expiry, even if the agent has died.
  */
 import { leaseMs } from "../../../model/cohort/lease.ts";
 import type { Instant } from "../../machine.ts";
@@ -13,8 +13,9 @@ export interface Lease {
   /** The expiry of the lease granted to this agent process. Undefined before the first grant. */
   readonly until: Instant | undefined;
   /**
-   * The time until which running containers may continue. After an agent restart it starts at one full lease
-   * duration, because the previous agent process may have been granted a lease just before it exited.
+   * The time until which running containers may continue. After an agent restart, the initial value is one
+   * full lease duration away, because the previous agent process may have been granted a lease just before
+   * exiting.
    */
   readonly endsAt: Instant;
   readonly requestAt: Instant;
@@ -32,7 +33,7 @@ export function initialLease(now: Instant): Lease {
 
 const cause = "its lease ended: no majority of its deployment's voters could be asked whether it may run on";
 
-/** Returns true if the instance needs no lease, or has enough of it left to start a container. */
+/** Returns true if the instance needs no lease, or has enough lease time left to start a container. */
 export function mayStart(
   { lease }: Instance,
   now: Instant,

@@ -1,6 +1,6 @@
 /**
  * The promise table of one node: the replicas that the node has committed to run. Handles admission, release
- * and removal of promises, and tracks the cohort to which each sends its status reports.
+ * and removal of promises, and tracks which cohort receives each promise's status reports.
  */
 import { compareRanks } from "../../../model/cohort/charter.ts";
 import type { GroupId, PromiseId } from "../../../model/ids.ts";
@@ -81,17 +81,18 @@ export class PromiseTable {
 
   /**
    * Returns the lowest sequence number for status reports after an agent restart: the Unix time in seconds,
-   * which grows faster than reports are sent. If the stored numbers were used alone, a node with a
-   * rolled-back disk would reuse numbers that the cohort has already seen, and its reports would be ignored.
+   * which grows faster than reports are sent. With only the stored sequence numbers, a node with a
+   * rolled-back disk would reuse numbers that the cohort has already seen, and the cohort would ignore the
+   * node's reports.
    */
   #firstSeq(now: Instant): number {
     return Math.floor(this.wallMs(now) / 1_000);
   }
 
   /**
-   * Raises the sequence numbers of all status reports and resends them, after a clone of this node has
-   * reported under the same identity. The numbers derive from the clock in seconds, so 60 is added in case
-   * the clone's clock is ahead.
+   * Raises the sequence numbers of all status reports and resends the reports, after a clone of this node has
+   * reported under the same identity. Sequence numbers derive from the clock in seconds, so 60 is added in
+   * case the clone's clock is ahead.
    */
   renumberReports(now: Instant): void {
     for (const instance of this.#instances.values()) {
@@ -118,8 +119,8 @@ export class PromiseTable {
       }
       admitted.push(terms.id);
       if (known !== undefined) {
-        // This is a duplicate award. Write the entry again, so that this response too is sent only after the
-        // promise is on disk.
+        // The award is a duplicate. Write the entry again, so that the response to the duplicate is also sent
+        // only after the promise is on disk.
         known.isDirty = true;
         known.needsVisit = true;
         continue;
@@ -139,7 +140,7 @@ export class PromiseTable {
       for (const part of instance.parts) part.isAttemptFresh = true;
       noteReported(instance);
       instance.isDirty = true;
-      // The response to the award counts as the first report.
+      // The response to the award counts as the first status report.
       instance.ackedSeq = 1;
       this.#add(instance, now);
       effects.event({ name: "admitted", promise: terms.id });
@@ -208,13 +209,16 @@ export class PromiseTable {
     for (const instance of this.#instances.values()) instance.needsVisit = true;
   }
 
-  /** Returns the reason why the instance must not run, or undefined if it may. */
+  /** Returns the reason why the instance must not run, or undefined if the instance may run. */
   haltCauseOf({ entry }: Instance): string | undefined {
     if (this.#isHalting) return haltCause;
     return this.#isHeld(entry.terms) ? moveCause : undefined;
   }
 
-  /** Returns the oldest promise of the same slot that has not stopped, unless that is this instance. */
+  /**
+   * Returns the oldest promise of the same slot that has not stopped, if it was admitted before the given
+   * instance.
+   */
   blockerOf({ entry, slot }: Instance): PromiseId | undefined {
     for (const promise of this.#slots.get(slot) ?? []) {
       if (promise === entry.terms.id) return undefined;
@@ -224,16 +228,16 @@ export class PromiseTable {
   }
 
   /**
-   * Transfers to this cohort the promises of lineages that were merged into it. Raft terms are not compared,
-   * because they are unrelated across lineages.
+   * Transfers to `cohort` the promises of the lineages that were merged into `cohort`. Raft terms are not
+   * compared, because the terms of different lineages are unrelated.
    */
   #takeOver(cohort: CohortRef, now: Instant): void {
     for (const group of cohort.groupsBefore ?? [])
       for (const instance of this.ofGroup(group)) {
         const { terms, cohort: known } = instance.entry;
         if (compareRanks(cohort, known) < 0) continue;
-        // Lower the promise's epoch to the cohort's. With a higher one in the promise table, the node would
-        // reject this cohort's awards as stale.
+        // Lower the promise's epoch to the cohort's epoch. With a higher epoch in the promise table, the node
+        // would reject this cohort's awards as stale.
         const epoch = Math.min(terms.epoch, cohort.epoch);
         updateEntry(instance, { cohort, terms: { ...terms, group: cohort.group, epoch } });
         instance.isDirty = true;
@@ -256,7 +260,7 @@ export class PromiseTable {
     }
   }
 
-  /** Stores reloaded configs, so that later runs of the promise's containers start with them. */
+  /** Stores reloaded configs in the promise, so that containers that start later get the new contents. */
   reloaded({ promise, copies }: Extract<SupervisorInput, { readonly kind: "reloaded" }>): void {
     const instance = this.#instances.get(promise);
     if (instance === undefined) return;
@@ -299,8 +303,8 @@ export class PromiseTable {
   }
 
   /**
-   * Replaces a stopped promise with a tombstone once the leader has acked its final status report, or after
-   * `forgetAfterMs`. Otherwise returns the time to check again.
+   * Replaces a stopped promise with a tombstone once the leader has acked the promise's final status report,
+   * or after `forgetAfterMs`. If neither has happened, returns the time to check again.
    */
   forgetStopped(instance: Instance, effects: Effects, now: Instant): Instant | undefined {
     instance.forgetAt ??= now + this.#options.forgetAfterMs;
@@ -317,7 +321,7 @@ export class PromiseTable {
     return undefined;
   }
 
-  /** Adds all changed and removed records to `effects`. */
+  /** Adds all changed and removed records of the promise table to `effects`. */
   collectChanges(effects: Effects, now: Instant): void {
     for (const instance of this.#instances.values()) {
       if (!instance.isDirty) continue;
@@ -354,10 +358,7 @@ export class PromiseTable {
   }
 }
 
-/**
- * Returns true if `cohort` is older than `known`: it comes from an earlier Raft term, or from an earlier
- * update.
- */
+/** Returns true if `cohort` is older than `known`, that is, has an earlier Raft term or an earlier `asOf`. */
 function isOutdated(cohort: CohortRef, known: CohortRef): boolean {
   return cohort.term < known.term || (cohort.asOf ?? Infinity) < (known.asOf ?? 0);
 }

@@ -1,6 +1,5 @@
 /**
- * The status reports that a node sends to a deployment's leader about each replica: their content, and when
- * they are sent.
+ * The content and timing of the status reports that a node sends to a deployment's leader about each replica.
  */
 import type { Instant } from "../../machine.ts";
 import type { PromiseId } from "../../../model/ids.ts";
@@ -22,7 +21,7 @@ import { partPhaseOf } from "../containers/part.ts";
 export function reportOf(entry: PromiseEntry): InstanceReport {
   const { chosenPorts, network, containers, phase, ready, reported, sinceMs } = entry;
   const isStopping = phase === "stopping";
-  // Omit the exit code while stopping. The final report includes it.
+  // Omit the exit code while the replica is stopping. The final status report includes the exit code.
   const exitCode = isStopping ? undefined : entry.exitCode;
   const message = entry.message ?? containerMessageOf(entry);
   const imageDigest = containers[entry.terms.template.initContainers.length]?.imageDigest;
@@ -66,8 +65,8 @@ function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
 }
 
 /**
- * Returns the first relevant container message, prefixed with the container's name if the replica has
- * several.
+ * Returns the first relevant container message, prefixed with the container's name if the replica has several
+ * containers.
  */
 function containerMessageOf(entry: PromiseEntry): string | undefined {
   const names = namesOf(entry);
@@ -112,12 +111,12 @@ export function viewOf(instance: Instance): PromiseEntryView {
   return releaseReason === undefined ? view : { ...view, releaseReason };
 }
 
-/** Marks the current state as reported. The response to an admission counts as a report. */
+/** Marks the current state as reported. The response to an award counts as a status report. */
 export function noteReported(instance: Instance): void {
   instance.reported = contentOf(instance.entry);
 }
 
-/** Returns the report for a promise that is not in the table and will never be admitted. */
+/** Returns the status report for a promise that is not in the promise table and will never be admitted. */
 export function stoppedReport(promise: PromiseId, sinceMs: number): InstanceReport {
   return {
     promise,

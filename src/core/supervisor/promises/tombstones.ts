@@ -2,7 +2,7 @@ import type { PromiseId } from "../../../model/ids.ts";
 import type { Tombstone } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
 
-/** Ids of released promises, oldest first. An award for one of them is a late duplicate. */
+/** IDs of released promises, oldest first. An award for any of these promises is a late duplicate. */
 export class Tombstones {
   readonly #options: SupervisorOptions;
   readonly #atMs = new Map<PromiseId, number>();

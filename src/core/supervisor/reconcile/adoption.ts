@@ -65,8 +65,8 @@ export function adoptAll(
 }
 
 /**
- * Records changed endpoint addresses. An endpoint that was created before its node joined the fleet's network
- * gets its address later.
+ * Records changed endpoint addresses. An endpoint that was created before the node joined the fleet's network
+ * gets an address only after the join.
  */
 export function noteNetworks(
   instances: ReadonlyMap<PromiseId, Instance>,
@@ -105,8 +105,8 @@ function attemptOf({ labels }: ObservedContainer): number {
 }
 
 /**
- * Returns a predicate for the containers of `part`. Both the name label and the id must match, so the attempt
- * label can be trusted.
+ * Returns a predicate for the containers of `part`. The container ID includes the attempt number, so matching
+ * both the name label and the ID also verifies the attempt label.
  */
 function belongsTo(instance: Instance, part: Part): (container: ObservedContainer) => boolean {
   return ({ id, labels }) => {
@@ -118,7 +118,7 @@ function belongsTo(instance: Instance, part: Part): (container: ObservedContaine
 
 /**
  * Adopts the runtime containers that exist for one container of the template. Returns the IDs to keep: the
- * newest container and, if its creation is incomplete, the exited container that it was going to replace.
+ * newest container and, if the newest can never start, the exited container before it.
  */
 function adopt(
   instance: Instance,
@@ -162,8 +162,8 @@ function adoptStarted(instance: Instance, part: Part, container: ObservedContain
     else resumeProbing(instance, part, now);
     return;
   }
-  // The exit of an older attempt has already been handled. That attempt may have run before the replica's
-  // network was recreated, so it does not count as started.
+  // The exit of an older attempt has already been handled. An older attempt may have run before the replica's
+  // network was recreated, so that attempt does not count for `hasStarted`.
   if (attempt < entry.attempt) part.hasStarted = false;
   else if (!entry.isDone) {
     containerEnded(instance, part, container, now);
@@ -175,8 +175,8 @@ function adoptStarted(instance: Instance, part: Part, container: ObservedContain
 }
 
 /**
- * Handles a container of the template that does not exist in the runtime. If it had started, it is treated as
- * exited with an unknown status, and the restart policy applies.
+ * Handles a container of the template that does not exist in the runtime. A container that had started is
+ * treated as exited with an unknown status, and the restart policy applies.
  */
 function adoptMissing(instance: Instance, part: Part, now: Instant): void {
   const { attempt, isDone, startedAttempt } = entryOf(instance, part);
@@ -186,8 +186,8 @@ function adoptMissing(instance: Instance, part: Part, now: Instant): void {
 }
 
 /**
- * Returns the containers in the runtime's list that belong to no promise. Containers for which `skips`
- * returns true are ignored, because they changed after the list was requested.
+ * Returns the containers in the runtime's list that belong to no promise. A container is ignored if `skips`
+ * returns true for its part, because the part changed after the list was requested.
  */
 export function straysOf(
   instances: ReadonlyMap<PromiseId, Instance>,

@@ -65,8 +65,8 @@ function startMove(
 }
 
 /**
- * Returns true if it is this container's turn to start. Each init container must succeed before the next
- * starts. Each other container waits until the previous one has started.
+ * Returns true if `part` may start according to the start order. Each init container must finish before the
+ * next container starts. Every other container waits until all earlier containers have started.
  */
 export function isTurnOf(instance: Instance, part: Part): boolean {
   return instance.parts.every((earlier) => {
@@ -103,8 +103,8 @@ function endingMove(instance: Instance, { ending, template, isInit }: Part, now:
 }
 
 /**
- * Returns the next move for the replica's network. It is created once all images are present, and removed
- * once all containers are gone.
+ * Returns the next move for the replica's network. The network is created once all images are present, and
+ * removed once all containers are gone.
  */
 export function networkMove(instance: Instance, now: Instant, isBlocked: boolean): Move {
   const { endpoint, entry, inFlight, parts, retryAt } = instance;
@@ -121,7 +121,10 @@ function wantsDetach({ parts }: Instance): boolean {
   return parts.every(({ state }) => state.kind === "none");
 }
 
-/** Returns true if the network should be created. Containers that joined a lost network must stop first. */
+/**
+ * Returns true if the replica's network should be created. Containers that still run in a previous, vanished
+ * network must stop first.
+ */
 function wantsAttach(instance: Instance): boolean {
   if (isCompleted(instance)) return false;
   return instance.parts.every((part) => {
@@ -131,8 +134,8 @@ function wantsAttach(instance: Instance): boolean {
 }
 
 /**
- * Returns true if a container is waiting to start but the network is missing. The running containers must
- * then restart in a new network.
+ * Returns true if a container is waiting to start but the replica's network is missing. In that case, the
+ * running containers must restart in a new network.
  */
 export function lacksNetwork(instance: Instance): boolean {
   if (instance.endpoint === "ready" || isCompleted(instance)) return false;

@@ -1,6 +1,6 @@
 /**
- * One reconciliation pass over the promise table, oldest promise first. It derives each promise's next steps
- * from the current state, and skips promises that are unchanged and have no timer due.
+ * One reconciliation pass over the promise table, oldest promise first. The pass derives each promise's next
+ * steps from the current state, and skips promises that are unchanged and have no timer due.
  */
 import { isPlannedEnd } from "../../../model/cohort/promise.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -68,8 +68,8 @@ export class ReconcilePass {
   }
 
   /**
-   * Returns true if a queued instance may be able to proceed. This avoids reconciling every instance on every
-   * input while all wait for the same concurrency limit.
+   * Returns true if a queued instance may be able to proceed. The check avoids reconciling every instance on
+   * every input while all instances wait for the same concurrency limit.
    */
   #canProceed({ isQueued, queuedFor }: Instance): boolean {
     if (!isQueued) return false;
@@ -191,8 +191,8 @@ export class ReconcilePass {
       ...(part === undefined ? {} : { container: runOf(instance, part) }),
       ...(inFlight.step === "create" && networkNamespace !== undefined ? { networkNamespace } : {}),
     };
-    // An entry without pending changes is already on disk, or will be before this effect is executed, so the
-    // effect need not wait for this write.
+    // If the entry has no pending changes, an earlier `persist` has already covered it, so the step need not
+    // wait for the current input's `persist`.
     if (instance.isDirty) effects.afterPersist(effect);
     else effects.beforePersist(effect);
   }

@@ -28,7 +28,7 @@ export function networkStepBegun(instance: Instance, inFlight: StepInFlight): vo
   if (inFlight.step !== "attach") return;
   setMessage(instance, undefined);
   instance.endpoint = "unsure";
-  // Init containers run again for a new network, because their work may have been lost with the old one.
+  // Init containers run again for a new network, because their work may have been lost with the old network.
   for (const part of instance.parts) {
     part.hasStarted = false;
     const { attempt, isDone } = entryOf(instance, part);
@@ -38,8 +38,8 @@ export function networkStepBegun(instance: Instance, inFlight: StepInFlight): vo
       attempt: part.isAttemptFresh ? attempt : attempt + 1,
     });
     part.isAttemptFresh = true;
-    // Persist this before the network exists. Otherwise a restarted agent would take the new network for the
-    // old one, and skip the init containers.
+    // Persist the reset of `isDone` before the new network exists. Otherwise a restarted agent would mistake
+    // the new network for the old one, and skip the init containers.
     instance.isDirty = true;
   }
 }
@@ -175,8 +175,8 @@ export function noteStart(instance: Instance, part: Part, attempt: number): void
 }
 
 /**
- * Do not reword these texts or the "cannot ...: " around them: agents of every release match them to hide the
- * details from restricted users (model/permissions/redaction.ts).
+ * Do not reword the step descriptions below or the "cannot ...: " around them: agents of every release match
+ * these texts to hide the details from restricted users (model/permissions/redaction.ts).
  */
 const stepDescriptions: Readonly<Record<StepName, string>> = {
   "ensure-image": "get the image",
@@ -198,7 +198,7 @@ export function networkStepFailed(
   options: SupervisorOptions,
 ): void {
   instance.inFlight = undefined;
-  // After a release, a failed `attach` does not matter, and cleanup continues without a backoff.
+  // Once the promise is released, a failed `attach` does not matter, and cleanup continues without a backoff.
   if (instance.entry.desired === "released" && step === "attach") return;
   instance.networkFailures++;
   instance.retryAt = now + failureDelayMs(instance.networkFailures, error.permanent, options);

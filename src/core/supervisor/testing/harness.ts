@@ -20,8 +20,8 @@ import { simulatedTerms } from "./simulated-terms.ts";
 export const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 1, voters: ["n1"] };
 
 /**
- * A supervisor with one promise, whose steps succeed when the test calls `settle`. `requested` returns the steps
- * and probes requested since it was last read.
+ * A supervisor with one promise, whose steps succeed when the test calls `settle`. `requested` returns the
+ * steps and probes that were requested since the previous read of `requested`.
  */
 export class Harness {
   readonly disk = new Map<string, PromiseTableRecord>();

@@ -1,5 +1,5 @@
 /**
- * A simulated machine for the supervisor's tests. Its containers can exit at random. The supervisor's
+ * A simulated host for the supervisor's tests. Containers on the host can exit at random. The supervisor's
  * operations ("steps"), such as starting a container, can be slow, fail or falsely report success.
  */
 import { assert, defined } from "../../../model/assert.ts";
@@ -58,8 +58,8 @@ export class SimulatedMachine {
   /** Containers whose start completed after the agent that requested it had died. */
   readonly lateStarts = new Set<string>();
   /**
-   * Half-created containers that a restarted agent has listed as the latest attempt of their template
-   * container.
+   * Half-created containers that a restarted agent saw in its container list, and that were the latest
+   * attempt of their container in the template.
    */
   readonly #listedHalfMade = new Set<string>();
   /** Ids of all containers that ever ran. */
@@ -69,7 +69,7 @@ export class SimulatedMachine {
   readonly #stoppable = new Set<string>();
   /**
    * For each endpoint, the names of the containers that started and of the init containers that succeeded
-   * since it was created.
+   * since the endpoint was created.
    */
   readonly #history = new Map<string, { started: Set<string>; succeeded: Set<string> }>();
   readonly #endpointOf = new Map<string, string>();
@@ -103,8 +103,8 @@ export class SimulatedMachine {
   /** Returns the containers that a restarted agent finds. */
   list(): readonly ObservedContainer[] {
     const all = [...this.containers.values()];
-    // The supervisor may remove older attempts in the background while it creates a new container, so only
-    // the newest is tracked.
+    // Track only the newest attempt, because the supervisor may remove older attempts in the background while
+    // it creates a new container.
     const isNewest = ({ labels }: ObservedContainer): boolean =>
       all.every(
         (other) =>
@@ -132,7 +132,7 @@ export class SimulatedMachine {
     return unwatched;
   }
 
-  /** Makes a container's program exit. Returns the status that the runtime would report. */
+  /** Makes a container's main process exit. Returns the status that the runtime would report. */
   end(id: string, exitCode: number): ObservedContainer | undefined {
     const container = this.containers.get(id);
     if (container?.phase !== "running") return undefined;
@@ -202,7 +202,7 @@ export class SimulatedMachine {
       case "stop":
       case "kill":
         if (container === undefined) return failed("no-such-container", false);
-        // A program may ignore SIGTERM.
+        // A process may ignore SIGTERM.
         if (step.step === "kill" || this.#chance(0.7)) this.end(id, step.step === "kill" ? 137 : 143);
         return done;
       case "remove":

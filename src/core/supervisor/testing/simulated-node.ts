@@ -1,7 +1,7 @@
 /**
- * A simulated node around the supervisor. It has a slow disk, a leader that awards, releases and acks over a
- * lossy network, and an agent that can die between any two effects. While it runs, it checks the invariants
- * K1 to K9 of docs/internals/protocols/supervisor.md.
+ * A simulated node around the supervisor, with a slow disk, a leader that awards, releases and acks over a
+ * lossy network, and an agent that can die between any two effects. The simulation checks the invariants K1
+ * to K9 of docs/internals/protocols/supervisor.md as it runs.
  */
 import { assert, defined } from "../../../model/assert.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
@@ -73,8 +73,8 @@ export class SimulatedNode {
   }
 
   /**
-   * The number of executed effects, not counting events, observations and probes. It stays constant on an
-   * idle node.
+   * The number of executed effects, not counting events, observations and probes. The number stays constant
+   * on an idle node.
    */
   get effects(): number {
     return this.#effects;
@@ -187,7 +187,7 @@ export class SimulatedNode {
     });
   }
 
-  /** Executes effects in order. Effects after a `persist` wait until it is durable. */
+  /** Executes effects in order. Effects after a `persist` wait until that write is durable. */
   #drain(agent: Agent): void {
     if (agent.isDraining) return;
     for (let effect = agent.queue.shift(); effect !== undefined; effect = agent.queue.shift()) {
@@ -262,7 +262,7 @@ export class SimulatedNode {
     const takesMs = this.#rng.int(this.#isFaulty && this.#chance(0.1) ? 3_000 : 60);
     const powerLosses = this.#powerLosses;
     this.#after(takesMs, () => {
-      // A dead agent's step may or may not take effect. After a power loss, it never does.
+      // A dead agent's step may or may not take effect. After a power loss, the step never takes effect.
       if (this.#powerLosses > powerLosses || (agent.isDead && this.#chance(0.5))) return;
       if (agent.isDead && step === "start" && id !== undefined) this.machine.lateStarts.add(id);
       const end = this.machine.perform(effect, !agent.isDead);
