@@ -1,20 +1,23 @@
 /**
- * Bookmarks: a watch client's resume position in a deployment's event history, and the events (lines) that
- * follow it.
+ * Bookmarks: a watch client's resume position in a deployment's event history, and the selection of the
+ * events after that position.
  *
- * A cohort numbers its events from 1. A lineage that is created by recovery after quorum loss continues from
- * the events that it inherits. A lineage and a number therefore identify the same event on every member. A
- * bookmark holds one such pair, called a mark, for each lineage.
+ * A cohort numbers its events from 1. A lineage that is created by recovery after quorum loss inherits the
+ * previous lineage's events and continues their numbering. A lineage and an event number therefore identify
+ * the same event on every cohort member. A bookmark holds one such pair, called a mark, for each lineage.
  *
  * The last inherited events may come from log entries that the previous lineage never commits. The mark of an
  * inherited event therefore also has checksums of the latest events (`trail`). A member of the previous
- * lineage uses them to find where the two histories diverged.
+ * lineage uses the checksums to find where the two histories diverged.
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { Bookmark, Excerpt, LineId } from "../../model/watch/status-update.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
-/** Maximum number of lineages in a bookmark. It exceeds the number of ancestors that a cohort remembers. */
+/**
+ * Maximum number of lineages in a bookmark. The limit exceeds the number of ancestor lineages that a cohort
+ * remembers.
+ */
 export const marksMax = 12;
 /** Maximum number of events returned by one history fetch. */
 export const excerptMax = 200;
@@ -22,9 +25,9 @@ export const excerptMax = 200;
 const trailMax = 8;
 const digits = 4;
 
-/** The part of a history that a member retains. */
+/** The part of an event history that a cohort member retains. */
 export interface KeptHistory {
-  /** The cohort's ancestors, oldest first, followed by its own lineage. */
+  /** The cohort's ancestor lineages, oldest first, followed by the cohort's own lineage. */
   readonly lineages: readonly string[];
   readonly lines: readonly HistoryEvent[];
   /** The sequence number of the last event. */
@@ -92,7 +95,7 @@ export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | 
     if (first === undefined) return false;
     const own = lineages.indexOf(first.mark.lineage);
     if (reached[own]?.isGuess === true) return true;
-    // If this event starts a recovered lineage, the event before it belongs to the previous lineage.
+    // If `first` starts a recovered lineage, the preceding event belongs to the previous lineage.
     const isCreationEvent = first.event.kind === "founded" || isRecoveryLine(first.event, kept);
     const before = lineages[isCreationEvent ? Math.max(0, own - 1) : own] ?? "";
     return first === all[0] && !isRead(before, first.mark.count - 1);
@@ -116,9 +119,9 @@ function reachedIn(all: readonly Line[], mark: LineId | undefined): { count: num
 }
 
 /**
- * Returns whether recovery wrote this event before its `founded` event, to record an adopted replica or a
- * spec taken from the directory record. Such events have the timestamp `declaredMs`. So do the original
- * creation events, which are excluded by kind.
+ * Returns whether a recovery wrote this event ahead of the new lineage's `founded` event, to record an
+ * adopted replica or a spec taken from the directory record. Such events have the timestamp `declaredMs`. The
+ * original creation events have the same timestamp, and are excluded by their kind.
  */
 function isRecoveryLine({ atMs, kind, actor }: HistoryEvent, { declaredMs }: KeptHistory): boolean {
   const isFirst = (kind === "declared" && actor === "user") || kind === "steward" || kind === "awarded";

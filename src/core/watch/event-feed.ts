@@ -1,6 +1,6 @@
 /**
- * One watch client's position in each deployment's event history. Events are fetched from the cohorts'
- * members only when the client can accept them.
+ * One watch client's position in each deployment's event history. Events are fetched from cohort members only
+ * when the client can accept more messages.
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Bookmark, Excerpt } from "../../model/watch/status-update.ts";
@@ -18,7 +18,10 @@ export class EventFeed {
   readonly #request: WatchSubscription;
   readonly #bookmarks = new Map<DeploymentName, Bookmark>();
   readonly due = new Set<DeploymentName>();
-  /** Histories for which no member has responded. They are retried at the next heartbeat. */
+  /**
+   * Deployments whose history fetch got no usable response from a cohort member. The fetches are retried at
+   * the next heartbeat of the watch stream.
+   */
   readonly failed = new Set<DeploymentName>();
   readonly #reading = new Set<DeploymentName>();
 
@@ -100,10 +103,12 @@ export class EventFeed {
     return lines;
   }
 
-  /** Returns the final messages for a deleted deployment that has no member left to serve its history. */
+  /**
+   * Returns the final messages for a deleted deployment that has no cohort member left to serve its history.
+   */
   ended(event: DeploymentName, { wasSighted }: WatchedDeployment): readonly EventLine[] {
     const bookmark = this.#bookmarks.get(event);
-    // A slow client may not have received any event of this deployment, and then has no bookmark.
+    // A client has no bookmark if it was too slow to receive any event of this deployment.
     const lacksEnd = bookmark === undefined ? wasSighted && this.due.has(event) : !bookmark.at(-1)?.isEnd;
     this.#bookmarks.delete(event);
     this.due.delete(event);
@@ -129,15 +134,15 @@ function hasMore({ statusUpdate }: MemberUpdate, bookmark: Bookmark): boolean {
 }
 
 /**
- * Returns the member to fetch from: the one with the most events in the oldest lineage that has unread
- * events.
+ * Returns the cohort member to fetch from: within the oldest lineage that has unread events, the member with
+ * the most events.
  */
 function unreadSighting(sightings: readonly MemberUpdate[], bookmark: Bookmark): MemberUpdate | undefined {
   const unread = sightings.filter((one) => hasMore(one, bookmark));
   return (
     unread.findLast(({ statusUpdate }) => statusUpdate.group === unread[0]?.statusUpdate.group) ??
-    // The client may have received this lineage's events from a recovered successor, and the lineage's own
-    // events may differ from those.
+    // If no lineage has unread events, check a lineage whose mark has a `trail`. The client received that
+    // lineage's events from a recovered successor, and the lineage's own events may differ.
     sightings.findLast(
       ({ statusUpdate }) => markOf(bookmark, lineageIn(statusUpdate.group))?.trail !== undefined,
     )

@@ -1,7 +1,7 @@
 /**
- * State machine for the node that serves watch streams. It combines the leaders' status updates with
- * directory lookups, and decides what to send to each watch client (`Reader`). The invariants are in
- * docs/internals/protocols/watch.md.
+ * State machine for the node that serves watch streams. The state machine combines the leaders' status
+ * updates with directory lookups, and decides what to send to each watch client (`Reader`). The invariants
+ * are in docs/internals/protocols/watch.md.
  */
 import { deploymentOf, type DeploymentId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -20,8 +20,8 @@ import { WatchedDeployment } from "./watched-deployment.ts";
 /** Maximum number of concurrent directory lookups. */
 const lookupsMax = 32;
 /**
- * Maximum number of lookups per heartbeat for deployment names that only a client has mentioned. A client can
- * send any number of such names.
+ * Maximum number of directory lookups per heartbeat interval for deployment names that only a client has
+ * mentioned. The limit is needed because a client can send any number of such names.
  */
 const claimsMax = 256;
 
@@ -107,8 +107,8 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   }
 
   /**
-   * Removes a watch client. Drops the state that no other client needs, because it would not be kept up to
-   * date.
+   * Removes a watch client. Drops the state that no other client needs, because such state would no longer be
+   * kept up to date.
    */
   #removeReader(reader: ReaderId): void {
     this.#readers.delete(reader);
@@ -230,7 +230,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
 
   /**
    * Sends a watch client its next messages. Nothing is built or fetched until the client has consumed the
-   * previous ones, so a slow client uses bounded memory.
+   * previous messages, so a slow client uses bounded memory.
    */
   #send(reader: Reader, now: Instant): void {
     if (!reader.isWaiting) return;

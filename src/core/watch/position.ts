@@ -1,12 +1,15 @@
-/** Positions that order a deployment's states, and their encoding as watch version strings. */
+/**
+ * Positions that order a deployment's states, and their encoding as version strings. A version string is a
+ * watch client's resume token, not a version of the deployment's template.
+ */
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { GroupId } from "../../model/ids.ts";
 
 /** Identifies one lineage (Raft group) of a deployment. */
 export interface Origin {
   /**
-   * The epoch at which a user created the deployment. Recovered lineages inherit it, so a re-created
-   * deployment sorts after every recovery of the old one.
+   * The epoch at which a user created the deployment. Recovered lineages inherit this value, so a re-created
+   * deployment sorts after every recovered lineage of the deleted deployment.
    */
   readonly firstEpoch: number;
   readonly epoch: number;
@@ -38,8 +41,8 @@ export function originOf(
 }
 
 /**
- * Returns a positive number if `a` is later than `b`. Two lineages can tie, and only the directory can then
- * order them.
+ * Returns a positive number if `a` is later than `b`. Positions in two different lineages can tie, and only
+ * the directory record can break such a tie.
  */
 export function comparePositions(a: Position, b: Position): number {
   if (a.lineage === b.lineage) return a.index - b.index;

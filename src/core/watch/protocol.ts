@@ -1,7 +1,7 @@
 /**
- * Inputs and effects of the state machine that serves watch streams. A reader is a watch client, a line is
- * one message of its stream, and a source is a node that sends status updates of its cohorts. The invariants
- * are in docs/internals/protocols/watch.md.
+ * Inputs and effects of the state machine that serves watch streams. A reader is a watch client. A line is
+ * one message of a watch stream. A source is a node that sends status updates about the cohorts to which it
+ * belongs. The invariants are in docs/internals/protocols/watch.md.
  */
 import type { DeploymentName, GroupId, NodeId } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
@@ -15,8 +15,8 @@ export const watchTimes = {
   /** Debounce delay. Inputs within this time are processed together. */
   sweepMs: 10,
   /**
-   * Longest time that the `synced` message, which ends the initial state, waits for an unresponsive node or
-   * for the directory.
+   * Longest time for which an unresponsive node or the directory can delay the `synced` message, which ends
+   * the initial state.
    */
   patienceMs: 1_000,
   /**
@@ -27,13 +27,16 @@ export const watchTimes = {
   /** Initial delay between directory lookups of one name. The delay doubles up to `maxRetryDelayMs`. */
   firstRetryDelayMs: 100,
   maxRetryDelayMs: 16_000,
-  /** Delay between lookups of a name that the directory does not know, until the directory lists it. */
+  /**
+   * Delay between lookups of a name that the directory does not know. Applies until the name appears in the
+   * directory's list of deployments.
+   */
   unknownRetryDelayMs: 120_000,
   /** Delay before the directory is queried after a deployment has lost its leader. */
   electionMs: 2_000,
   /**
-   * Time for which a deleted deployment is remembered. Longer than its cohort's members keep serving its
-   * history.
+   * Time for which a deleted deployment is remembered. Longer than the time for which cohort members keep
+   * serving the deployment's history.
    */
   forgetMs: 120_000,
 } as const;
@@ -48,7 +51,7 @@ export interface WatchSubscription {
   readonly tail: number | undefined;
 }
 
-/** A status update and the member that sent it. */
+/** A status update and the cohort member that sent it. */
 export interface MemberUpdate {
   readonly node: NodeId;
   readonly statusUpdate: StatusUpdate;
@@ -99,13 +102,15 @@ export type WatchInput =
       /** Cohorts for which the node has stopped sending status updates. */
       readonly withdrawn: readonly GroupId[];
     }
-  /** The connection to a source node is lost, so all its status updates are discarded. */
+  /** The connection to a source node is lost, so all status updates from that node are discarded. */
   | { readonly kind: "source-lost"; readonly node: NodeId }
   /** The deployments that the directory lists. */
   | { readonly kind: "census"; readonly names: readonly DeploymentName[] }
   /** The response to `ask`, sent exactly once. */
   | { readonly kind: "found"; readonly name: DeploymentName; readonly finding: DirectoryLookup }
-  /** The response to `read`, sent exactly once. `excerpt` is undefined if the member did not respond. */
+  /**
+   * The response to `read`, sent exactly once. `excerpt` is undefined if the cohort member did not respond.
+   */
   | { readonly kind: "excerpt"; readonly read: HistoryRead; readonly excerpt: Excerpt | undefined }
   | { readonly kind: "nodes"; readonly listing: Listing<NodeView> }
   | { readonly kind: "namespaces"; readonly listing: Listing<NamespaceView> }

@@ -1,6 +1,6 @@
 /**
- * The state of one watch client: its permitted namespaces, the versions that it has, and the messages (lines)
- * to send to it next.
+ * The state of one watch client: the permitted namespaces, the object versions (resume tokens) that the
+ * client has, and the next messages (lines) to send.
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
@@ -32,8 +32,8 @@ export class Reader {
   readonly states: StateFeed | undefined;
   readonly events: EventFeed | undefined;
   /**
-   * The deployments for which the client sent a known version (`request.have`), limited to its permitted
-   * namespaces.
+   * The deployments for which the client sent a resume token in `request.have`, limited to the client's
+   * permitted namespaces.
    */
   readonly named: readonly DeploymentName[];
   /**
@@ -43,13 +43,15 @@ export class Reader {
   readonly fetched: WatchLine[] = [];
   isWaiting = false;
   /**
-   * True if the set of deployments whose state may be stale (`unsure`) may have changed since it was last
-   * sent.
+   * True if the set of possibly stale deployments (`unsure`) may have changed since the set was last sent.
    */
   mayBeUnsureOtherwise = false;
   /** The wall-clock time for a pending heartbeat message. */
   #beat: number | undefined;
-  /** Deployments that must be sent before `synced`. Undefined while the node is still collecting them. */
+  /**
+   * Deployments that must be sent before `synced`. Undefined while the node is still collecting the initial
+   * state.
+   */
   #first: Set<DeploymentName> | undefined;
   /**
    * The deployments last reported to the client as possibly stale. Undefined until the first `synced`
@@ -136,7 +138,8 @@ export class Reader {
     if (this.wants("usage") && usage !== undefined && usage !== this.#sent.usage)
       lines.push({ usage: this.#usageSeen(usage) });
     this.#sent = { nodes: state.nodes, namespaces: state.namespaces, usage };
-    // Send a deployment's current state before reporting that it is not stale any more.
+    // Wait until no deployment state is unsent, so that the client gets a deployment's current state before
+    // being told that the deployment is no longer stale.
     if (this.isSynced ? this.mayBeUnsureOtherwise && !this.states?.due.size : this.#isInitialStateSent()) {
       this.mayBeUnsureOtherwise = false;
       const unsure = this.#unsureNames(state, now);
@@ -177,7 +180,7 @@ export class Reader {
       const subject = subjects.get(name);
       if (subject?.leaderlessSince === undefined || !this.sees(namespaceIn(name))) continue;
       // The first `synced` message reports leaderless deployments without waiting for `graceMs`, because the
-      // client may have reconnected from a node that had already reported them as stale.
+      // client may have reconnected from a node that had already reported those deployments as stale.
       const isDue = (this.#unsure?.has(name) ?? true) || now >= subject.leaderlessSince + watchTimes.graceMs;
       if (isDue && (subject.exists || this.has(name))) unsure.add(name);
     }

@@ -1,6 +1,6 @@
 /**
- * The state of one client that watches routes, such as the ingress controller: its unsent messages (lines),
- * and the acks that Muster waits for before it stops a replica.
+ * The state of one client that watches routes, such as the ingress controller: the unsent messages (lines),
+ * and the client's acks that Muster waits for before stopping a replica.
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Route, RouteLine } from "../../model/watch/route.ts";
@@ -16,13 +16,13 @@ export class RouteFeed {
   readonly #versions: Map<DeploymentName, string>;
   /** The newest unsent message for each deployment, ordered by sequence number. */
   readonly #due = new Map<DeploymentName, RouteLine>();
-  /** The sequence number of each deployment's newest message, until the client acks it. */
+  /** The sequence number of each deployment's newest message, until the client acks that message. */
   readonly #pendingAck = new Map<DeploymentName, number>();
   #next: number;
   #lastSent: number;
   /**
-   * The sequence number whose ack timed out. Replica stops do not wait for this client until it acks that
-   * message.
+   * The sequence number whose ack timed out. Replicas stop without waiting for this client until the client
+   * acks that message.
    */
   #missed: number | undefined;
 

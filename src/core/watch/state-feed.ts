@@ -1,4 +1,7 @@
-/** The deployment states that one watch client has, and the deployments that still have to be sent to it. */
+/**
+ * The deployment states that one watch client has, and the deployments that still have to be sent to that
+ * client.
+ */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { DeploymentLine } from "../../model/watch/stream.ts";
 import type { Instant } from "../machine.ts";
@@ -6,7 +9,10 @@ import { isCoveredByTombstone, parseVersion, versionOf } from "./position.ts";
 import { positionOf, type HeldPosition, type WatchedDeployment } from "./watched-deployment.ts";
 
 export class StateFeed {
-  /** The client's version of each deployment. The value is undefined if the version was malformed. */
+  /**
+   * The parsed resume token that the client has for each deployment. The value is undefined if the token was
+   * malformed.
+   */
   readonly #has = new Map<DeploymentName, (HeldPosition & { readonly digest: string }) | undefined>();
   /** Deployments with unsent changes. Only names are queued, so a slow client uses bounded memory. */
   readonly due = new Set<DeploymentName>();

@@ -4,9 +4,9 @@ import type { ValueLine, Versions } from "../../model/watch/stream.ts";
 
 /** A snapshot of one store. A store that does not exist has `isSure` set and no values. */
 export interface StoreState {
-  /** True if a majority has confirmed the snapshot. */
+  /** True if a majority of the store's voters has confirmed the snapshot. */
   readonly isSure: boolean;
-  /** The last version that the store assigned, or 0 if no member responded. */
+  /** The last value version that the store assigned, or 0 if no member of the store's cohort responded. */
   readonly version: number;
   readonly values: readonly ValueView[];
 }
@@ -28,9 +28,9 @@ export class ValueFeed {
   }
 
   /**
-   * Returns the changes in a store for the client. From an unconfirmed snapshot, only newer versions are sent
-   * and no deletions, because the member that provided it may be behind the one that served the client
-   * before.
+   * Returns the changes in a store for the client. For an unconfirmed snapshot, only newer value versions are
+   * sent and no deletions, because the snapshot may come from a cohort member that lags behind the member
+   * that served the client before.
    */
   take(store: string, { isSure, version, values }: StoreState): readonly ValueLine[] {
     const has = this.#of(store);

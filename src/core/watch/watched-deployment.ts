@@ -1,6 +1,6 @@
 /**
- * One deployment as seen by the node that serves watch streams: which cohort members send status updates for
- * it, which state is current, and whether it is deleted.
+ * One deployment as seen by the node that serves watch streams: which cohort members send status updates,
+ * which state is current, and whether the deployment is deleted.
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { StatusUpdate } from "../../model/watch/status-update.ts";
@@ -19,8 +19,8 @@ export function positionOf({ firstEpoch, epoch, group, index }: StatusUpdate): P
 }
 
 /**
- * The position of the state that this node or a watch client has, and the time since which it has had that
- * lineage.
+ * The position of a deployment state that this node or a watch client has. `since` is the time when the
+ * holder first had a state of that lineage.
  */
 export interface HeldPosition {
   readonly position: Position;
@@ -34,7 +34,7 @@ export class WatchedDeployment {
   /** The current lineage according to a majority of the directory nodes. */
   #named: { readonly lineage: string; readonly requestedAt: Instant } | undefined;
   #isListed = false;
-  /** The status update that the current state comes from, if a leader sent it. */
+  /** The status update that the current state comes from, if that update was sent by a leader. */
   #lead: MemberUpdate | undefined;
   /** True if a leader reports a lineage other than the current one. */
   #isDisputed = false;
@@ -61,14 +61,14 @@ export class WatchedDeployment {
     return this.#tombstone;
   }
 
-  /** The members' status updates, oldest first. */
+  /** The cohort members' status updates, ordered from the oldest position to the newest. */
   get updates(): readonly MemberUpdate[] {
     return this.#streamed.toSorted((a, b) => this.#compare(a.statusUpdate, b.statusUpdate));
   }
 
   /**
-   * True if the deployment exists according to a member or the directory. A watch client's mention of the
-   * name does not count.
+   * True if the deployment exists according to a cohort member or the directory. A watch client's mention of
+   * the name does not count.
    */
   get exists(): boolean {
     if (this.#tombstone !== undefined) return false;
@@ -81,7 +81,7 @@ export class WatchedDeployment {
     return this.#tombstone === undefined ? this.#lead === undefined : this.#isListed;
   }
 
-  /** True if only a watch client has named the deployment, and no member or directory record has. */
+  /** True if only a watch client has named the deployment, and no cohort member or directory record has. */
   get isClaim(): boolean {
     return !this.#wasSighted && !this.#isListed && this.#tombstone === undefined;
   }
@@ -90,7 +90,7 @@ export class WatchedDeployment {
     return this.#wasRequested;
   }
 
-  /** True if this node has ever received a member's status update for the deployment. */
+  /** True if this node has ever received a cohort member's status update for the deployment. */
   get wasSighted(): boolean {
     return this.#wasSighted;
   }
@@ -115,8 +115,9 @@ export class WatchedDeployment {
   }
 
   /**
-   * Returns true if `next` may replace `had`. `next` must not be older, unless a majority of the directory
-   * nodes has since confirmed its lineage (invariant W2 in docs/internals/protocols/watch.md).
+   * Returns true if `next` may replace `had`. `next` must not be older than `had`, unless a majority of the
+   * directory nodes has confirmed the lineage of `next` since `had.since` (invariant W2 in
+   * docs/internals/protocols/watch.md).
    */
   mayFollow(next: Position, had: HeldPosition): boolean {
     const order = comparePositions(next, had.position);
@@ -181,15 +182,16 @@ export class WatchedDeployment {
     this.#decide(now);
     if (charter?.isDeleted === true) this.#applyTombstone({ ...charter, isMajority }, now);
     if (charter !== undefined || !isMajority || this.updates.length > 0) return;
-    // No member and no directory node knows the deployment. Clients that already have it keep it, marked as
-    // possibly stale (`unsure`). Other clients do not get it.
+    // No cohort member and no directory node knows the deployment. Clients that already have the deployment
+    // keep it, marked as possibly stale (`unsure`). The deployment is not sent to other clients.
     this.#shown = undefined;
     this.#requestAt = now + watchTimes.unknownRetryDelayMs;
   }
 
   /**
-   * Applies a tombstone, unless a leader still sends status updates. The tombstone is written before the
-   * containers stop, and the leader reports the deletion's progress until they have.
+   * Applies a tombstone from the directory, unless a leader still sends status updates. The tombstone is
+   * written before the containers stop, and the leader reports the deletion's progress until the containers
+   * have stopped.
    */
   #applyTombstone(tombstone: Tombstone, now: Instant): void {
     if (this.#lead !== undefined) return;
@@ -209,8 +211,8 @@ export class WatchedDeployment {
     this.#wasSighted ||= updates.length > 0;
     const leads = ({ statusUpdate }: MemberUpdate): boolean => statusUpdate.isSteward;
     const newer = updates.filter(({ statusUpdate }) => this.#mayShow(positionOf(statusUpdate)));
-    // Prefer a lineage that has a leader. Within it, take the newest update, because any member may be ahead
-    // of a deposed leader.
+    // Prefer a lineage that has a leader. Within that lineage, take the newest update from any cohort member,
+    // because a member may be ahead of a deposed leader.
     const group = (newer.findLast(leads) ?? newer.at(-1))?.statusUpdate.group;
     const best = newer.findLast(({ statusUpdate }) => statusUpdate.group === group);
     if (best !== undefined) this.#show(best.statusUpdate, now);
@@ -220,7 +222,7 @@ export class WatchedDeployment {
     if (hadLeader && this.#lead === undefined) {
       this.#leaderlessSince = now;
       this.resetLookupBackoff();
-      // Delay the lookup, because an election usually resolves this.
+      // Delay the directory lookup, because an election usually produces a new leader first.
       this.#requestAt = now + watchTimes.electionMs;
     }
     const isDeleted = this.shown?.is.status === "deleted";
