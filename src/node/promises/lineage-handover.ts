@@ -1,7 +1,7 @@
 /**
  * Transfers promises between lineages. A cohort that was recovered after quorum loss inherits the promises of
- * its predecessor. During a network partition, however, the predecessor may still have a leader. A node's
- * promises then stay with the predecessor until the two cohorts merge
+ * its predecessor lineage. During a network partition, however, the predecessor may still have a leader. In
+ * that case, a node's promises stay with the predecessor until the two cohorts merge
  * (docs/internals/protocols/bootstrap.md).
  */
 import type { HeldInstance } from "../../model/cohort/ancestry.ts";
@@ -17,8 +17,8 @@ export interface InheritancePorts {
 }
 
 /**
- * Returns the cohort with `groupsBefore` (its predecessor lineages) limited to those from which it may
- * inherit promises on this node: the ones that have promises here and no live leader.
+ * Returns `cohort` with its list of predecessor lineages (`groupsBefore`) filtered. Only the predecessors
+ * that have promises on this node and no live leader remain, because only their promises may be inherited.
  */
 export async function withInheritablePredecessors(
   { peers, promiseTable }: InheritancePorts,
@@ -39,7 +39,7 @@ export async function withInheritablePredecessors(
   return { ...alone, groupsBefore: [...held.keys()].filter((group) => !living.has(group)) };
 }
 
-/** Returns whether the promise belongs to a lineage other than this cohort's and its predecessors'. */
+/** Returns whether the promise belongs neither to this cohort's lineage nor to a predecessor lineage. */
 export function isForeign(
   promiseTable: Pick<PromiseTableDriver, "get">,
   { group, groupsBefore = [] }: CohortRef,
@@ -49,7 +49,7 @@ export function isForeign(
   return holder !== undefined && holder !== group && !groupsBefore.includes(holder);
 }
 
-/** Returns whether this node runs a replica of the deployment for another lineage. */
+/** Returns whether this node runs a replica of the deployment for a lineage other than the given cohort's. */
 export function runsForOthers(
   promiseTable: Pick<PromiseTableDriver, "entries">,
   { deployment, group }: CohortRef,

@@ -35,8 +35,8 @@ export class ServiceTable {
   readonly #known = new Map<DeploymentId, DeploymentEndpoints>();
   readonly #synced = new Map<DeploymentId, SyncedService>();
   /**
-   * Deployments with a replica whose IPv4 address is outside its node's block, and may therefore be assigned
-   * to another replica.
+   * Deployments with a replica whose IPv4 address is outside the block of the replica's node. The block's
+   * owner may assign the same address to another replica.
    */
   readonly #outsideBlock = new Set<DeploymentId>();
   /** The deployments whose service may need an update. */
@@ -51,7 +51,10 @@ export class ServiceTable {
     this.#fleetPrefix = fleetPrefix;
   }
 
-  /** Sets a deployment's endpoints. Undefined means that it was deleted or is no longer followed. */
+  /**
+   * Sets a deployment's endpoints. Undefined means that the deployment was deleted, or that this node no
+   * longer subscribes to its endpoints.
+   */
   set(deployment: DeploymentId, endpoints: DeploymentEndpoints | undefined): void {
     if (endpoints === undefined) this.#known.delete(deployment);
     else this.#known.set(deployment, endpoints);
@@ -139,8 +142,8 @@ export class ServiceTable {
   }
 
   /**
-   * Returns a draining replica in the overlay's format. Skips it if its address is outside its node's block,
-   * because the address may belong to another replica by now.
+   * Returns a draining replica in the overlay's format. Returns an empty list if the replica's address is
+   * outside its node's block, because the address may belong to another replica by now.
    */
   #drainingOf(
     deployment: DeploymentId,
@@ -153,8 +156,8 @@ export class ServiceTable {
   }
 
   /**
-   * Omits replicas on nodes that are unreachable from this one. If that would leave none, keeps them all, so
-   * that clients wait for the link to recover instead of being refused.
+   * Omits the replicas on nodes that this node cannot reach. If that would omit every replica, keeps them
+   * all, so that clients wait for the link to recover instead of being refused.
    */
   #withinReach(replicas: readonly OverlayReplica[]): readonly OverlayReplica[] {
     const reached = replicas.filter(({ node }) => !this.#ports.isCutOff(node));
@@ -181,9 +184,9 @@ export class ServiceTable {
   }
 
   /**
-   * Returns whether the owner of the address's block has assigned the address to one of its replicas. After a
-   * block conflict, the losing node's replicas keep their addresses, so this can happen. A client must never
-   * be routed to the wrong replica.
+   * Returns whether the node that owns the address's block has assigned the address to a replica. Two
+   * replicas can have the same address after a block conflict, because the losing node's replicas keep their
+   * addresses. A client must never be routed to the wrong replica.
    */
   #isReassigned(ipv4: string): boolean {
     const { blockOf: blockOfNode } = this.#ports;
@@ -196,8 +199,8 @@ export class ServiceTable {
 
 /**
  * Returns whether the replicas' addresses have not been reported yet. Cohort state stored by Muster's first
- * release lacks them until the nodes report again. No service is set up during that time, so a published port
- * still goes to each node's local replica.
+ * release lacks the addresses until the nodes report their replicas again. No service is set up during that
+ * time, so a published port still goes to each node's local replica.
  */
 function lacksAddresses(endpoints: DeploymentEndpoints | undefined, { replicas }: OverlayService): boolean {
   return replicas.length === 0 && endpoints?.replicas.some(({ network }) => network === undefined) === true;
@@ -205,8 +208,8 @@ function lacksAddresses(endpoints: DeploymentEndpoints | undefined, { replicas }
 
 /**
  * Returns whether all ports are published on every node. Clients of such ports choose a node themselves, so
- * the node should use its local replica: forwarding would only add a second point of failure. A port bound to
- * one address sends all clients to one node, which must balance them.
+ * the node should use its local replica: forwarding would only add a second point of failure. In contrast, a
+ * port bound to one address sends all clients to one node, which must spread them over the replicas.
  */
 function areOnAllMachines(ports: OverlayService["ports"]): boolean {
   return ports.length > 0 && ports.every(({ address }) => address === undefined);

@@ -1,6 +1,6 @@
 /**
  * Traces a packet from one replica to another replica, or to each replica of a deployment. Each node on the
- * path checks its own part, and then a real packet is sent end to end.
+ * path first checks its own segment of the path. Finally, a real packet is sent end to end.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { TraceRequest } from "../../../api/network.ts";
@@ -161,8 +161,8 @@ export class Traces {
   }
 
   /**
-   * Determines which direction of an unresponsive tunnel is broken: resends the packet while the other node
-   * listens for it.
+   * Determines which direction of an unresponsive tunnel is broken: the sending node resends the packet while
+   * the receiving node listens for it.
    */
   async #diagnoseTunnel(
     receiver: End,
@@ -188,7 +188,10 @@ export class Traces {
     ];
   }
 
-  /** Queries a node for its steps. If the node does not respond, returns a failed `agent` step. */
+  /**
+   * Asks a node to check its segment of the path, and returns the results as trace steps. If the node does
+   * not respond, returns a failed `agent` step.
+   */
   async #query(node: NodeId, request: TraceCall): Promise<readonly TraceStepView[]> {
     const nodeName = this.#nameOf(node);
     const lost = (detail: string, advised: Advised): readonly TraceStepView[] => [

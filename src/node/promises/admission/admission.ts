@@ -1,6 +1,6 @@
 /**
- * Admission control for an award. Each promise is admitted to the promise table or refused with a reason,
- * possibly after starting a preemption.
+ * Admission control for an award. Each promise is either admitted to the promise table or refused with a
+ * reason. A refusal for lack of capacity may start the preemption of lower-priority replicas.
  */
 import type { PromiseRow, PromiseTableSummary } from "../../../core/placement/promise-table.ts";
 import { displacedBy } from "../../../core/placement/preemption.ts";

@@ -34,7 +34,7 @@ export interface AwardedTable {
   readonly reservations: Reservations;
   readonly has: (promise: PromiseId) => boolean;
   readonly summary: (taken?: readonly TakenPort[]) => PromiseTableSummary;
-  /** Queues an input that is built just before the supervisor processes it. */
+  /** Queues an input for the supervisor. `make` builds the input just before the supervisor processes it. */
   readonly feedWith: (make: () => SupervisorInput) => void;
 }
 
@@ -47,7 +47,10 @@ export interface Admission {
 export class Awards {
   readonly #ports: AwardPorts;
   readonly #promiseTable: AwardedTable;
-  /** Resolvers of the awards that are waiting for the supervisor's admission result, oldest first. */
+  /**
+   * The `resolve` callbacks of the awards that are waiting for the supervisor's admission result, oldest
+   * first.
+   */
   readonly #waiting: ((admitted: ReadonlySet<PromiseId>) => void)[] = [];
 
   constructor(ports: AwardPorts, promiseTable: AwardedTable) {
@@ -96,8 +99,8 @@ export class Awards {
   }
 
   /**
-   * Claims the promises' shared volumes for this node, or returns refusals that name the node that has them.
-   * Promises that are already admitted are not checked again.
+   * Claims the promises' shared volumes for this node. If another node has a promise's data, returns a
+   * refusal that names that node. Promises that are already admitted are not checked again.
    */
   async #claimVolumes(promises: readonly PromiseTerms[]): Promise<Map<PromiseId, Refusal>> {
     const refusals = new Map<PromiseId, Refusal>();

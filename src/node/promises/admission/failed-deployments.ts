@@ -1,4 +1,7 @@
-/** The deployments that this node recently failed to run. The node refuses them for a while, so that other nodes get to try. */
+/**
+ * The deployments that this node recently failed to run. The node refuses their replicas for a while, so that
+ * the leader tries other nodes.
+ */
 import type { DeploymentId } from "../../../model/ids.ts";
 
 const backoffMs = 60_000;

@@ -14,7 +14,7 @@ export interface PreparationsPorts {
   readonly clock: Clock;
 }
 
-/** Error codes that would occur on every node. */
+/** Image error codes that the spec causes, and that would therefore occur on every node. */
 const specErrorCodes: ReadonlySet<ImageErrorInfo["code"]> = new Set([
   "not-found",
   "unauthorized",

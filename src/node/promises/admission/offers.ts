@@ -46,8 +46,8 @@ export class Offers {
     const unfit = await this.#missingMount(request);
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const summary = await this.#summary(request);
-    // Skip the built-in image (`ownImage`). Every node has it, but builds it on the first lookup, which on a
-    // slow disk would exceed the RPC timeout.
+    // Skip the built-in image (`ownImage`), which counts as present on every node. Looking it up for the
+    // first time builds it, which on a slow disk would exceed the RPC timeout.
     const pulled = request.images.filter((image) => image !== ownImage);
     const found = await Promise.all(pulled.map((image) => images.find(image)));
     return quote(
@@ -58,8 +58,8 @@ export class Offers {
   }
 
   /**
-   * Checks that this node can run a replica in place of the promise `replaces`, and starts pulling its
-   * images.
+   * Checks that this node can run a replica in place of the promise `replaces`, and starts pulling the new
+   * replica's images.
    */
   async prepare({
     replaces,
@@ -81,8 +81,8 @@ export class Offers {
     const unfit = await this.#missingMount({ volumes, paths: boundPathsOf(template) });
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const needs = needsOf(template);
-    // Do not count the old replica's own sockets as conflicts. On the host network, it may already listen on
-    // a port that only the new version declares.
+    // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
+    // already listen on a port that only the new template declares.
     const old = this.#ports.promiseTable.get(replaces)?.terms;
     const summary = await this.#summary({ deployment, ports: needs.ports }, old && endpointIdOf(old));
     const lines = summary.lines.filter(({ promise }) => promise !== replaces);

@@ -1,7 +1,7 @@
 /**
  * Reserves capacity for a higher-priority replica, from the start of a preemption until that replica is
- * admitted. Reservations are kept only in memory: after an agent restart, the leader's next award creates
- * them again.
+ * admitted. Reservations are kept only in memory: after an agent restart, the leader repeats its award, which
+ * recreates the reservation.
  */
 import type { Instant } from "../../../core/machine.ts";
 import type { PromiseRow, KeptCapacity } from "../../../core/placement/promise-table.ts";
@@ -61,8 +61,8 @@ export class Reservations {
   }
 
   /**
-   * Maps each preempted deployment to the deployment that preempted it, for as long as the latter is on this
-   * node.
+   * Maps each preempted deployment to the deployment that preempted it. An entry lasts while the preempting
+   * deployment has a promise or a reservation on this node.
    */
   preemptedBy(lines: readonly Pick<PromiseRow, "holder">[]): ReadonlyMap<DeploymentId, DeploymentName> {
     const here = new Set([...lines, ...this.#reservations.values()].map(({ holder }) => holder));

@@ -1,7 +1,7 @@
 /**
  * Decides which replicas on this node have a socket to the Muster API, based on the promise table. The API
- * server, which starts after the agent, serves the sockets. A replica starts only once its socket accepts
- * connections.
+ * server, which starts after the rest of the agent, serves the sockets. A replica starts only once its socket
+ * accepts connections.
  */
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { PromiseId } from "../../../model/ids.ts";
@@ -16,7 +16,10 @@ import { needsImages } from "../../../model/deployment/template.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 
 export interface SocketServer {
-  /** Opens the socket, and resolves with its host directory once it accepts connections. Idempotent. */
+  /**
+   * Opens the socket. Once the socket accepts connections, resolves with the host directory that contains it.
+   * Idempotent.
+   */
   open(id: string, replica: ProgramReplica): Promise<string>;
   /** Closes the socket and all its connections, and removes its directory. */
   end(id: string): void;
@@ -47,8 +50,8 @@ export class ApiSockets implements ProgramsApi {
   #server: SocketServer | undefined;
 
   /**
-   * `awaitsEdge` is true if an API server will call `serveWith` after the agent has started. Without one, as
-   * in the simulator, replicas run without a socket.
+   * `awaitsEdge` is true if an API server will call `serveWith` after the agent has started. Without an API
+   * server, as in the simulator, replicas run without a socket.
    */
   constructor(ports: ApiSocketsPorts, awaitsEdge: boolean) {
     this.#ports = ports;
@@ -62,7 +65,7 @@ export class ApiSockets implements ProgramsApi {
     server.keepOnly(held.map(({ terms }) => endpointIdOf(terms)));
     this.#server = server;
     this.#served.resolve();
-    // The server logs a failure, and the replica's next start tries again.
+    // Failures are ignored here: the socket server logs them, and the replica's next start tries again.
     await Promise.allSettled(held.map(({ terms }) => this.open(terms)));
   }
 
@@ -86,14 +89,18 @@ export class ApiSockets implements ProgramsApi {
   }
 }
 
-/** A stopping replica keeps its socket, because it may still need to save its state. */
+/**
+ * Returns whether the replica should have a socket. A stopping replica keeps its socket, because it may still
+ * need to save its state.
+ */
 function isAlive(held: Held | undefined): boolean {
   return held !== undefined && held.report.phase !== "stopped";
 }
 
 /**
  * Adds the API socket to a container spec. The directory is mounted instead of the socket file, because a
- * restarted agent creates a new file. A host process gets the host path.
+ * restarted agent creates a new socket file. A replica that runs as a host process needs no mount, and gets
+ * the socket's host path.
  */
 export function withApiSocket(
   spec: ContainerSpec,

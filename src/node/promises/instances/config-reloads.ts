@@ -1,9 +1,9 @@
 /**
- * Reloads configs in running containers: writes new config versions into their files, and sends each
- * container its reload signal. A `ConfigCopy` is the content of one version of a config.
+ * Reloads configs in running containers: writes new config versions into the containers' files, and sends
+ * each container its reload signal. A `ConfigCopy` is the content of one version of a config.
  *
- * The promise table records a version only after the last signal. If the agent dies in between, it signals
- * again after the restart, so no signal is missed.
+ * The promise table records a config version only after all signals have been sent. If the agent dies before
+ * that, it sends the signals again after its restart, so no signal is missed.
  */
 import { ownerOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
@@ -34,16 +34,19 @@ const unreadyMsMax = 5 * 60_000;
 interface Run {
   readonly id: string;
   readonly startedAt: Instant;
-  /** The config versions that have been written to its files. */
+  /** The config versions that have been written to the container's files. */
   readonly taken: readonly ConfigCopy[];
   /** The signals that still have to be sent or repeated. */
   readonly signals: ReadonlySet<string>;
-  /** The time at which these signals were first sent. */
+  /** The time at which `signals` were first sent. */
   readonly signalledAt: Instant | undefined;
 }
 
 interface Replica {
-  /** Config versions that are newer than those in the promise table. A restarting container gets them too. */
+  /**
+   * Config versions that are newer than the versions in the promise table. A container that restarts also
+   * gets these newer versions.
+   */
   copies: readonly ConfigCopy[];
   /** By container name. */
   readonly runs: Map<string, Run>;
@@ -63,8 +66,8 @@ export class Reloads {
   readonly #ports: ReloadsPorts;
   readonly #replicas = new Map<PromiseId, Replica>();
   /**
-   * Serialises the work, so that an older version never overwrites a newer one, and no container starts
-   * between a file write and its record in the promise table.
+   * The tail of a queue that serialises the work. An older config version thus never overwrites a newer one,
+   * and no container starts between a file write and the update of the promise table.
    */
   #last: Promise<unknown> = Promise.resolve();
 
@@ -74,7 +77,7 @@ export class Reloads {
 
   /**
    * Applies new config versions to the local replicas of a cohort. Resolves to false if a container still
-   * needs a file update or a signal, in which case the leader sends them again.
+   * needs a file update or a signal, in which case the leader sends the config versions again.
    */
   take(group: GroupId, copies: readonly ConfigCopy[]): Promise<boolean> {
     return this.#serialized(async () => {
@@ -94,8 +97,8 @@ export class Reloads {
   }
 
   /**
-   * Writes the latest config files and then calls `start`, because a newer version may have arrived while the
-   * container was being created.
+   * Writes the latest config files and then calls `start`, because a newer config version may have arrived
+   * while the container was being created.
    */
   starting<T>(
     terms: PromiseTerms,
@@ -155,11 +158,11 @@ export class Reloads {
   }
 
   /**
-   * Updates one container's files and signals it. Returns whether it needs no further signal.
+   * Updates one container's files and signals the container. Returns true if no further signal is needed.
    *
    * A starting process may have read the old file but have no signal handler yet. The signal is therefore
-   * delayed until the startup probe has passed. If the container is still not known to be up, the signal is
-   * repeated once later.
+   * delayed until the startup probe has passed. If the container is not known to be up when it is signalled,
+   * the signal is repeated once later.
    */
   async #reloadContainer(view: PromiseEntryView, id: string, container: ContainerTemplate): Promise<boolean> {
     const { runtime, clock, logger } = this.#ports;
@@ -191,7 +194,9 @@ export class Reloads {
     return isUp;
   }
 
-  /** Returns the replica's record, and prunes the records of removed replicas. */
+  /**
+   * Returns the replica's reload state, creating it if necessary. Also prunes the state of removed replicas.
+   */
   #replicaOf(promise: PromiseId): Replica {
     const known = this.#replicas.get(promise);
     if (known !== undefined) return known;

@@ -1,5 +1,5 @@
 /**
- * Lists the node's containers and endpoints for the supervisor, and removes the ones that belong to no
+ * Lists the node's containers and network endpoints for the supervisor, and removes those that belong to no
  * promise.
  */
 import type { SupervisorInput, SweepTarget } from "../../../core/supervisor/protocol.ts";
@@ -30,9 +30,9 @@ export class Inventory {
   }
 
   /**
-   * Returns the containers and endpoints found at startup. An agent that was killed before it wrote a new
-   * container's labels leaves a container with no known owner. Such containers are removed here, while no
-   * other container is being created.
+   * Returns the containers and network endpoints found at startup. An agent that was killed before it wrote a
+   * new container's labels leaves a container with no known owner. Such containers are removed only at
+   * startup, when they cannot be confused with a container that is still being created.
    */
   async first(): Promise<Lists> {
     const { fabric, logger, runtime } = this.#ports;

@@ -1,8 +1,9 @@
 /**
- * Polls the resource limit counters of running containers. Polling is needed because, for example, an OOM
- * kill of a worker process does not stop the container and triggers no event. Each reported change costs a
- * write to the promise table and an entry in the cohort's log, so a container is reported at most once a
- * minute.
+ * Polls the resource limit counters of running containers. Polling is needed because some limit hits trigger
+ * no event: for example, an OOM kill of a worker process does not stop the container.
+ *
+ * Each container is reported at most once a minute, because a report costs a write to the promise table and
+ * an entry in the cohort's Raft log.
  */
 import type { PromiseEntryView, SupervisorInput } from "../../../core/supervisor/protocol.ts";
 import type { Instant } from "../../../core/machine.ts";
@@ -53,8 +54,8 @@ export class LimitWatch {
         const known = report.containers[index];
         if (known?.phase !== "running" || this.#skipUntil.has(id) || this.#isClosed) continue;
         const counts = await runtime.limitCounts(id).catch(() => undefined);
-        // Skip unchanged counters. Also skip counters that are all zero, as they are for a container that has
-        // been removed meanwhile.
+        // Skip unchanged counters. Also skip counters that are all zero, because a container that has just
+        // been removed reads as all zero.
         if (
           counts === undefined ||
           areSameCounts(counts, undefined) ||

@@ -42,9 +42,9 @@ export interface InstanceStepsPorts {
   readonly probes: InstanceProbes;
   readonly sockets: Pick<ApiSockets, "open">;
   /**
-   * Resolves with the DNS server address for replicas, or undefined if they should not use this node's
-   * server. Waits until the node has decided which, because the setting cannot change after a container is
-   * created.
+   * Resolves with the DNS server address for replicas, or undefined if replicas should not use this node's
+   * DNS server. Waits for the node's decision, because a container's DNS setting cannot change after
+   * creation.
    */
   readonly namesAt: () => Promise<string | undefined>;
   readonly hasEditor: (namespace: string) => boolean;
@@ -94,7 +94,7 @@ export class InstanceSteps {
     for (const pull of this.#pulls.values()) pull.abort();
   }
 
-  /** Executes one step. Rejects with the port's error, which `failureOf` converts for the supervisor. */
+  /** Executes one step. Rejects with the adapter's error, which `failureOf` converts for the supervisor. */
   async perform(effect: StepEffect): Promise<StepResult> {
     const { step, terms, endpointId } = effect;
     if (step === "attach") return this.#attach(terms, endpointId);
@@ -121,7 +121,8 @@ export class InstanceSteps {
       case "create":
         return this.#create(effect);
       case "start":
-        // An earlier agent run may have created the container, so its socket may not be open yet.
+        // An earlier agent run may have created the container, so the replica's API socket may not be open
+        // yet.
         if (terms.template.api !== undefined) await this.#ports.sockets.open(terms);
         return runtime.start(id);
       case "pre-stop":
@@ -158,8 +159,8 @@ export class InstanceSteps {
     const from = terms.template.oneOff?.from;
     const counted = from === undefined ? {} : { countsAs: `${terms.namespace}/${from}` };
     const spec = { id: endpointId, owner, ipv6, ports, ...mode, ...counted };
-    // Wait until the node has its overlay addresses, if it gets any, so that the replica's address comes from
-    // the node's block. The result is not needed.
+    // `namesAt` is called only for its wait: it resolves once the node has joined the overlay, or is known
+    // not to. The replica's address then comes from the node's block, if there is one.
     await this.#ports.namesAt();
     const { networkNamespace, chosenPorts, network } = await this.#ports.fabric.attach(spec);
     return { networkNamespace, chosenPorts, ...omitUndefined({ network }) };
@@ -257,7 +258,7 @@ export class InstanceSteps {
   }
 }
 
-/** Error codes for which a prompt retry will not help. */
+/** Error codes for which an immediate retry will not help. */
 const permanentCodes: ReadonlySet<string> = new Set([
   "bad-command",
   "bad-spec",
@@ -273,7 +274,7 @@ const permanentCodes: ReadonlySet<string> = new Set([
   "unauthorized",
 ]);
 
-/** Error codes that would occur on every node. */
+/** Error codes that the spec causes, and that would therefore occur on every node. */
 const specCodes: ReadonlySet<string> = new Set([
   "bad-command",
   "bad-volume",
@@ -302,15 +303,18 @@ export function failureOf(error: unknown): StepFailure {
 }
 
 /**
- * Returns the message without the container or endpoint ID. The ID differs between nodes, and would prevent
- * identical reasons from being merged.
+ * Returns the error message without the container or endpoint ID. The ID differs between nodes, so messages
+ * that contain it could not be merged into one reason.
  */
 function messageOf(error: RuntimeError | FabricError | ImageError | VolumeError): string {
   if (error instanceof RuntimeError) return reasonOf(error);
   return error instanceof FabricError && error.info.code === "failed" ? error.info.detail : error.message;
 }
 
-/** Returns the reference by digest if it is known, because the tag may have moved to another image. */
+/**
+ * Returns the image reference by digest if the digest is known, because the tag may have moved to another
+ * image.
+ */
 function referenceOf({ template: { image }, imageDigest: digest }: ContainerRun): string {
   return digest === undefined ? image : pinnedReference({ image, digest });
 }

@@ -29,7 +29,7 @@ export class InstanceLeases {
   readonly #leased: (promise: PromiseId, requestedAt: Instant) => void;
   /** The lease requests of this turn, batched by cohort. */
   readonly #requests = new Map<GroupId, LeaseRequest[]>();
-  /** The deadlines that were passed to the guard. */
+  /** The lease deadline of each promise, as passed to the guard process. */
   readonly #until = new Map<PromiseId, number>();
 
   constructor(ports: InstanceLeasePorts, leased: (promise: PromiseId, requestedAt: Instant) => void) {

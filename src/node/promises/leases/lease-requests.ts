@@ -7,8 +7,8 @@ import type { InstanceLeasePorts } from "./instance-leases.ts";
 export interface LeaseRequestPorts extends StewardRoutePorts {
   readonly peers: Peers;
   /**
-   * Returns true if this machine may be a clone of another one. It must then renew no leases, because the
-   * original may run the same instances.
+   * Returns true if this machine may be a clone of another machine. A clone must not renew leases, because
+   * the original machine may run the same instances.
    */
   readonly mayBeCopy: () => boolean;
 }

@@ -1,7 +1,7 @@
 /**
  * Tracks the problems that programs on this node report through the API. Each replica's list of problems has
- * a lease: it expires unless it is reported again. A renewal only resets a local timer. The promise table,
- * and through it the deployment's log, is written only when a list changes or expires.
+ * a lease: the list expires unless the program reports it again. A renewal only resets a local timer. Only a
+ * changed or expired list is written to the promise table, and from there to the cohort's Raft log.
  */
 import type { PromiseEntryView, SupervisorInput } from "../../../core/supervisor/protocol.ts";
 import type { Instant } from "../../../core/machine.ts";
@@ -37,7 +37,10 @@ interface Lease {
   cancel?: () => void;
 }
 
-/** Minimum interval between log entries for one replica, however often its list changes. */
+/**
+ * Minimum interval between Raft log entries for one replica, no matter how often its list of problems
+ * changes.
+ */
 const writePauseMs = 5_000;
 const noProblems: ProblemReport = { problems: [], ttlMs: problemTtlMs.default };
 
@@ -66,8 +69,8 @@ export class ProblemLeases {
   }
 
   /**
-   * Grants a new lease to a list stored by an earlier agent run, because the program could not renew it while
-   * the agent was down.
+   * Grants a new lease to a list of problems stored by an earlier agent run, because the program could not
+   * renew the lease while the agent was down.
    */
   adopt(promise: PromiseId): void {
     const held = this.#promiseTable.get(promise);

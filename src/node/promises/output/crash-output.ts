@@ -1,7 +1,7 @@
 /**
- * Stores crash output: the last log lines of runs that failed on this node, kept after their containers are
- * removed. Logs may contain secrets, so the lines stay on this node, encrypted like secret files. They never
- * enter a cohort's log, snapshot or backup.
+ * Stores crash output: the last log lines of container runs that failed on this node, kept after the
+ * containers are removed. Logs may contain secrets, so the lines stay on this node, encrypted like secret
+ * files. The lines never enter a cohort's Raft log, a snapshot or a backup.
  */
 import type { PromiseEntryView, HeldContainer } from "../../../core/supervisor/protocol.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
@@ -37,7 +37,7 @@ const lineLengthMax = 1_000;
 const lengthMax = 16_000;
 /**
  * Limits on the number of containers with saved output, per version of a deployment and in total. The oldest
- * are dropped first.
+ * output is dropped first.
  */
 const ofVersionMax = 8;
 const keptMax = 128;
@@ -45,8 +45,8 @@ const keptMs = 7 * 24 * 3_600_000;
 /** Timeout for reading the lines. It is short because the container is not restarted until the read ends. */
 const readTimeoutMs = 2_000;
 /**
- * Interval at which the directory is polled for deleted deployments, because a node that has only crash
- * output is not notified.
+ * Interval at which the fleet's directory is polled for deleted deployments. Polling is needed because a node
+ * that only stores a deployment's crash output is not notified of the deletion.
  */
 const sweepIntervalMs = 3_600_000;
 
@@ -76,7 +76,7 @@ export class CrashOutput {
     this.#cancelSweep?.();
   }
 
-  /** Saves a container's last lines, replacing those of its earlier run. */
+  /** Saves a container's last log lines, replacing the lines saved from the container's earlier run. */
   keep(view: PromiseEntryView, { name, id }: Pick<HeldContainer, "name" | "id">): void {
     const promise = view.terms.id;
     const reading: Promise<void> = Promise.resolve(this.#readings.get(promise))
@@ -86,16 +86,16 @@ export class CrashOutput {
   }
 
   /**
-   * Returns the pending read for a promise, if any. The promise's containers must not be removed until it
-   * completes.
+   * Returns the pending read of a promise's logs, if any. The promise's containers must not be removed until
+   * the read completes.
    */
   reading(promise: PromiseId): Promise<void> | undefined {
     return this.#readings.get(promise);
   }
 
   /**
-   * Returns the latest matching crash output. Also checks the live containers in `held`, because a version
-   * can fail through a replica that runs but never becomes ready.
+   * Returns the latest crash output that matches the request. If the request names a template, first checks
+   * the running containers in `held`, because an update also fails if a replica runs but never becomes ready.
    */
   async respond(
     request: CrashOutputRequest,
@@ -234,8 +234,8 @@ function keyOf({ deployment, templateHash, replica, container }: Origin): string
 }
 
 /**
- * Returns whether a record matches the query. The epoch distinguishes a deployment from a deleted one with
- * the same name.
+ * Returns whether saved output matches the query. The epoch distinguishes a deployment from a deleted
+ * deployment with the same name.
  */
 function matches(origin: Origin, query: CrashOutputRequest): boolean {
   const fields = ["deployment", "epoch", "templateHash", "replica", "container"] as const;

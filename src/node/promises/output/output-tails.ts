@@ -1,6 +1,6 @@
 /**
- * Attaches the tail of a job attempt's output to its final report to the cohort. The tail is encrypted,
- * because it may contain secrets.
+ * Attaches the tail of a job attempt's output to the attempt's final status report to the cohort. The tail is
+ * encrypted, because it may contain secrets.
  */
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import { outputBytesKept } from "../../../model/jobs/job.ts";
