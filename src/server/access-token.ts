@@ -11,8 +11,8 @@ import type { Authenticator } from "./http/requests.ts";
 const tokenPattern = /^[\w-]{43}$/;
 
 /**
- * Returns the token in the file at `path`. Creates a new one with mode 0600 if the file is missing or
- * incomplete.
+ * Returns the token in the file at `path`. If the file is missing or incomplete, writes a new token to it
+ * with mode 0600.
  */
 export function accessToken(path: string): string {
   const known = readToken(path);

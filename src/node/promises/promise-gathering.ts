@@ -11,8 +11,9 @@ import { queryMembers } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 
 /**
- * Timeout of a query for a node's promises. It is long because the node first scans its replicas for files
- * outside named volumes, and commands can refuse to destroy those files only if it responds.
+ * Timeout of a query for a node's promises. The timeout is long because the node first scans its replicas for
+ * files outside named volumes. Commands need the result of that scan in order to refuse to destroy such
+ * files.
  */
 const promisesTimeoutMs = 5_000;
 const retryPauseMs = 250;
@@ -44,8 +45,8 @@ export interface LivePromises {
 }
 
 /**
- * Returns the promises of these nodes. Failed calls are retried until the timeout, because the node may be
- * restarting or about to be declared dead.
+ * Returns the promises of `nodes`, skipping dead nodes. A failed call is retried until the timeout, because
+ * the node may be restarting or about to be declared dead.
  */
 export async function gatherLivePromises(
   { peers, clock, view, fleet }: LivePromisesPorts,

@@ -1,7 +1,7 @@
 /**
  * The driver of the supervisor. Persists the promise table, and executes the supervisor's steps through the
- * container runtime, the image store and the fabric. It knows nothing about cohorts except where to send the
- * replicas' status reports.
+ * container runtime, the image store and the fabric. The driver knows nothing about cohorts except where to
+ * send the replicas' status reports.
  */
 import type {
   PromiseTableRecord,
@@ -115,7 +115,9 @@ export class PromiseTableDriver {
     });
   }
 
-  /** Loads the promise table, lists the existing containers and endpoints, and starts the supervisor. */
+  /**
+   * Loads the promise table, lists the existing containers and network endpoints, and starts the supervisor.
+   */
   async start(): Promise<void> {
     const { store, runtime, clock } = this.#ports;
     await this.crashOutput.start();
@@ -145,7 +147,7 @@ export class PromiseTableDriver {
     return this.#machine.summary();
   }
 
-  /** Returns every promise in the table with its latest report. */
+  /** Returns every promise in the table with its latest status report. */
   entries(): ReturnType<SupervisorMachine["entries"]> {
     return this.#machine.entries();
   }
@@ -190,8 +192,8 @@ export class PromiseTableDriver {
   }
 
   /**
-   * Releases promises. `unknown` lists the ones that are not in the table. They are remembered as released
-   * too, so that a delayed award for them is refused.
+   * Releases promises. `unknown` lists the promises that are not in the table. These are also remembered as
+   * released, so that a delayed award for them is refused.
    */
   release(
     promises: readonly PromiseId[],
@@ -208,15 +210,15 @@ export class PromiseTableDriver {
   }
 
   /**
-   * Returns whether the cohort's leader has authority over the promise. False for a stale leader, which does
-   * not know what its successor has awarded.
+   * Returns whether the leader described by `cohort` has authority over the promise. Returns false for a
+   * leader from an earlier Raft term, because it does not know what its successor has awarded.
    */
   hasAuthority(cohort: CohortRef, promise: PromiseId): boolean {
     const entry = this.get(promise);
     return entry === undefined || entry.cohort.epoch !== cohort.epoch || entry.cohort.term <= cohort.term;
   }
 
-  /** Releases all promises of a group that no longer exists. */
+  /** Releases all promises of a Raft group that no longer exists. */
   releaseGroup(group: GroupId, reason: string): void {
     const entries = this.#machine.entries().filter(({ terms }) => terms.group === group);
     const promises = entries.filter(({ report }) => report.phase !== "stopped").map(({ terms }) => terms.id);
@@ -257,8 +259,8 @@ export class PromiseTableDriver {
   }
 
   /**
-   * Returns the latest report for each promise of a group, in response to a leader's inquiry. The supervisor
-   * also resends unacknowledged reports, with higher sequence numbers if `isAnew` is set.
+   * Returns the latest status report for each promise of a Raft group, in response to a leader's inquiry. The
+   * supervisor also resends unacknowledged reports, with higher sequence numbers if `isAnew` is set.
    */
   async reportsOf(group: GroupId, isAnew: boolean): Promise<readonly InstanceReport[]> {
     this.#lane.feed({ kind: "inquired", group, isAnew });
@@ -266,8 +268,9 @@ export class PromiseTableDriver {
   }
 
   /**
-   * Returns a group's entries once they are durable. Otherwise a report's sequence number could be reused
-   * after a power loss, and the leader would ignore the second report with that number.
+   * Returns a Raft group's entries in the promise table once they are durable. A status report sent before
+   * that could have its sequence number reused after a power loss, and the leader would ignore the second
+   * report with that number.
    */
   async #ofGroup(group: GroupId): Promise<ReturnType<SupervisorMachine["entries"]>> {
     return this.#lane.readDurable(() => this.#machine.entries().filter(({ terms }) => terms.group === group));
@@ -279,18 +282,18 @@ export class PromiseTableDriver {
 
   /**
    * Resends all status reports with higher sequence numbers. Called after a clone of this machine has sent
-   * reports under this node's identity, which would otherwise take precedence.
+   * reports under this node's identity, because the clone's reports would otherwise take precedence.
    */
   renumberReports(): void {
     this.#lane.feed({ kind: "number-anew" });
   }
 
-  /** Resends a group's reports, because its leader may have lost them. */
+  /** Resends the status reports for a Raft group, because the group's leader may have lost them. */
   async reportAgain(group: GroupId): Promise<void> {
     for (const { report, cohort } of await this.#ofGroup(group)) this.#report(report, cohort);
   }
 
-  /** Reports all replicas as not ready so that traffic moves away from them. They keep running. */
+  /** Reports all replicas as not ready so that traffic moves away from them. The replicas keep running. */
   withdraw(reason: string): void {
     this.#lane.feed({ kind: "withdraw", reason });
   }
@@ -308,28 +311,31 @@ export class PromiseTableDriver {
     });
   }
 
-  /** Stops all containers, and stops starting or admitting any. The promises are kept. */
+  /**
+   * Stops all containers, and from now on starts no containers and admits no promises. The existing promises
+   * are kept.
+   */
   halt(): void {
     this.#isStopping = true;
     this.#lane.feed({ kind: "halt" });
   }
 
-  /** Resolves with whether everything has halted, once that state is durable. */
+  /** Resolves with whether all containers have stopped after `halt`. Waits until that state is durable. */
   isHalted(): Promise<boolean> {
     return this.#lane.readDurable(() => this.#machine.isHalted());
   }
 
   /**
-   * Stops the containers of the promises that match `isHeld`, as a volume move requires, and resumes those
-   * that matched only the previous call.
+   * Stops the containers of the promises that match `isHeld`, as a volume move requires. Promises that were
+   * held by the previous call but no longer match are resumed.
    */
   hold(isHeld: (terms: PromiseTerms) => boolean): void {
     this.#lane.feed({ kind: "hold", isHeld });
   }
 
   /**
-   * Resolves with whether the matching promises have quiesced and can no longer write, once that state is
-   * durable.
+   * Resolves with whether the containers of the matching promises have stopped and can no longer write. Waits
+   * until that state is durable.
    */
   isStill(matches: (terms: PromiseTerms) => boolean): Promise<boolean> {
     return this.#lane.readDurable(() => this.#machine.isQuiesced(matches));
@@ -404,7 +410,7 @@ export class PromiseTableDriver {
     logSupervisor(logger, event);
   }
 
-  /** Attaches the tail of the output to a report of a finished job attempt. */
+  /** Attaches the tail of the output to the status report of a finished job attempt. */
   readonly withOutput = (report: InstanceReport): Promise<InstanceReport> =>
     withOutput(this.#ports, report, this.get(report.promise));
 

@@ -21,8 +21,8 @@ export interface PromiseTableDriverPorts
   readonly volumes: VolumeStore;
   readonly prober: Prober;
   /**
-   * Resolves with the DNS server address for replicas, or undefined if they should not use this node's
-   * server.
+   * Resolves with the DNS server address for replicas, or undefined if replicas should not use this node's
+   * DNS server.
    */
   readonly namesAt: () => Promise<string | undefined>;
   readonly hasEditor: (namespace: string) => boolean;
@@ -32,7 +32,7 @@ export interface PromiseTableDriverPorts
   readonly isClosed: () => boolean;
   /** Returns the node's labels and taints. */
   readonly labelsAndTaints: () => LabelsAndTaints;
-  /** Sends a report to the cohort's leader. */
+  /** Sends a replica's status report to the cohort's leader. */
   readonly report: (report: InstanceReport, cohort: CohortRef) => void;
   /** Called when the promises or the free capacity have changed. */
   readonly changed: () => void;

@@ -1,7 +1,7 @@
 /**
  * Sends the status reports of this node's replicas to the leaders of their cohorts. Delivery is best effort,
  * because the supervisor resends unacknowledged reports. Each cohort has at most one call in flight. Reports
- * that arrive meanwhile are batched, keeping only the latest for each promise.
+ * that arrive during a call are batched, and only the latest report for each promise is kept.
  */
 import { isDeposedBy, isOtherThan, type Charter } from "../../model/cohort/charter.ts";
 import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
@@ -15,16 +15,14 @@ export interface ReporterPorts {
   readonly logger: Logger;
   /** Looks up a deployment's directory record. */
   readonly charterOf: (deployment: string) => Promise<Charter | undefined>;
-  /** Called when the cohort has different voters or a different lineage. */
+  /** Called when the directory record lists other voters than this node knew for the cohort. */
   readonly cohortChanged: (cohort: CohortRef) => void;
   /**
    * Called when the lineage in the directory record `holding` has replaced `group`. The promises of `group`
-   * transfer to it.
+   * transfer to the new lineage.
    */
   readonly deposed: (group: GroupId, holding: Charter) => void;
-  /**
-   * Called when the cohort no longer exists or no longer includes this node. All promises to it are released.
-   */
+  /** Called when the deployment has been deleted. Releases all promises of the Raft group. */
   readonly releaseGroup: (group: GroupId, reason: string) => void;
 }
 
@@ -74,7 +72,10 @@ export class Reporter {
     if (outgoing.reports.size === 0) this.#outgoing.delete(outgoing.cohort.group);
   }
 
-  /** Returns false if no node accepted the reports. The supervisor's next retry then starts over. */
+  /**
+   * Sends the reports to the leader. Returns false if no node accepted them, in which case the supervisor
+   * resends them later.
+   */
   async #deliver(cohort: CohortRef, reports: readonly InstanceReport[]): Promise<boolean> {
     const { group, voters } = cohort;
     const tried = new Set<NodeId>();
@@ -110,16 +111,16 @@ export class Reporter {
   }
 
   /**
-   * Consults the directory after a voter did not know the cohort, which may have changed its voters or been
-   * deleted.
+   * Looks up the directory record. Called after a voter responded that it does not know the cohort, which
+   * suggests that the cohort has new voters or was deleted.
    */
   async #lookUp(cohort: CohortRef): Promise<void> {
     const charter = await this.#ports.charterOf(cohort.deployment);
     if (charter === undefined) return;
     if (!isOtherThan(charter, cohort)) {
       if (charter.voters.join() === cohort.voters.join()) return;
-      // Drop `asOf`, which records how recent the known voters are, so that the directory's voters always
-      // replace them. The known voters led to no leader.
+      // The known voters led to no leader, so the directory's voters must replace them. Drop `asOf`, which
+      // says how recent the known voters are and could make them take precedence.
       const { asOf: _asOf, ...known } = cohort;
       this.#ports.cohortChanged({ ...known, voters: charter.voters });
     } else if (!isDeposedBy(charter, cohort)) return;

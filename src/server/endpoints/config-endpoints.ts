@@ -1,6 +1,6 @@
 /**
- * Endpoints for configs and secrets. Their names follow different rules than deployment names, so they are
- * passed in the query or the body instead of the path.
+ * Endpoints for configs and secrets. The name of a config or secret is passed in the query or the body
+ * instead of the URL path, because it follows different rules than a deployment name.
  */
 import * as v from "valibot";
 import type { ConfigKind } from "../../model/storage/config.ts";
@@ -16,7 +16,7 @@ const discarding = { discardUnnamed: v.exactOptional(v.boolean("expected true or
 const setBody = closedObject({
   ...named,
   ...discarding,
-  // Use a custom message, because the default one would quote the content.
+  // Use a custom error message, because the default message would quote the content, which may be secret.
   content: v.string("expected text"),
   binary: v.exactOptional(
     v.pipe(v.literal(true, "expected true"), v.description("The content is in base64.")),

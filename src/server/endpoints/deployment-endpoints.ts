@@ -230,11 +230,12 @@ export const deploymentEndpoints = [
     summary: "Get a deployment's history; with follow, also stream new events",
     takes: query(eventsQuery),
     headers: [resume],
-    // A log entry may hold several events, so a client that resumes at this id gets all events of that entry
-    // again.
+    // The event ID is a Raft log index. A log entry may hold several events, so a client that resumes at an
+    // ID gets all events of that entry again.
     response: events("event", ({ index }) => `${index}`),
     async handle({ api, key, given: { follow, since, tail }, headers, signal }) {
-      // A reconnecting client repeats its original URL, and sends its position in the header.
+      // A reconnecting client repeats its original URL, so the Last-Event-ID header takes precedence over the
+      // query.
       const last = lastEventId(headers);
       const begin = last === undefined ? { sinceIndex: since ?? 0, tail } : { sinceIndex: last };
       return valueOf(await api.deployments.events(key, { follow, ...begin, signal }));
@@ -270,7 +271,8 @@ async function basisOf(
   const tags = [...given.matchAll(/"[^"]*"/g)].map(([tag]) => tag);
   const [first = ""] = tags;
   let tag = first;
-  // For `*` or a list of tags, use the current version as the precondition if it matches.
+  // For `*` or a list of ETags, the precondition is the deployment's current ETag, provided that the header
+  // matches it.
   if (given === "*" || tags.length > 1) {
     const found = await api.deployments.inspect(key);
     if (!found.ok && given === "*" && found.error.code === "not-found")

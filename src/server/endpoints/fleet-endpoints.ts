@@ -1,4 +1,4 @@
-/** Endpoints for the responding node and its fleet. */
+/** Endpoints for the node that serves the request, and for its fleet. */
 import { ProblemError } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import {

@@ -1,6 +1,6 @@
 /**
- * Endpoints for the images and volumes of the responding node. Image references contain slashes and colons,
- * so they are passed in the query or the body.
+ * Endpoints for the images and volumes of the node that serves the request. Image references contain slashes
+ * and colons, so they are passed in the query or the body.
  */
 import {
   loadSchema,
@@ -155,8 +155,8 @@ export const storageEndpoints = [
       return {};
     },
   }),
-  // A separate path instead of a parameter, so that an older agent cannot mistake the request for one to
-  // delete the volume itself.
+  // This is a separate URL path instead of a query parameter, so that an older agent cannot mistake the
+  // request for a deletion of the volume itself.
   endpoint({
     method: "DELETE",
     path: "/v1/volumes/old",

@@ -1,6 +1,6 @@
 /**
  * Stores the output of job attempts on this node. The output outlives the container, for as long as the job
- * retains the run. It may contain secrets, so it is encrypted like secret files.
+ * retains the run. Output may contain secrets, so it is encrypted like secret files.
  */
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import type { LogLine } from "../../../model/container/log-line.ts";
@@ -25,7 +25,7 @@ const allBytesMax = 256 * runBytesMax;
 const outputsMax = 8_192;
 /** The overhead counted for each line, in addition to its text. */
 const lineBytes = 16;
-/** Timeout for reading the output, which delays the container's removal. */
+/** Timeout for reading the output. The container is not removed until the read ends. */
 const readTimeoutMs = 10_000;
 
 export class RunOutputs {
@@ -53,8 +53,8 @@ export class RunOutputs {
   }
 
   /**
-   * Saves a container's output before its removal, and resolves once it is durable. Never rejects, because
-   * the container must be removed even if its output cannot be saved.
+   * Saves a container's output before the container is removed, and resolves once the output is durable.
+   * Never rejects, because the container must be removed even if its output cannot be saved.
    */
   async keep(terms: PromiseTerms, container: string, containerId: string): Promise<void> {
     const { clock, logger, seal, store } = this.#ports;

@@ -10,8 +10,8 @@ import type { FileSeal } from "../../identity/file-seal.ts";
 type Copies = readonly ConfigCopy[] | undefined;
 
 /**
- * Returns the template with all references resolved. Throws if another fleet encrypted a value, which
- * prevents the container's creation.
+ * Returns the template with all config and secret references resolved. Throws if a value was encrypted by
+ * another fleet, in which case the container cannot be created.
  */
 export function resolveContainer(
   container: ContainerTemplate,
@@ -22,8 +22,8 @@ export function resolveContainer(
     if (typeof value === "string") return [name, value];
     const { content, binary, secret } = resolveCopy(copies, value.from, seal);
     if (binary === true) throw new Error(`${value.from} is binary, and cannot be the variable ${name}`);
-    // Strip the trailing newline only from a plain config. A secret's was already removed when it was set,
-    // unless the user chose to keep it.
+    // Strip the trailing newline only from a plain config. For a secret, the newline was already removed when
+    // the secret was set, unless the user chose to keep it.
     return [name, secret === true ? content : bareLine(content)];
   });
   return {

@@ -15,11 +15,11 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 export interface ContainerStart {
   readonly run: ContainerRun;
   readonly networkNamespace?: string;
-  /** The replica's addresses, to which its own host name resolves. */
+  /** The replica's IP addresses. Inside the container, the replica's host name resolves to them. */
   readonly addresses: readonly string[];
   /** Undefined if this node runs no DNS server. */
   readonly nameServer?: string;
-  /** Host directories, keyed by the keys from `placeOfVolume`. */
+  /** The host directory of each volume, by the `key` from `placeOfVolume`. */
   readonly volumes: ReadonlyMap<string, string>;
   /** The node's name. */
   readonly machineName: string;
@@ -74,15 +74,16 @@ function networkOf(
   { networkNamespace, addresses, nameServer }: ContainerStart,
 ): Pick<ContainerSpec, "networkNamespace" | "addresses" | "names"> {
   if (networkMode === "none") return {};
-  // A replica on the host network uses its own IPv4 address as the DNS server. Its endpoint's namespace
-  // forwards the queries to the node's server, which can then tell which replica sent them.
+  // A replica on the host network uses the IPv4 address of its own network endpoint as the DNS server. The
+  // endpoint's network namespace forwards the queries to the node's DNS server, which can thus tell which
+  // replica sent them.
   const server = networkMode === "host" ? addresses.find((address) => !address.includes(":")) : nameServer;
   return {
     ...(nameServer === undefined || server === undefined
       ? {}
       : { names: { server, domains: searchDomainsOf(namespace) } }),
-    // Omit the addresses on the host network. They would be what the host name resolves to, and a process
-    // that binds to that address would fail, because the host does not have it.
+    // Omit the replica's addresses on the host network. The container's host name would resolve to them, and
+    // a process that binds to its host name would fail, because the host does not have those addresses.
     ...(networkMode === "host" ? {} : { addresses }),
     ...(networkMode === "host" || networkNamespace === undefined ? {} : { networkNamespace }),
   };

@@ -1,7 +1,7 @@
 /**
- * Prevents containers from creating device nodes in namespaces where a user has the editor role.
+ * Prevents containers from creating device files in Muster namespaces where a user has the editor role.
  *
- * By default, a container may create device nodes, and only its cgroup prevents it from opening them. A user
+ * By default, a container may create device files, and only its cgroup prevents it from opening them. A user
  * with a shell on the host is outside that cgroup, and can reach the container's files through /proc/PID/root
  * of a process with the same UID. An editor with such a shell could open the raw disk this way.
  */
@@ -12,8 +12,8 @@ import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 const mknodCapability = "MKNOD";
 
 /**
- * Drops the MKNOD capability, for a namespace that has an editor. A replica with host access is left
- * unchanged, because editors can neither change it nor exec into it.
+ * Drops the MKNOD capability. Called if a user has the editor role in the replica's namespace. A replica with
+ * host access is left unchanged, because editors can neither change such a replica nor exec into it.
  */
 export function withoutDeviceFiles(spec: ContainerSpec, template: ReplicaTemplate): ContainerSpec {
   if (machineAccessOf(template).length > 0) return spec;

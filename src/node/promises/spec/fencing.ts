@@ -11,8 +11,8 @@ export const tokenVariable = "MUSTER_FENCING_TOKEN";
 const tokenPath = "/run/muster/fencing-token";
 
 /**
- * Adds the token as a variable and a file. A host process has no file system of its own, so it gets only the
- * variable.
+ * Adds the token as an environment variable and as a file. A host process has no file system of its own, so
+ * it gets only the variable.
  */
 export function withFencingToken(spec: ContainerSpec, terms: PromiseTerms): ContainerSpec {
   if (terms.guarantee === undefined) return spec;

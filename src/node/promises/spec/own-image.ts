@@ -22,7 +22,7 @@ export async function renewOwnImages(
     }),
   );
   if (running.length === 0) return;
-  // If the new image cannot be built, the containers keep running the old one.
+  // If the new image cannot be built, the containers keep running the old image.
   const image = await images.find(ownImage).catch(() => undefined);
   for (const { id, name, digest } of running)
     if (image !== undefined && digest !== image.digest)
@@ -30,9 +30,9 @@ export async function renewOwnImages(
 }
 
 /**
- * Mounts the files of the agent's installation that the built-in image needs. Throws RuntimeError if one of
- * the container's own mounts or files lies inside one of them, because its mount point would be created in
- * the agent's installation.
+ * Mounts the files of the agent's installation that the built-in image needs. Throws RuntimeError if the
+ * container has a mount or file of its own below such a mount, because the mount point would be created
+ * inside the agent's installation.
  */
 export function withMachineFiles(spec: ContainerSpec, { machineFiles = [] }: Image): ContainerSpec {
   const paths = [

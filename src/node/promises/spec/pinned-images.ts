@@ -1,7 +1,7 @@
 /**
- * Selects a container's image on this node. If the deployment's version has a pin, its digest is used even if
- * the tag has moved since. A pin's `origin` says whether the image came from a registry or was loaded on a
- * node from an archive.
+ * Selects a container's image on this node. If the deployment's version has a pin, the pinned digest is used
+ * even if the tag now points to another image. A pin's `origin` says whether the image came from a registry
+ * or was loaded on a node from an archive.
  */
 import type { PromiseTableRecord } from "../../../core/supervisor/protocol.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
@@ -51,8 +51,8 @@ export async function ensurePinned(
       );
     } catch (error) {
       if (!(error instanceof ImageError) || signal.aborted) throw error;
-      // The pull failed. Fall back to a local image with that name if it was loaded from an archive, or if
-      // the pin's origin is unknown. This lets a node run without access to the registry.
+      // The pull failed. Fall back to the local image with the same name if that image was loaded from an
+      // archive, or if the pin's origin is unknown. This lets a node run without access to the registry.
       const named = await findNamed(images, wanted);
       if (named !== undefined && (pin.origin === "unknown" || named.pin?.origin === "node")) return named;
       if (error.info.code !== "not-found") throw error;
@@ -63,8 +63,8 @@ export async function ensurePinned(
 }
 
 /**
- * Adds pins to a record written by a release without pins. The record has the image digests, and the image
- * store knows their origin.
+ * Adds pins to a promise table record that was written by a Muster release without pins. The record has the
+ * image digests, and the image store knows where each image came from.
  */
 export async function withPins(images: ImageStore, record: PromiseTableRecord): Promise<PromiseTableRecord> {
   if (record.kind !== "promise" || !needsImages(record.terms.template)) return record;
@@ -73,7 +73,7 @@ export async function withPins(images: ImageStore, record: PromiseTableRecord): 
   const entries = record.containers.map(async (entry, at) => {
     const wanted = all[at];
     if (wanted === undefined || entry.imageDigest === undefined || entry.pin !== undefined) return entry;
-    // Running containers must be adopted even if the image store is unreadable.
+    // Errors are ignored, because running containers must be adopted even if the image store is unreadable.
     const pin = await pinOf(images, wanted, entry.imageDigest).catch(() => undefined);
     return pin === undefined ? entry : { ...entry, pin };
   });
@@ -86,7 +86,10 @@ export async function findNamed(images: ImageStore, wanted: Wanted): Promise<Pin
   return image === undefined ? undefined : withPin(images, wanted, image);
 }
 
-/** Changes an `unknown` origin to `registry` if this node pulled the image from a registry. */
+/**
+ * Returns the image with its pin. If the pin's origin is `unknown` and this node pulled the image from a
+ * registry, the origin becomes `registry`.
+ */
 async function withOrigin(images: ImageStore, image: Image, pin: Pin): Promise<PinnedImage> {
   const own = pin.origin === "unknown" ? await images.pinOf(pin.image, image.digest) : undefined;
   return { image, pin: own?.origin === "registry" ? { ...pin, origin: "registry" } : pin };

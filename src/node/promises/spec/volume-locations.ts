@@ -21,7 +21,10 @@ export function placeOfVolume(terms: PromiseTerms, mount: VolumeMount): VolumePl
   return { owner, volume, key: `${owner.deployment}/${volume}` };
 }
 
-/** Returns the replica that owns the volumes. A one-off uses the volumes of its source deployment. */
+/**
+ * Returns the replica whose volumes the promise uses. A one-off run uses the volumes of the deployment that
+ * it was started from.
+ */
 export function dataHolderOf(terms: PromiseTerms): Pick<PromiseTerms, "deployment" | "name" | "replica"> {
   const { from, replica = 0 } = terms.template.oneOff ?? {};
   return from === undefined
