@@ -1,4 +1,4 @@
-/** Endpoints for stores and their values. */
+/** Endpoints for key-value stores and their values. */
 import { parseHolding } from "../../model/storage/lock.ts";
 import * as v from "valibot";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -93,7 +93,7 @@ function versionConditionsOf(headers: Headers): ValueConditions {
   if (match !== null && noneMatch !== null) refuse("If-Match and If-None-Match cannot be used together");
   if (noneMatch !== null) return noneMatch === "*" ? { ifAbsent: true } : refuse("If-None-Match must be *");
   if (match === null) return {};
-  // Accept a version without quotes, because a shell strips unescaped ones.
+  // Accept an ETag without its double quotes, because a shell strips unescaped quotes.
   const version = /^("?)(\d{1,15})\1$/.exec(match)?.[2];
   return version === undefined
     ? refuse('If-Match must be one version, such as "51"')

@@ -16,16 +16,19 @@ import { body, endpoint, json, lines, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
 
 /**
- * Maximum number of names per kind in `have`, the request field with the versions that the client already
- * knows. The node keeps each name in memory, and queries the directory for unknown ones.
+ * Maximum number of names per kind in `have`, the request field in which a client lists the version tags of
+ * the items that it already has. The limit is needed because the node keeps each name in memory, and queries
+ * the directory for each unknown name.
  */
 const haveNamesMax = 25_000;
-/** Body size limit, large enough for the versions of `haveNamesMax` deployments and their histories. */
+/**
+ * Body size limit, large enough for the version tags of `haveNamesMax` deployments and their event histories.
+ */
 const haveBytesMax = 4 * 1024 * 1024;
 /**
- * Maximum number of JSON values in that body: enough for the deployments and their histories, plus nodes and
- * namespaces. The size limit alone would allow two million values, and validating them would stall the agent
- * for a second.
+ * Maximum number of JSON values in a watch request's body: enough for the deployments and their histories,
+ * plus nodes and namespaces. The size limit alone would allow two million values, and validating them would
+ * stall the agent for a second.
  */
 const haveValuesMax = 60_000;
 
@@ -103,8 +106,8 @@ const watchQuery = closedObject({
 });
 
 /**
- * Route messages are not redacted: they go only to their own program, and a proxy needs the password hashes
- * in them.
+ * Route messages are not redacted: each goes only to the program that the route is for, and a proxy needs the
+ * password hashes that routes contain.
  */
 const watchLines = lines("watchLine", { isVerbatim: (line) => "route" in line });
 
@@ -123,8 +126,8 @@ export const watchEndpoints = [
     path: "/v1/watch",
     needs: "look",
     summary: "Resume a watch, skipping the versions that the client already has",
-    // A namespace or a machine may be named `constructor`, which is a reserved key in JSON bodies. Drop it
-    // instead of rejecting the request; the client then just receives that item again.
+    // A namespace or a machine may be named `constructor`, which is a reserved key in JSON bodies. Drop that
+    // key instead of rejecting the request. The client then just receives that item again.
     takes: body(watchBody, { bytesMax: haveBytesMax, valuesMax: haveValuesMax, dropsReserved: true }),
     response: watchLines,
     handle: watch,
@@ -172,8 +175,9 @@ function watch(call: {
 }
 
 /**
- * Returns the program whose routes the caller wants. A replica stops only after the route's watchers have
- * acknowledged its removal, so only the program itself or an operator may watch.
+ * Returns the program whose routes the caller wants to watch. Only the program itself or an operator may
+ * watch them, because a watcher can delay a replica's stop: the stop waits until all watchers have
+ * acknowledged the replica's removal.
  */
 function programOf(caller: Caller, named: string | undefined): string {
   const own = caller.program?.deployment;

@@ -32,7 +32,7 @@ import type { RequestObserver } from "./request-observer.ts";
 
 type Method = "GET" | "POST" | "PUT" | "DELETE";
 
-/** Describes a request's query and body, and how to read them. */
+/** Describes a request's query and body, and how to read both. */
 export interface RequestInput<Kind extends string, Given> {
   readonly kind: Kind;
   readonly query?: GenericSchema;
@@ -64,7 +64,7 @@ export function body<T>(schema: Checked<T>, rules?: BodyRules): RequestInput<"bo
 
 export const archiveType = "application/x-tar";
 
-/** A tar archive of any length, and a query. */
+/** The input of a request that has a query, and a tar archive of any length as its body. */
 export function archive<T>(
   schema: Checked<T>,
 ): RequestInput<"archive", { readonly query: T; readonly archive: ReadableStream<Uint8Array> }> {
@@ -130,7 +130,10 @@ export function json<Name extends ResponseName>(
   };
 }
 
-/** `isVerbatim` selects the lines that are sent without redaction. */
+/**
+ * Returns a responder that streams one JSON value per line. `isVerbatim` selects the lines that are sent
+ * without redaction.
+ */
 export function lines<Name extends ResponseName>(
   schema: Name,
   { isVerbatim }: { readonly isVerbatim?: (line: ResponseOf<Name>) => boolean } = {},
@@ -177,7 +180,7 @@ export const archiveResponse: Responder<AsyncIterable<Uint8Array>> = {
   respond: (pieces, { abort }) => bytesResponse(pieces, abort, archiveType),
 };
 
-/** `type` is the media type, with its parameters. */
+/** Returns a responder for text. `type` is the media type, including parameters such as the charset. */
 export function text(type: string): Responder<string> {
   return {
     doc: { kind: "text", type: type.replace(/;.*/, "") },
@@ -299,8 +302,8 @@ export function endpoint<
         isGivenUp: () => isClientGone(request),
       };
       const redact = <T>(value: T): T => redacted(caller, value, request.params["namespace"]);
-      // Do not redact a response that needs `reveal`, because such a request asks for the exact stored
-      // content.
+      // An endpoint that needs the `reveal` permission returns stored content exactly, so its response is not
+      // redacted.
       const redactResponse = description.needs === "reveal" ? <T>(value: T): T => value : redact;
       try {
         const connection = { request, server, abort, witness: parts.witness, redact: redactResponse };

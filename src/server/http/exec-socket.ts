@@ -1,5 +1,6 @@
 /**
- * The server side of an exec session: forwards WebSocket frames to a process, and its output back as frames.
+ * The server side of an exec session: forwards WebSocket frames to a process, and sends the process's output
+ * back as frames.
  */
 import type { ExecSession } from "../../model/container/exec.ts";
 import type { Outcome } from "../../model/outcome.ts";
@@ -20,7 +21,7 @@ export interface ExecPeer {
   close(code: number, reason: string): void;
 }
 
-/** Starts the session that the first message requests. */
+/** Starts the session that the client's first WebSocket message requests. */
 export type BeginSession = (json: string) => Promise<Outcome<ExecSession, Problem>>;
 
 type Phase =
@@ -45,8 +46,8 @@ export class ExecSocket {
   }
 
   /**
-   * Resolves when the session has started, or with the problem that prevented it. Never resolves if no first
-   * message arrives.
+   * Resolves with undefined when the session has started, or with the problem that prevented the start. Never
+   * resolves if the client sends no message.
    */
   get started(): Promise<Problem | undefined> {
     return this.#started.promise;
@@ -170,8 +171,8 @@ export class ExecSocket {
   }
 
   /**
-   * Write errors are ignored. As with a pipe, input is lost once the process stops reading, and the exit code
-   * reports the outcome.
+   * Queues a write to the process's stdin. Write errors are ignored: as with a pipe, input is discarded once
+   * the process stops reading, and the exit code reports the outcome.
    */
   #queueInput(step: () => Promise<void>): void {
     this.#input = this.#input.then(step).catch(() => undefined);

@@ -36,8 +36,8 @@ export function problemResponse(problem: Problem): Response {
 /**
  * Returns the problem to send for an error. Anything other than a ProblemError becomes `internal`.
  *
- * A refusal from a cohort's replicated state has a fixed text, which `formatRefusal` rewords for users. This
- * must happen after redaction, whose patterns match the fixed text.
+ * When a cohort's state machine refuses a change, the refusal has a fixed text, which `formatRefusal` rewords
+ * for users. The rewording must happen after redaction, because the redaction patterns match the fixed text.
  */
 export function problemOf(error: unknown): Problem {
   if (error instanceof ProblemError) return formatRefusal(error.problem);

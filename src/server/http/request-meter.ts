@@ -23,7 +23,10 @@ interface RouteCount {
 }
 
 export class RequestMeter {
-  /** Bounded by the route table: all unmatched requests share one row. */
+  /**
+   * One row per method and route. The size is bounded, because all requests that match no route share one
+   * row.
+   */
   readonly #rows = new Map<string, RouteCount>();
 
   /** Records a request. `route` is the route pattern, never the actual path. */

@@ -6,7 +6,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 export interface RequestObserver {
   /**
    * Aborts with a ProblemError when the caller loses the permissions that authorized the request. Undefined
-   * if those permissions cannot change while the connection is open.
+   * if the caller's permissions cannot change while the connection is open.
    */
   readonly withdrawn?: AbortSignal | undefined;
   /**

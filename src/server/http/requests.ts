@@ -85,9 +85,9 @@ export async function bytesOfBody(request: Request, bytesMax: number, tooLarge: 
 }
 
 /**
- * Returns whether the client has closed its connection. After a stall, the agent finds a request and its
- * disconnect at the same time, but the server reports the disconnect only after it polls its sockets again.
- * Waiting two event loop iterations guarantees such a poll.
+ * Returns whether the client has closed its connection. If the agent was stalled, a request and the client's
+ * disconnect may both be waiting, but the HTTP server notices the disconnect only when it next polls its
+ * sockets. Waiting two event loop iterations guarantees such a poll.
  */
 export async function isClientGone({ signal }: Request): Promise<boolean> {
   await nextTurn();

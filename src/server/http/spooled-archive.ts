@@ -1,6 +1,6 @@
 /**
- * Spools an image archive from a pipe or connection to a temporary file, because the agent needs random
- * access to it.
+ * Spools an image archive from a pipe or connection to a temporary file, because loading an archive needs
+ * random access.
  */
 import { mkdtemp, open, rm, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -10,7 +10,7 @@ import { compressionOf } from "../../model/images/compression.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 
 const spoolBytesMax = 64_000_000_000;
-/** Maximum fraction of the free disk space to use, because other processes write there too. */
+/** Maximum fraction of the free disk space to use, because other processes write to the same disk. */
 const shareMax = 0.9;
 const tarHeaderBytes = 512;
 const diskSpaceHint =
@@ -48,7 +48,7 @@ export async function spool(chunks: AsyncIterable<Uint8Array>, label: string): P
 
 /**
  * Passes the chunks through, and throws ProblemError as soon as the data is too long or not an archive. Input
- * shorter than a tar header is left for the agent to reject.
+ * shorter than a tar header is not checked here, and is rejected when the image is loaded.
  */
 export async function* checked(
   chunks: AsyncIterable<Uint8Array>,
@@ -78,7 +78,10 @@ export async function* checked(
   }
 }
 
-/** Every kind of tar header has its checksum in octal digits at byte 148. */
+/**
+ * Returns whether the bytes begin a compressed file or a tar file. Every tar format has the header's checksum
+ * in octal digits at byte 148.
+ */
 function beginsArchive(first: Buffer): boolean {
   return (
     compressionOf(first) !== undefined ||

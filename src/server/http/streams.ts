@@ -25,8 +25,8 @@ export function eventsResponse<T>(
 }
 
 /**
- * Streams raw bytes. A failure before the first chunk rejects. A later failure breaks the connection, so that
- * the client cannot mistake a partial response for a complete one.
+ * Streams raw bytes. Rejects if the source fails before the first chunk. A later failure breaks the
+ * connection, so that the client cannot mistake a partial response for a complete one.
  */
 export async function bytesResponse(
   source: AsyncIterable<Uint8Array>,
@@ -47,7 +47,8 @@ export async function bytesResponse(
       } catch {
         abort.abort();
         await pieces.return?.().catch(() => {});
-        // Pass no error, because the server would print it to standard error with its stack trace.
+        // Pass no error object, because Bun's HTTP server would print the error and its stack trace to
+        // standard error.
         controller.error(undefined);
       }
     },
@@ -78,8 +79,8 @@ function streamResponse<T>(
   let isCancelled = false;
   let wakeReader = (): void => {};
   let wakeWriter = (): void => {};
-  // If the agent aborts the stream with a problem, send that as the last line, whether or not the source
-  // reacts to the signal.
+  // If the agent aborts the stream with a problem, send the problem as the last line, even if `items` ignores
+  // the abort signal.
   const refuse = (): void => {
     const reason: unknown = abort.signal.reason;
     if (isOver || !(reason instanceof ProblemError)) return;

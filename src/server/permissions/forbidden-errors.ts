@@ -1,6 +1,6 @@
 /**
- * Builds `forbidden` errors, which state the rule and who can help. They look nothing up in other namespaces,
- * so they reveal nothing about them.
+ * Builds `forbidden` errors, which state the violated rule and who can grant access. Nothing is looked up in
+ * other namespaces, so the errors cannot leak information about those namespaces.
  */
 import { formatCaller } from "../../model/permissions/access.ts";
 import { advise } from "../../model/problems/advice-text.ts";
@@ -82,8 +82,8 @@ export function programRefusal(caller: Caller, need: Need, namespace: string | u
 }
 
 /**
- * Adds the caller's identity and a hint to a `forbidden` problem. The problem comes from
- * model/permissions/confinement.ts, which states only the rule because it does not know the caller.
+ * Adds the caller's identity and a hint to a `forbidden` problem. Such problems come from
+ * model/permissions/confinement.ts, which does not know the caller and so states only the violated rule.
  */
 export function refusalFor(caller: Caller, problem: Problem): Problem {
   if (problem.code !== "forbidden") return problem;
@@ -99,8 +99,8 @@ export function refusalFor(caller: Caller, problem: Problem): Problem {
 }
 
 /**
- * Returns the suggested grant. It includes the caller's current namespaces, because a new grant replaces the
- * previous one.
+ * Returns the grant to suggest to the caller. The grant includes the caller's current namespaces, because a
+ * new grant replaces the previous one.
  */
 function suggestedGrant({ name, namespaces }: Caller, role: Role, more: readonly string[]): Advice {
   const isForAll = role === "operator" || namespaces === undefined;

@@ -32,7 +32,8 @@ export function filterNetwork(caller: Caller, view: NetworkView): NetworkView {
         ...port,
         holder: shownHolder(port.holder),
       })),
-      // Repair entries name the affected replica, which may be in another namespace.
+      // Hide the network repairs from a caller who is limited to some namespaces. A repair names the affected
+      // replica, which may be in another namespace.
       repairs: caller.namespaces === undefined ? node.repairs : [],
     })),
     ...(absent.length === 0 ? {} : { absentPorts: absent }),

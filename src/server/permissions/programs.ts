@@ -1,6 +1,6 @@
 /**
- * Authorization rules for programs, on top of their role. A program has extra permissions for its own
- * deployment and store, and with `api: self` it has no others.
+ * Authorization rules for programs, in addition to the rules of their role. Every program has extra
+ * permissions for its own deployment and store. A program with `api: self` has only these permissions.
  */
 import { ProblemError } from "../../model/problems/problem.ts";
 import { formatCaller } from "../../model/permissions/access.ts";
@@ -13,8 +13,8 @@ import { programRefusal, requirePermission } from "./forbidden-errors.ts";
 const ofDeployment = "/v1/deployments/:namespace/:name";
 const ownChanges = [`POST ${ofDeployment}/restart`, `PUT ${ofDeployment}/scale`];
 /**
- * Routes whose responses are filtered or reveal nothing about other deployments. A new route is closed to
- * `api: self` until it is listed here.
+ * The HTTP routes that a program with `api: self` may call. Their responses are filtered or reveal nothing
+ * about other deployments. A new route is closed to such programs until it is listed here.
  */
 const openToSelf = [
   "/v1/self",
@@ -44,14 +44,15 @@ export function authorize(
 }
 
 function isForOwner({ method, path, needs }: ObservedRoute): boolean {
-  // Recovering a store may give a lock two holders, so a program may not recover even its own store.
+  // Recovering a store after quorum loss may leave a lock with two holders, so owning a store does not
+  // entitle a program to recover it.
   if (path.startsWith("/v1/stores/")) return needs !== "operate" && !path.endsWith("/recovery");
   return path.startsWith(ofDeployment) && (needs === "look" || ownChanges.includes(`${method} ${path}`));
 }
 
 /**
- * Throws `forbidden` for a program that scales itself in a namespace without a quota, where it could fill all
- * machines.
+ * Throws `forbidden` for a program that scales itself in a namespace without a quota. With no quota, the
+ * program could fill all machines with its replicas.
  */
 export function refuseScaleWithoutQuota(caller: Caller, namespace: string): never {
   throw new ProblemError({

@@ -1,15 +1,17 @@
 /**
- * Redaction of every JSON response, stream item and error sent to a caller who is not an operator. It depends
- * on the shape of the data and not on the route, so new routes and fields are covered automatically.
+ * Redaction of every JSON response, stream item and error sent to a caller who is not an operator. Redaction
+ * depends on the shape of the data and not on the HTTP route, so new routes and fields are covered
+ * automatically.
  */
 import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/permissions/caller.ts";
 import { withheld, withheldHashes, withheldQuotes, withheldSpec } from "../../model/permissions/redaction.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 
 /**
- * Patterns for messages that name another deployment because it holds a port, has an anti-affinity rule, or
- * evicted a replica. Event histories store these messages as plain text. A deployment's name is recognized by
- * the words around it, because image names and paths have the same form.
+ * Patterns for messages that name another deployment because that deployment holds a port, has an
+ * anti-affinity rule, or evicted a replica. Event histories store these messages as plain text. A
+ * deployment's name is recognized by the words around it, because `namespace/name` alone could also be an
+ * image name or a path.
  */
 const otherNamePatterns = [
   /(?<=taken by |made room for )([a-z0-9-]+)\/[a-z0-9-]+(?:, replica \d+)?/g,
@@ -20,7 +22,7 @@ export const otherDeployment = "a deployment of another namespace";
 
 /** Fields that may hold a password, wherever they occur. */
 const privateFields = ["command", "entrypoint", "args", "env", "headers", "content"];
-/** Maps with user-defined keys. Only the password hashes in them are redacted. */
+/** Fields that are maps with user-defined keys. Only the password hashes in these maps are redacted. */
 const userMaps = ["labels", "programs"];
 
 interface Reader {
@@ -29,7 +31,10 @@ interface Reader {
   readonly seesPasswords: boolean;
 }
 
-/** Returns `value` as the caller may read it. `namespace` is the one that the request's path names. */
+/**
+ * Returns `value` without the parts that the caller may not read. `namespace` is the namespace in the
+ * request's URL path.
+ */
 export function redacted<T>(caller: Caller, value: T, namespace?: string): T {
   if (hasRole(caller, "operator")) return value;
   // The shape stays the same: only strings are replaced.
@@ -51,8 +56,8 @@ function redactedValue(outer: Reader, value: unknown): unknown {
 }
 
 /**
- * Redacts a spec. Users wrote its text, so it is not searched for the names of other deployments. The
- * exception is the reason why a config version failed to roll out, which Muster wrote.
+ * Redacts a spec. A spec is written by users, so it is not searched for the names of other deployments. The
+ * exception is `declined.cause`, Muster's explanation of why a config version failed to roll out.
  */
 function redactedSpec(reader: Reader, spec: DeploymentSpec): DeploymentSpec {
   const shown = reader.seesPasswords ? spec : withheldSpec(spec);
@@ -73,8 +78,8 @@ function redactedField(reader: Reader, field: string, value: unknown): unknown {
 }
 
 /**
- * Hides a value but keeps the names of variables and headers. Other lists become a single item, which hides
- * their length.
+ * Hides a value, but keeps the names of environment variables and HTTP headers. Any other list is reduced to
+ * one placeholder, so that its length is hidden too.
  */
 function withheldValue(field: string, value: unknown): unknown {
   if (isRecord(value)) return mapValues(value, () => withheld);
@@ -84,7 +89,7 @@ function withheldValue(field: string, value: unknown): unknown {
 }
 
 function redactedText({ caller, seesPasswords }: Reader, text: string): string {
-  // Fast path: most strings are ids and names.
+  // Fast path: most strings are IDs and names, and every text that needs redaction contains a space.
   if (!text.includes(" ")) return text;
   return otherNamePatterns.reduce(
     (shown, pattern) =>

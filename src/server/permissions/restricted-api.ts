@@ -1,7 +1,7 @@
 /**
  * Wraps the node API with one caller's permissions. An endpoint's `needs` checks the caller's role and the
- * namespace in the path, and this file makes all other authorization decisions. Every method is listed
- * explicitly, so that a new method does not compile until its access is decided.
+ * namespace in the URL path, and this file makes all other authorization decisions. Every method is listed
+ * explicitly, so that a new API method causes a compile error until it gets an access rule here.
  * Afterwards, `redact.ts` removes passwords and the names of other namespaces from all responses.
  */
 import type { ContainersApi } from "../../api/containers.ts";
@@ -90,8 +90,9 @@ function watchFor(api: WatchApi, caller: Caller): WatchApi {
       const opened = api.open(within === undefined ? query : { ...query, within });
       return opened.ok ? ok(filtered(opened.value)) : opened;
     },
-    // No filter is needed. The endpoint already limits a caller to its own program, and a deployment that
-    // lists a program in `programs` agrees to share its route with it, even across namespaces.
+    // No filter is needed. The endpoint already limits a caller to the routes of its own program. A
+    // deployment that lists a program in `programs` agrees to share its route with that program, even across
+    // namespaces.
     routes: (query) => api.routes(query),
     ack: (n, program) => api.ack(n, program),
   };
@@ -106,8 +107,8 @@ function operatorsOnly(caller: Caller): () => never {
 }
 
 /**
- * Redacts an error outcome and adds the caller's identity. Exec and attach sessions send their errors without
- * the endpoint's redaction, so it must happen here.
+ * Redacts an error outcome and adds the caller's identity. Redaction is needed here because exec and attach
+ * sessions send their errors over a WebSocket, which bypasses the endpoint's redaction.
  */
 async function withCallerErrors<T>(
   caller: Caller,
@@ -121,9 +122,9 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
   const written = <T extends object>(pending: Promise<Outcome<T, Problem>>) =>
     withCallerErrors(caller, pending);
   /**
-   * Rejects references to namespaces that the caller may not use. Waiting for another deployment reveals its
-   * state, and anti-affinity keeps it off machines. References that the current spec already has may stay,
-   * because an operator added them.
+   * Rejects references to deployments in namespaces that the caller may not use. Waiting for such a
+   * deployment would reveal its state, and an anti-affinity rule would keep it off machines. References that
+   * the current spec already has may stay, because an operator added them.
    */
   const checkForeignReferences = async (spec: DeploymentSpec): Promise<void> => {
     const foreignReferences = referencesOf(spec).filter(
@@ -148,16 +149,16 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
       await refuseNewWildcards({ deployments: api, quotas }, spec);
       return withCallerErrors(caller, api.sealed(spec, confined));
     },
-    // Only operators may change a program's deployment, but the program may scale and restart itself, because
-    // neither changes what it runs.
+    // Only operators may change a program's deployment. A program may still scale and restart itself, because
+    // neither action changes the code that it runs.
     async scale(key, replicas, options) {
       if (!isOwn(caller, key)) return written(api.scale(key, replicas, { ...options, ...confined }));
       if ((await quotas.of(key.namespace)) === undefined) refuseScaleWithoutQuota(caller, key.namespace);
       return written(api.scale(key, replicas, options));
     },
     restart(key, options) {
-      // Ignore pins (image digests) when a program restarts itself, because they would let it choose another
-      // image.
+      // Ignore pins (image digests) when a program restarts itself, because the program could use them to
+      // choose another image.
       const { pins: _pins, ...unpinned } = options;
       return written(api.restart(key, isOwn(caller, key) ? unpinned : { ...options, ...confined }));
     },
@@ -226,7 +227,8 @@ function containersFor(api: ContainersApi, caller: Caller): ContainersApi {
 }
 
 /**
- * Every caller sees the machines and their totals, because those explain why a replica cannot be scheduled.
+ * Restricts the fleet API. Every caller may see the machines and their resource totals, which explain why a
+ * replica cannot be scheduled.
  */
 function fleetFor(api: FleetApi, caller: Caller): FleetApi {
   const refuse = operatorsOnly(caller);
@@ -258,7 +260,8 @@ function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"]
         ? hasNamespace(caller, found.value.namespace)
         : found.error.code !== "not-found";
       if (isShown || caller.namespaces === undefined) return found;
-      // A name in another namespace gets the same response as a name that does not exist.
+      // A name in a namespace that the caller may not see gets the same response as a name that does not
+      // exist.
       return refused({
         code: "not-found",
         message: `${query} is not the name of a deployment in ${caller.namespaces.join(", ")}, for replicas in the namespace ${from}`,
@@ -367,8 +370,8 @@ function movesFor(api: NodeApi["moves"], deployments: DeploymentsApi, caller: Ca
 }
 
 /**
- * Returns the reason why only an operator may change this deployment's volumes, or undefined if there is
- * none.
+ * Returns the reason why only an operator may change this deployment's volumes, or undefined if an editor may
+ * change them too.
  */
 async function ownerProblem(deployments: DeploymentsApi, key: DeploymentKey): Promise<Problem | undefined> {
   const owner = await deployments.inspect(key);

@@ -1,6 +1,6 @@
 /**
- * Wraps the store API for a caller who is not an operator. Every request except the list has its namespace in
- * the path, where it was already checked.
+ * Wraps the store API for a caller who is not an operator. Only `list` checks the namespace here. All other
+ * requests have the namespace in their URL path, which the endpoint has already checked.
  */
 import { configStoreName } from "../../model/storage/config.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -15,7 +15,10 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
   const refuse = (message: string): never => {
     throw new ProblemError(refusalFor(caller, { code: "forbidden", message }));
   };
-  /** Rejects the config store, because writing to it could change the files of operators' deployments. */
+  /**
+   * Rejects direct access to the store that holds a namespace's configs and secrets. A write to that store
+   * could change the files of deployments that only operators may change.
+   */
   const checkNotConfigStore = (store: StoreKey): StoreKey =>
     store.name === configStoreName
       ? refuse(
@@ -23,8 +26,8 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
         )
       : store;
   /**
-   * Rejects a store that belongs to a program, because the program acts on its contents with permissions that
-   * an editor may lack. `written` is the key being written.
+   * Rejects access to a store that belongs to a program. The program acts on the store's contents, with
+   * permissions that an editor may lack. `written` is the key being written.
    */
   const checkNotProgramStore = async (store: StoreKey, written?: string): Promise<StoreKey> => {
     if (written === removalMarkerKey)
@@ -57,8 +60,9 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
       return read;
     },
     lock: async (store, ...args) => api.lock(await checkNotProgramStore(store), ...args),
-    // No permission check is needed, because only a successful `lock` returns the secret holder ID. A check
-    // would also make the lease expire whenever the directory is unavailable.
+    // No permission check is needed, because the request requires the secret holder ID, which only a
+    // successful `lock` returns. A check would also need a directory lookup, so the lock's lease would expire
+    // whenever the directory is unavailable.
     confirmLock: (...args) => api.confirmLock(...args),
     unlock: async (store, ...args) => api.unlock(await checkNotProgramStore(store), ...args),
     put: async (store, value, ...rest) =>

@@ -1,6 +1,6 @@
 /**
- * Authorization of wildcard hosts. A wildcard claims every free name of a domain ahead of all other
- * namespaces, so an operator must allow it.
+ * Authorization of wildcard host names for the ingress. A wildcard gives one namespace every unclaimed name
+ * of a domain, so an operator must allow it.
  */
 import { wildcardsOf } from "../../model/ingress/claims.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -8,8 +8,8 @@ import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec
 import type { NodeApi } from "../../node/node-api.ts";
 
 /**
- * Throws `forbidden` for a wildcard that the deployment does not already have and that its namespace's quota
- * does not list.
+ * Throws `forbidden` if the spec adds a wildcard host that is not listed in the namespace's quota. Wildcards
+ * that the deployment already has may stay.
  */
 export async function refuseNewWildcards(
   { deployments, quotas }: Pick<NodeApi, "deployments" | "quotas">,

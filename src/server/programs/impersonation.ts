@@ -21,8 +21,8 @@ export class Impersonation {
   readonly #program: Caller;
   readonly #access: KnownAccess;
   /**
-   * For each user name, the widest grant under which an open stream or session may have been authorized. Its
-   * requests are aborted when the current grant no longer covers it.
+   * For each user name, the widest grant under which an open stream or session may have been authorized. The
+   * user's open requests are aborted when the user's current grant no longer covers that grant.
    */
   readonly #authorized = new Map<string, { grant: Grant; readonly withdrawn: AbortController }>();
 
