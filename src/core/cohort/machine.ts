@@ -1,7 +1,7 @@
 /**
- * The state machine of one deployment on one member of its cohort. Raft is a separate core: committed entries
- * arrive as inputs, and new entries leave as proposals. Every member applies entries, but only the leader
- * (`Steward`) acts on them. The invariants are in docs/internals/protocols/cohort.md.
+ * The state machine of one deployment on one Raft member of its cohort. Raft is a separate core: committed
+ * entries arrive as inputs, and new entries leave as proposals. Every Raft member applies entries, but only
+ * the leader (`Steward`) acts on them. The invariants are in docs/internals/protocols/cohort.md.
  */
 import { noCalendar, type Calendar } from "../../model/jobs/job.ts";
 import { helpsField } from "../../model/problems/advice.ts";
@@ -59,8 +59,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #steward: Steward | undefined;
   #leader: NodeId | undefined;
   /**
-   * Voters that lost part of their log. Raft reports each only once, possibly before this member may act as
-   * leader, so they are buffered here.
+   * Voters that lost part of their log. Raft reports each such voter only once, possibly before this node may
+   * act as leader, so the IDs are buffered here.
    */
   readonly #votersWithLostLog = new Set<NodeId>();
   #retireAt: Instant | undefined;
@@ -68,8 +68,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #effects: CohortEffect[] = [];
 
   /**
-   * `state` comes from `initialCohortState` or a decoded snapshot. A new member has none until it receives a
-   * snapshot.
+   * `state` comes from `initialCohortState` or a decoded snapshot. A new Raft member has no state until it
+   * receives a snapshot.
    */
   constructor(setup: CohortSetup, options: CohortOptions, state: CohortState | undefined) {
     this.#self = setup.self;
@@ -85,7 +85,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#state;
   }
 
-  /** Whether this member is the leader and has applied all earlier entries. */
+  /** Whether this node is the leader and has applied all earlier entries. */
   get isActiveSteward(): boolean {
     return this.#state !== undefined && (this.#steward?.isActive(this.#state) ?? false);
   }
@@ -95,7 +95,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   }
 
   /**
-   * Whether this member is the leader and needs updates on other nodes' free capacity: a replica is
+   * Whether this node is the leader and needs updates on other nodes' free capacity: a replica is
    * unscheduled, or a rebalancing move or leadership transfer is pending.
    */
   get isSearching(): boolean {
@@ -361,7 +361,10 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return proposal;
   }
 
-  /** Replies to a pending request with the stored response, plus notes that only this member can add. */
+  /**
+   * Replies to a pending request with the stored response, plus notes that depend on this node's view of the
+   * fleet.
+   */
   #replyFromState(requestId: string): void {
     const earlierOutcome = this.#state?.requests.get(requestId);
     if (earlierOutcome === undefined || !this.#waiting.delete(requestId)) return;

@@ -19,24 +19,24 @@ import type { ReportedVersion } from "../../model/deployment/update-order.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";
 import type { ConfigCopy } from "../../model/storage/config.ts";
 
-/** A fleet member, with the name to use in messages. */
+/** A node of the fleet, with the name to use in messages. */
 export interface NamedNode {
   readonly id: NodeId;
   readonly name: string;
-  /** The newest protocol version that the node supports. Undefined means the same as this node. */
+  /** The newest protocol version that the node supports. Undefined means the same as the local node. */
   readonly protocol?: number;
   readonly zone?: string;
   /** The node left gracefully and is not expected to return. */
   readonly hasLeft?: boolean;
   /** The node was permanently removed from the fleet, so no slot waits for its data. */
   readonly isForgotten?: boolean;
-  /** For a dead node, the wall-clock time of this node's last contact with it. */
+  /** For a dead node, the wall-clock time at which the local node last heard from it. */
   readonly heardMs?: number;
   /** The node responds but cannot write to its local database, so it cannot be leader. */
   readonly isStalled?: boolean;
 }
 
-/** A member that may be asked for offers. */
+/** A node that may be asked for offers. */
 export interface Candidate extends NamedNode {
   /** Free resources as last gossiped. This is only a hint. */
   readonly free: Resources;
@@ -48,7 +48,8 @@ export interface Candidate extends NamedNode {
   /** Labels and taints, or undefined while unknown. */
   readonly labelsAndTaints?: LabelsAndTaints;
   /**
-   * The node is leaving the fleet or being drained. Its cohort memberships and replicas move to other nodes.
+   * The node is leaving the fleet or being drained. Other nodes take over its replicas and its places in Raft
+   * groups.
    */
   readonly isLeaving?: boolean;
   /** The node is cordoned and accepts no new replicas. */
@@ -65,8 +66,8 @@ export interface AwardResult {
 }
 
 /**
- * All fleet members, grouped by membership status. Members that left count as dead, and this node counts as
- * alive.
+ * All nodes of the fleet, grouped by membership status. Nodes that left count as dead, and the local node
+ * counts as alive.
  */
 export interface Members {
   readonly alive: readonly Candidate[];
@@ -109,8 +110,8 @@ export type CohortInput =
       readonly joint: boolean;
     }
   /**
-   * A user request. It gets exactly one `reply` effect, which it shares with any retry that arrives while it
-   * is pending.
+   * A user request, which gets exactly one `reply` effect. A retry that arrives while the request is pending
+   * shares that reply.
    */
   | {
       readonly kind: "request";
@@ -136,8 +137,8 @@ export type CohortInput =
       readonly response: PreparationResponse;
     }
   /**
-   * The status of a dependency in `after`. Sent initially and on each change, while this member leads a
-   * waiting deployment.
+   * The status of a dependency in `after`. Sent initially and on each change, while this node leads a waiting
+   * deployment.
    */
   | {
       readonly kind: "other";
@@ -166,8 +167,8 @@ export type CohortInput =
       readonly inquiry?: number;
     }
   /**
-   * The node will stop the `accepted` promises and then report them as `stopped`. It has no record of the
-   * `unknown` ones.
+   * The node will stop the `accepted` promises and then report them as `stopped`. The node's promise table
+   * does not contain the `unknown` promises.
    */
   | {
       readonly kind: "release-answer";
@@ -177,8 +178,8 @@ export type CohortInput =
     }
   /**
    * A node requests lease renewals. `request` is the driver's request ID. The driver confirms leadership with
-   * Raft after the request arrives and before it sends this input. The response is `leases-granted`, unless
-   * this member is not an active leader.
+   * Raft after the request arrives and before sending this input. The response is `leases-granted`, unless
+   * the local node is not an active leader.
    */
   | {
       readonly kind: "lease-asked";
@@ -196,9 +197,12 @@ export type CohortInput =
       readonly node: NodeId;
       readonly wallMs: number;
     }
-  /** Sent whenever the membership changes. */
+  /** Sent whenever the fleet's membership changes. */
   | ({ readonly kind: "members" } & Members)
-  /** Whether a learner's log is close enough to the leader's to promote it. Sent when this changes. */
+  /**
+   * Whether a learner's log is close enough to the leader's for promotion to voter. Sent when `caughtUp`
+   * changes.
+   */
   | {
       readonly kind: "peer-progress";
       readonly node: NodeId;
@@ -256,7 +260,7 @@ export type CohortEffect =
       readonly to: NodeId;
       readonly promises: readonly PromiseTerms[];
       readonly cohort: CohortRef;
-      /** No other node has capacity, so this node should preempt replicas of lower priority. */
+      /** No other node has capacity, so the node `to` should preempt replicas of lower priority. */
       readonly makesRoom?: true;
     }
   | {
@@ -267,7 +271,7 @@ export type CohortEffect =
       readonly cohort: CohortRef;
     }
   /**
-   * Asks a node to prepare for a replica, repeatedly until it is ready. The resources of the promise
+   * Asks a node to prepare for a replica, repeatedly until the node is ready. The resources of the promise
    * `replaces` count as free.
    */
   | {
@@ -304,8 +308,8 @@ export type CohortEffect =
       readonly to: NodeId;
       readonly inquiry: number;
       /**
-       * Asks the node to resend the reports with higher sequence numbers, because the logged ones lack some
-       * fields.
+       * Asks the node to resend its status reports with higher sequence numbers, because the logged reports
+       * lack some fields.
        */
       readonly isAnew?: true;
       /** The contents of the configs that are reloaded without a restart, if any. */
@@ -337,11 +341,11 @@ export type CohortEffect =
       readonly outcome: Outcome<WriteReceipt, Problem>;
     }
   /**
-   * Emitted by the leader only. The driver writes the record to the directory nodes and retries until it
-   * succeeds.
+   * Emitted by the leader only. The driver writes the directory record to the directory nodes, and retries
+   * until the write succeeds.
    */
   | { readonly kind: "publish-charter"; readonly charter: Charter }
-  /** Emitted on every member, once for each history event, as entries are applied. */
+  /** Emitted on every Raft member, once for each history event, as entries are applied. */
   | { readonly kind: "event"; readonly event: HistoryEvent }
   /** The deployment is deleted, so the driver should drop this Raft group. */
   | { readonly kind: "retire" };

@@ -43,7 +43,10 @@ export interface CohortOptions {
    * Time that the first replica of a new template must run before the update continues, unless it has probes.
    */
   readonly trialMs: number;
-  /** Minimum time that nodes must be unbalanced before a replica moves. The maximum is five times this. */
+  /**
+   * Minimum time that nodes must be unbalanced before a replica moves. Staggering extends the wait to at most
+   * five times this value.
+   */
   readonly balanceMs: number;
   /** A configuration change that has no effect within this time is proposed again. */
   readonly confChangeTimeoutMs: number;
@@ -51,7 +54,10 @@ export interface CohortOptions {
   readonly transferTimeoutMs: number;
   /** Delay after Raft drops a proposal. */
   readonly proposePauseMs: number;
-  /** Time for which a deleted group is kept, so that all its members learn of the deletion. */
+  /**
+   * Time for which the Raft group of a deleted deployment is kept, so that all the group's members learn of
+   * the deletion.
+   */
   readonly lingerMs: number;
 }
 

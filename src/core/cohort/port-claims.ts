@@ -27,15 +27,17 @@ function claimedMs({ declaredMs, rollout, promises, templates }: Versions, place
   if (rollout === undefined) return declaredMs;
   const publishes = (template: ReplicaTemplate | undefined): boolean =>
     template !== undefined && isCovered(claimedPlaces(portsOf(template)), place);
-  // Ignore versions with a higher number: they are cancelled held updates, which never took effect.
+  // Ignore versions with a higher number than the current one: they are cancelled held updates, which never
+  // took effect.
   const earlier = rollout.former.filter(({ version }) => version < rollout.version);
   let first: { readonly version: number; readonly declaredMs: number } = rollout;
   for (const version of earlier.toSorted((a, b) => b.version - a.version)) {
     if (!publishes(version.template)) return first.declaredMs;
     first = version;
   }
-  // All versions in the history publish the port, but older ones may have been trimmed. If a replica
-  // publishes the port, this deployment owns it, so date the claim from the deployment's creation.
+  // All versions in the history publish the port, but older versions may have been trimmed, so the claim's
+  // true start is unknown. If a replica publishes the port, this deployment owns the port, so date the claim
+  // from the deployment's creation.
   const hasReplica = promises.values().some(({ templateHash }) => publishes(templates.get(templateHash)));
   return first.version === 1 || hasReplica ? declaredMs : first.declaredMs;
 }

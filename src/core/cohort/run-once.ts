@@ -1,7 +1,7 @@
 /**
  * Run-once semantics. With `restart: never`, a replica that has finished or may have started is not
- * rescheduled when its machine dies, because part of its work may be done. Its slot stays occupied until a
- * user restarts the deployment. With `restart: on-failure`, the same applies once the replica has succeeded.
+ * rescheduled when its node dies, because part of the work may be done. The slot stays occupied until a user
+ * restarts the deployment. With `restart: on-failure`, the same applies once the replica has succeeded.
  */
 import type { CohortState, PromiseRecord } from "./state.ts";
 
@@ -14,7 +14,7 @@ export function isSpent(
   promise: PromiseRecord,
 ): boolean {
   const { stage, phase, templateHash } = promise;
-  // A job handles lost replicas itself, as failed attempts of a run.
+  // A job handles the replicas of dead nodes itself, as failed attempts of a run.
   if (stage !== "promised" || job !== undefined) return false;
   const restart = templates.get(templateHash)?.restart;
   return restart === "never" ? phase !== "admitted" : restart === "on-failure" && phase === "completed";

@@ -1,7 +1,7 @@
 /**
- * Determines which slots a deployment fills: the lowest ones that are not closed. A slot is closed if it was
- * idle when the deployment scaled down, or if another slot replaced it. While a replica is being replaced,
- * its successor has an additional slot.
+ * Determines which slots a deployment fills: the lowest slots that are not closed. A slot is closed if it was
+ * idle when the deployment scaled down, or if its replica was replaced by a replica in another slot. During
+ * such a replacement, the new replica has an additional slot.
  */
 import type { CohortState } from "./state.ts";
 

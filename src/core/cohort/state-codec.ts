@@ -36,9 +36,9 @@ export interface EncodedState extends Omit<
   readonly promises: readonly PromiseRecord[];
   readonly templates: readonly (readonly [string, ReplicaTemplate])[];
   readonly requests: readonly (readonly [string, RequestOutcome])[];
-  /** Absent in snapshots from releases that did not store data nodes. */
+  /** Absent in snapshots from releases that did not record which node has each slot's data. */
   readonly homes?: readonly (readonly [number, NodeId])[];
-  /** Absent in snapshots from releases that did not store this time. */
+  /** Absent in snapshots from releases that did not store the creation time. */
   readonly declaredMs?: number;
   /** Omitted if empty. */
   readonly closed?: readonly number[];

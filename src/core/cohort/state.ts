@@ -1,6 +1,6 @@
 /**
- * The replicated state that every member of a cohort holds. It is immutable: each command produces a new
- * value, so a snapshot can be taken at any time.
+ * The replicated state that every Raft member of a cohort holds. The state is immutable: each command
+ * produces a new value, so a snapshot can be taken at any time.
  */
 import type { Locks } from "../../model/storage/lock.ts";
 import type { JobState } from "../../model/jobs/job-state.ts";
@@ -28,7 +28,8 @@ import type { StoreState } from "./store/state.ts";
  * - `awarded`: logged, but the node has not responded.
  * - `promised`: stored in the node's promise table.
  * - `releasing`: to be stopped.
- * - `broken`: its node is lost. The record is kept so that the replica can be released if the node returns.
+ * - `broken`: the node is dead or no longer has the replica. The promise is kept so that the replica can be
+ *   released if the node returns.
  */
 export type PromiseStage = "awarded" | "promised" | "releasing" | "broken";
 
@@ -52,8 +53,8 @@ export interface PromiseRecord {
   readonly network?: ReplicaNetwork;
   readonly problems?: readonly ReportedProblem[];
   /**
-   * The replica had completed when its data moved to another node, so its reports do not show where the data
-   * is.
+   * The replica had completed when its data moved to another node, so the replica's status reports do not
+   * show where the data is.
    */
   readonly isLeftBehind?: true;
   /** Wall clock when this stage or phase began. */
@@ -109,13 +110,13 @@ export interface CohortState {
   readonly nextOrdinal: number;
   /**
    * Number of slots that are empty for a reason other than an update: they were never filled, or their node
-   * was lost. An update proceeds even if these cannot be scheduled, and waits only for the slots that it
-   * emptied.
+   * died. An update proceeds even if these slots cannot be scheduled, and waits only for the slots that the
+   * update itself emptied.
    */
   readonly emptyOtherwise: number;
   /** Promises by ID, in the order in which they were awarded. */
   readonly promises: ReadonlyMap<PromiseId, PromiseRecord>;
-  /** Templates by hash: the desired one and those of occupied slots. */
+  /** Templates by hash: the desired template and the templates of occupied slots. */
   readonly templates: ReadonlyMap<string, ReplicaTemplate>;
   /** Image pins by template hash, for `templates` and for earlier versions. See `pins.ts`. */
   readonly pins: ReadonlyMap<string, readonly Pin[]>;
@@ -166,7 +167,7 @@ export interface CohortState {
   readonly historyCount: number;
 }
 
-/** Returns the protocol version that a member must support to interpret this state correctly. */
+/** Returns the protocol version that a Raft member must support to interpret this state correctly. */
 export function protocolOfState({ spec }: CohortState): number {
   return protocolOfSpec(spec);
 }
@@ -176,8 +177,8 @@ export const requestsMax = 256;
 /** Number of history events kept in the state. */
 export const historyMax = 1_000;
 /**
- * Number of broken promises that are kept for release. The oldest are dropped, and any later report on them
- * gets the response `unknown`.
+ * Number of broken promises that are kept for release. The oldest are dropped, and a later status report on a
+ * dropped promise gets the response `unknown`.
  */
 export const brokenMax = 256;
 

@@ -1,7 +1,7 @@
 /**
- * The autoscaling rule (L1 to L3 in docs/internals/protocols/cohort.md). It uses the total load of all
- * replicas, which does not depend on their number. Samples from before a scaling step therefore recommend the
- * same count again, and never cause a second step.
+ * The autoscaling rule (L1 to L3 in docs/internals/protocols/cohort.md). The rule uses the total load of all
+ * replicas, which does not depend on the replica count. Samples from before a scaling step therefore
+ * recommend the same count again, and never cause a second step.
  */
 import { withinRange, type Scale } from "../../../model/deployment/autoscaling.ts";
 import type { Instant } from "../../machine.ts";
@@ -25,7 +25,7 @@ export interface LoadSample {
   readonly percents: readonly number[];
   /**
    * Number of replicas that are or were ready but have no samples, because they have just started or their
-   * machine is unresponsive.
+   * node is unresponsive.
    */
   readonly unmeasured: number;
   /** Whether a rolling update is in progress. */

@@ -8,8 +8,8 @@ export interface LocksChange {
 }
 
 /**
- * Gap in fencing tokens after a recovery. A recovered cohort may lack its predecessor's last entries and the
- * tokens issued in them.
+ * Gap in fencing tokens after a recovery. A recovered cohort may lack its predecessor's last entries, and
+ * must not reuse the tokens that those entries issued.
  */
 const recoveryGap = 1_000_000;
 const fencesPerMs = 1_000;

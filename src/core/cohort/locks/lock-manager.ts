@@ -24,7 +24,10 @@ export class LockManager {
   readonly #expiresAt = new Map<number, Instant>();
   /** Fencing tokens whose release has been proposed. Their leases are never renewed. */
   readonly #releasing = new Set<number>();
-  /** Clients that have left, by claim ID. One of their requests may still be in flight. */
+  /**
+   * Clients that have left, by claim ID. They are remembered because a request that such a client sent
+   * earlier may still be in flight.
+   */
   readonly #left = new Map<string, Instant>();
   #epoch: number | undefined;
   #opensAt: Instant = 0;
@@ -83,7 +86,7 @@ export class LockManager {
     this.#deadline = undefined;
     if (isInFlight || state.status !== "active") return undefined;
     // Leases of a previous epoch may still be valid. Propose nothing until they expire, because a later
-    // leader takes any lock entry in this epoch as proof that they have.
+    // leader takes any lock entry in this epoch as proof that those leases have expired.
     if (now < opensAt) {
       if (this.#waiters.size > 0) this.#deadline = opensAt;
       return undefined;
@@ -118,12 +121,13 @@ export class LockManager {
     if (isFirst) this.#opensAt = isSuccessor ? now + leaseWaitMs : now;
     const held = state.locks?.held ?? [];
     for (const { id, fence } of held) {
-      // Release every inherited lock, because the previous cohort may have granted it to another client in an
-      // entry that was lost.
+      // Release every lock that was inherited from the previous cohort, which may have granted the lock to
+      // another client in a log entry that did not survive.
       if (isSuccessor) this.#releasing.add(fence);
       if (this.#expiresAt.has(fence)) continue;
-      // An inherited lock gets a full lease period, because the previous leader may have just renewed it. A
-      // lock that this leader granted expires sooner, because its client has no lease until its next request.
+      // A lock from before this leader's term gets a full lease period, because the previous leader may have
+      // just renewed it. A lock that this leader granted expires sooner, because the client has no lease
+      // until its next request.
       this.#expiresAt.set(fence, now + (isFirst ? leaseWaitMs : waiterTimeoutMs));
       this.#waiters.delete(id);
     }

@@ -52,7 +52,7 @@ export function applyAward(draft: Draft, change: Change<"award">): void {
     note(draft, { kind: "awarded", cause: change.reason }, promise);
   }
   // A slot whose replica is being released counts as empty, because this award may have taken the capacity
-  // that its next replica needs.
+  // that the slot's next replica needs.
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
 }
 
@@ -142,8 +142,8 @@ function noteLimits(draft: Draft, promise: PromiseRecord, { containers }: Instan
 }
 
 /**
- * Returns true for the first limit hit, the first after a quiet period, and each power of two. Hits that
- * continue for days must not push all other events out of the history.
+ * Returns true for the first limit hit, for the first hit after a quiet period, and whenever a hit count
+ * reaches a power of two. Hits that continue for days must not push all other events out of the history.
  */
 function shouldRecordLimitHit(hits: LimitHits, before: LimitHits | undefined): boolean {
   if (before === undefined || hits.atMs - before.atMs > limitHitsOverMs) return true;
@@ -153,8 +153,8 @@ function shouldRecordLimitHit(hits: LimitHits, before: LimitHits | undefined): b
 }
 
 /**
- * Records the node as the slot's data node once the replica has run, because it may have written to its
- * volumes.
+ * Records that the slot's volume data is on this replica's node. This happens once the replica has run,
+ * because it may then have written to its volumes.
  */
 function recordDataNode(
   draft: Draft,
@@ -227,8 +227,8 @@ export function applyReinstated(draft: Draft, { node, reports }: Change<"gone-on
     const promise = draft.promises.get(report.promise);
     if (promise?.node !== node || !isWantedSlot(draft, promise.replica) || !mayReinstate(draft, promise))
       continue;
-    // While the promise was broken, only the `seq` of its reports was recorded. Reset `seq` so that this
-    // report is applied in full.
+    // While the promise was broken, only the `seq` of its status reports was recorded. Reset `seq` so that
+    // this report is applied in full.
     const kept: PromiseRecord = { ...promise, stage: "promised", seq: 0 };
     draft.promises.set(kept.id, kept);
     note(draft, { kind: "promised", cause: "its node is back, and it goes on in place" }, kept);

@@ -1,6 +1,6 @@
 /**
- * Applies user requests to the replicated state. The refusals built here are stored in that state, so their
- * text must stay the same in every release.
+ * Applies user requests to the replicated state. The refusals built here are stored in that state, which all
+ * Raft members must compute identically. The text of a refusal must therefore stay the same in every release.
  */
 import { advise, briefly } from "../../../model/problems/advice-text.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -119,8 +119,8 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     return replicasProblem(change.replicas) ?? scale(draft, change);
   }
   if (change.kind === "forget-data") return forgetData(draft, change.node);
-  // A held update may already have passed `specVersion + 1` to `restartedHash`. Skip that number to keep the
-  // hashes distinct.
+  // The hash of a held update may already contain `specVersion + 1` (see `restartedHash`). Skip that number
+  // to keep the hashes distinct.
   if (change.kind === "restart" && waitingUpdate(draft) !== undefined) draft.specVersion += 1;
   if (change.kind === "move") return receipt(draft, applyMove(draft, change));
   if (change.kind === "restart")
@@ -176,11 +176,11 @@ function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestOutco
   const hadDeclined = hasDeclined(draft.spec.template);
   const update = takeCopies(draft, copies);
   // The stored configs again match those that the deployment runs with, so clear the failed-rollout status.
-  // Reapplying the manifest of the version that was rolled back to also clears it.
+  // Applying the running version's manifest again has the same effect.
   if (update === true && hadDeclined && !hasDeclined(draft.spec.template)) endFailure(draft);
   if (typeof update === "boolean") return receipt(draft, update);
-  // A held update may already have passed `specVersion + 1` to `restartedHash`. Skip that number to keep the
-  // hashes distinct.
+  // The hash of a held update may already contain `specVersion + 1` (see `restartedHash`). Skip that number
+  // to keep the hashes distinct.
   if (waitingUpdate(draft) !== undefined) draft.specVersion += 1;
   const templateHash = restartedHash(draft.templateHash, draft.specVersion + 1);
   return applyPinned(draft, update.spec, templateHash, {
@@ -190,7 +190,8 @@ function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestOutco
 }
 
 /**
- * Sets the replica count, also in a held update, so that the update does not undo the scaling when it starts.
+ * Sets the replica count. A held update gets the new count too, so that starting the update does not undo the
+ * scaling.
  */
 function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale" }>): RequestOutcome {
   const { replicas } = change;
@@ -205,7 +206,7 @@ function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale
 /** Applies a new spec, which replaces any held update. */
 function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "declare" }>): RequestOutcome {
   const { runsAgain, isConfined } = change;
-  // Applying the running template again changes nothing, even if a restart has changed its hash.
+  // Applying the running template again changes nothing, even if a restart has changed the template's hash.
   const isSame = change.templateHash === baseHash(draft.templateHash);
   // Keep the config contents that are embedded in the current template. Newer contents arrive in a separate
   // `configs` log entry.
@@ -302,8 +303,8 @@ function guaranteeProblem(
 }
 
 /**
- * Keeps the current replica count of a deployment that runs on every node. Its declared count only turns it
- * on or off.
+ * Keeps the current replica count of a deployment that runs on every node. For such a deployment, the
+ * declared count only means running (above 0) or stopped (0).
  */
 function keepEverywhereCount(before: DeploymentSpec, spec: DeploymentSpec): DeploymentSpec {
   const isKept =
@@ -349,8 +350,8 @@ function undo(
   if (isCurrent) return receipt(draft, dropUpdate(draft, why));
   const former = formerVersion(draft, to);
   if (!former.ok) return former;
-  // The dropped update may have passed `specVersion + 1` to `restartedHash`. Skip that number to keep the
-  // hashes distinct.
+  // The hash of the dropped update may contain `specVersion + 1` (see `restartedHash`). Skip that number to
+  // keep the hashes distinct.
   if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
   const response = applySpec(draft, { ...draft.spec, template }, templateHash, {
@@ -363,8 +364,8 @@ function undo(
 }
 
 /**
- * Abandons the data on `node`. Only slots without a promise are affected, so replicas that run there
- * continue.
+ * Abandons the volume data on `node`. Only slots without a promise are affected, so replicas that run on
+ * `node` continue.
  */
 function forgetData(draft: Draft, node: NodeId): RequestOutcome {
   const held = new Set([...draft.promises.values()].filter(isOccupying).map(({ replica }) => replica));

@@ -1,6 +1,6 @@
 /**
- * The cohort's Raft state machine. `applyCommand` is the only function that changes the replicated state. It
- * is deterministic and accepts every entry.
+ * The cohort's Raft state machine. `applyCommand` is the only function that changes the replicated state. The
+ * function is deterministic and accepts every entry.
  */
 import { applyLocks } from "../locks/apply-locks.ts";
 import { helpsField } from "../../../model/problems/advice.ts";

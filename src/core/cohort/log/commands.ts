@@ -32,8 +32,8 @@ export interface CommandStamp {
   /** The proposing leader, or "user" for a user request. */
   readonly actor: NodeId | "user";
   /**
-   * Sequence number among one leader's proposals in one term. The proposer uses it to recognize its own
-   * entry.
+   * Sequence number among one leader's proposals in one term. The proposer recognizes its own entry by this
+   * number.
    */
   readonly proposal: number;
 }
@@ -51,9 +51,7 @@ type RequestedChange =
       readonly templateHash: string;
       /** Refuse with `already-exists` instead of updating. */
       readonly createOnly: boolean;
-      /**
-       * Refuse with `changed` if the deployment's spec differs from this version when the entry is applied.
-       */
+      /** Refuse with `changed` if the deployment's spec differs from `basis` when the entry is applied. */
       readonly basis?: SpecVersion;
       /** Current digests of the image tags. The same template with a different digest is a new version. */
       readonly pins?: readonly Pin[];
@@ -68,7 +66,8 @@ type RequestedChange =
   /** Replaces all replicas as in a rolling update, without changing the spec. */
   | { readonly kind: "restart"; readonly pins?: readonly Pin[] }
   /**
-   * Abandons the data on this node. The affected slots may start on other nodes, with the data found there.
+   * Abandons the volume data on `node`. The affected slots may then start on other nodes, with whatever data
+   * those nodes have.
    */
   | { readonly kind: "forget-data"; readonly node: NodeId }
   | DataMove
@@ -78,16 +77,16 @@ type RequestedChange =
    */
   | { readonly kind: "undo"; readonly to?: number; readonly keepsCopies?: true }
   /**
-   * The latest config versions. The deployment adopts those newer than its own. Logged only if the spec uses
-   * configs.
+   * The latest config versions. The deployment adopts each version that is newer than the one in its spec.
+   * Logged only if the spec uses configs.
    */
   | { readonly kind: "configs"; readonly copies: readonly ConfigCopy[] }
   /** Pauses the rolling update until `resume`. */
   | { readonly kind: "pause" }
   | { readonly kind: "resume" }
   /**
-   * A node reports the spec or the running replicas of a losing lineage, to be merged into this one. Agents
-   * send this change and `hold` automatically; users do not.
+   * A node reports the spec or the running replicas of a losing lineage, to be merged into this lineage.
+   * Agents send `met` and `hold` automatically; users send neither.
    */
   | {
       readonly kind: "met";
@@ -102,8 +101,8 @@ type RequestedChange =
       readonly comparesSettings?: true;
     }
   /**
-   * Raises this cohort's epoch, so that its state takes precedence. Logged when other nodes know a competing
-   * cohort of the deployment, or a later state of this one that most voters have lost.
+   * Raises this cohort's epoch, so that the cohort's state takes precedence. Logged when other nodes know a
+   * competing cohort of the deployment, or know a later state of this cohort that most voters have lost.
    */
   | { readonly kind: "hold"; readonly epoch: number }
   | { readonly kind: "delete" };
@@ -167,7 +166,7 @@ export type StewardChange =
       readonly promises: readonly PromiseId[];
       readonly reason: string;
     }
-  /** Starts to replace these replicas. They keep serving until their replacements do. */
+  /** Starts to replace these replicas. Each keeps serving until its replacement serves. */
   | { readonly kind: "replace"; readonly replicas: readonly number[]; readonly reason: string }
   /** The replacements are serving, so the old replicas are released. */
   | { readonly kind: "replaced"; readonly replicas: readonly number[]; readonly reason: string }
@@ -215,8 +214,8 @@ export type StewardChange =
   /** Records an upcoming leadership transfer and its reason. */
   | { readonly kind: "hand-over"; readonly to: NodeId; readonly reason: string }
   /**
-   * Dependencies that have met their `after` condition and are not checked again. Those that have been
-   * removed from `after` are ignored.
+   * Dependencies that have met their `after` condition and are not checked again. A dependency that is no
+   * longer in `after` is ignored.
    */
   | { readonly kind: "reached"; readonly seen: Prerequisites; readonly versions?: AwaitedVersions }
   /**
@@ -247,9 +246,9 @@ export interface RequestStamp {
   /** Added by the leader: a replica that ended without an exit code counts as failed. */
   readonly checksEnds?: true;
   /**
-   * Added by the leader: first raise `specVersion` to the number in the template hash. That number is higher
-   * if the hash came from another lineage. Without this flag, the next restart or secret rotation would
-   * produce the same hash and replace nothing.
+   * Added by the leader: first raise `specVersion` to the spec version that the template hash contains. The
+   * version in the hash is higher if the hash came from another lineage. Without this flag, the next restart
+   * or secret rotation would produce the same hash and replace nothing.
    */
   readonly skipsUsedNumbers?: true;
 }

@@ -115,9 +115,9 @@ export function openDraft(
 }
 
 /**
- * Adds a history line. `about` is the promise that the line concerns.
+ * Adds a history event. `about` is the promise that the event concerns.
  *
- * History lines are replicated state: agents of different releases must compute the same bytes, so never
+ * History events are replicated state: agents of different releases must compute the same bytes, so never
  * reword an existing `cause`. Causes are reworded at display, by `formatCause` in src/format/event-cause.ts.
  * Write new causes in plain English.
  */

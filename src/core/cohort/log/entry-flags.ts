@@ -1,6 +1,7 @@
 /**
- * The flags that the leader adds to a user's change before it enters the log. Each flag opts into newer
- * behavior. Entries from older releases lack the flags, so replaying them gives the same state as before.
+ * The flags that the leader adds to a user's change before the change enters the log. Each flag opts into
+ * newer behavior. Entries from older releases lack the flags, so replaying those entries gives the same state
+ * as before.
  */
 import {
   checksEndsSince,
@@ -18,7 +19,10 @@ import { declaredHash } from "../versions/running-version.ts";
 /** Kinds of change that may put the next `specVersion` into a template hash. */
 const hashingKinds: ReadonlySet<UserChange["kind"]> = new Set(["configs", "declare", "restart", "undo"]);
 
-/** Returns the change with its flags. A flag of a newer protocol version is added only when every node knows that version. */
+/**
+ * Returns the change with its flags. A flag that needs a newer protocol version is added only when every node
+ * supports that protocol version.
+ */
 export function asLogged(
   change: UserChange,
   state: CohortState | undefined,

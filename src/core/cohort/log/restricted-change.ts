@@ -51,8 +51,8 @@ export function restrictFallback(draft: Draft): void {
 }
 
 /**
- * Refuses the change if an earlier version with access to the machine still has replicas, because those
- * replicas share volumes with their successors.
+ * Refuses the change if an earlier version with access to the host still has replicas, because those replicas
+ * share volumes with their successors.
  */
 function lingeringProblem(draft: Draft): Problem | undefined {
   const held = [...draft.promises.values()].filter(isOccupying);

@@ -22,7 +22,9 @@ const steadyMs = 5 * 60_000;
 /** Options for a spec change. */
 export interface SpecChange {
   readonly keepsRunning?: boolean;
-  /** Keep the current version in the version history. Set only if all members support that. */
+  /**
+   * Keep the current version in the version history. Set only if all Raft members support a version history.
+   */
   readonly keepsVersion?: boolean;
   /** Resume a paused update. */
   readonly resumes?: boolean;
@@ -57,7 +59,7 @@ export function changeSpec(
 
 /**
  * Marks the deployment as deleting, so that no more replicas start. The leader then releases the running
- * ones.
+ * replicas.
  */
 export function beginDeletion(draft: Draft): void {
   draft.status = "deleting";
@@ -75,7 +77,8 @@ export function beginDeletion(draft: Draft): void {
  * others.
  */
 function preference(draft: Draft, spec: DeploymentSpec, templateHash: string): (slot: number) => number {
-  // Replicas with data keep the lowest slots, because applications number their data from 0.
+  // Replicas with volume data keep the lowest slots, because the software in them typically numbers its data
+  // from 0.
   if (keepsData(spec.template)) return () => 0;
   const steady = new Map(
     [...draft.promises.values()]
@@ -102,8 +105,8 @@ function isRestartedSince({ phase, restarts, sinceMs }: PromiseRecord, atMs: num
 
 /**
  * Returns the rollout record of the deployment's first version. That version counts as working, and so as a
- * rollback target, if at least half of the replicas have run it and no other version serves. They need not be
- * running now, because users often apply a new version just after something has gone wrong.
+ * rollback target, if at least half of the replicas have run it and no other version serves. The replicas
+ * need not be running now, because users often apply a new version just after something has gone wrong.
  */
 export function firstRollout(draft: Draft): Rollout {
   const ran = slotsThatRan(draft.base.history, draft.atMs);
@@ -115,7 +118,7 @@ export function firstRollout(draft: Draft): Rollout {
   };
 }
 
-/** Returns whether only the desired template serves, and it runs or has run in most slots. */
+/** Returns whether only the desired template serves, and runs or has run in at least half of the slots. */
 function isFullyRolledOut(draft: Draft, ran: ReadonlySet<number> = new Set()): boolean {
   const serving = [...draft.promises.values()].filter(isServing);
   const running = serving.filter((one) => isAvailableIn(draft, one)).map(({ replica }) => replica);
@@ -128,8 +131,8 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
   const { version, declaredMs, isUnderWay, isPaused } = before;
   const failed = failure ?? before.failure;
   const hasFailed = failed?.templateHash === draft.templateHash;
-  // A version that runs in most replicas counts as working even if its monitoring period is not over, because
-  // a user may apply the next version that early.
+  // A version that runs in at least half of the replicas counts as working even during its monitoring period,
+  // because a user may apply the next version before that period ends.
   const hasRun = !isUnderWay || before.hasRun === true || isFullyRolledOut(draft);
   const about = {
     ...{ version, declaredMs, templateHash: draft.templateHash, template: draft.spec.template },

@@ -1,10 +1,10 @@
 /**
- * Rebalancing. When a machine joins or returns, leaders move replicas to it from busier nodes. Each leader
- * waits for its own staggered delay and checks again before it moves a replica, so it sees earlier moves and
- * makes no needless one. Every move reduces the imbalance, which prevents flapping.
+ * Rebalancing. When a node joins or returns, leaders move replicas to it from busier nodes. Each leader waits
+ * for its own staggered delay and checks again before moving a replica. A leader thus sees the earlier moves
+ * of other leaders, and makes no needless move. Every move reduces the imbalance, which prevents flapping.
  *
  * A replica with "unnamed data" (files outside named volumes) stays, because a move would destroy those
- * files. The leader checks this with the replica's node just before each move.
+ * files. The leader asks the replica's node about such files just before each move.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit, mostPerNode, preference } from "../../../model/scheduling/constraints.ts";
@@ -36,7 +36,7 @@ const retryMs = 10_000;
 export class Balance {
   #unevenSince: Instant | undefined;
   #move: Move | undefined;
-  /** Nodes that did not accept a replica that was to move there. */
+  /** Nodes that were the target of a move and did not accept the replica. */
   readonly #avoided = new Set<NodeId>();
   /** Promises whose replicas must not move, because they have files outside named volumes. */
   readonly #pinned = new Set<PromiseId>();
@@ -58,7 +58,7 @@ export class Balance {
     return this.#unevenSince !== undefined;
   }
 
-  /** Returns the current move, from when it is decided until the old replica has gone. */
+  /** Returns the current move, from the decision to move until the old replica has gone. */
   check(step: StewardStep): Move | undefined {
     const { state, fleet, now, options } = step;
     this.#deadline = undefined;
@@ -105,8 +105,8 @@ export class Balance {
 }
 
 /**
- * Returns whether the move is still in progress. It ends when the old replica has gone, its replacement went
- * to another node, or the spec has changed.
+ * Returns whether the move is still in progress. A move ends when the deployment is no longer active, the old
+ * replica no longer serves, or the replacement was awarded to a node other than `to`.
  */
 function isUnderWay({ promises, replacements, status }: CohortState, { promise, to }: Move): boolean {
   const old = promises.get(promise);
@@ -120,8 +120,8 @@ function isUnderWay({ promises, replacements, status }: CohortState, { promise, 
 function isSteady(state: CohortState): boolean {
   const { status, spec, promises, replacements, templateHash, unplaced } = state;
   if (status !== "active" || replacements.size > 0 || unplaced.key !== "") return false;
-  // A replica with a `runs` constraint is not rebalanced, because the leader cannot tell which nodes run
-  // replicas of the other deployment.
+  // A `runs` constraint in `place.on` is an affinity to another deployment. Such replicas are not rebalanced,
+  // because the leader does not know where that deployment runs.
   const isBound = isEverywhere(spec.place) || (spec.place?.on ?? []).some((one) => one.startsWith("runs"));
   if (isBound || spec.guarantee === "exclusive" || !canOverlap(spec.template)) return false;
   const running = [...promises.values()].filter((one) => isRunning(one) && one.templateHash === templateHash);

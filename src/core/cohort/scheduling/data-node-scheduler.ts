@@ -1,6 +1,7 @@
 /**
- * Awards a slot that has data on a node directly to that node. After a refusal, the node is polled with
- * requests for offers, which add nothing to the log. It gets another award once its response changes.
+ * Awards a slot that has volume data on a node directly to that node. After a refusal, the node is polled
+ * with requests for offers, which add nothing to the log. The node gets another award once its response
+ * changes.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { OfferResponse, Refusal } from "../../../model/scheduling/offers.ts";
@@ -20,7 +21,7 @@ interface Refused {
    */
   readonly dueAt: Instant;
   readonly callId?: number;
-  /** Something has changed since the refusal, so it may be outdated. */
+  /** Something has changed since the refusal, so the refusal may be outdated. */
   readonly isDoubted?: true;
 }
 
@@ -62,7 +63,7 @@ export class DataNodeScheduler {
 
   /**
    * Proposes awards, and returns the reasons why slots wait and the time of the next check. `uncleared` are
-   * nodes that must first stop a broken promise.
+   * nodes that must first stop the replica of a broken promise.
    */
   advance(
     step: StewardStep,
@@ -101,7 +102,7 @@ export class DataNodeScheduler {
 
 /**
  * Returns whether the node would refuse an award again. A node that makes no offer still accepts an award if
- * it is only cordoned or can preempt other replicas.
+ * the only obstacle is a cordon, or if the node can preempt other replicas.
  */
 function refusesAward(latest: Refusal, before: Refusal): boolean {
   const isSame = latest.reason === before.reason && latest.home === before.home;

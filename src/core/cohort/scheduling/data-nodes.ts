@@ -49,8 +49,8 @@ export function hasRun(phase: InstancePhase): boolean {
 }
 
 /**
- * Returns the data nodes after a refusal that names the node with the replica's shared volume. The slot is
- * bound to that node, unless it has data of its own.
+ * Returns `homes` after a refusal that names the node with the replica's shared volume. The slot is bound to
+ * that node, unless the slot already has volume data of its own.
  */
 export function homesAfter(
   homes: Homes,
@@ -69,7 +69,7 @@ export function homesAfter(
   return home === undefined || stays ? homes : new Map([...homes, [replica, home]]);
 }
 
-/** Derives the data nodes from the promises, for a state written by a release that did not store them. */
+/** Derives `homes` from the promises, for a state written by a release that did not store `homes`. */
 export function homesOf(
   promises: Iterable<PromiseRecord>,
   templates: CohortState["templates"],
@@ -84,8 +84,8 @@ export function homesOf(
 
 /**
  * Assigns the slots of a new deployment to nodes that still have data of an earlier deployment with the same
- * name. `places` is ordered newest first. Each slot goes to the node that last had its data. Data without a
- * slot number goes to the next unassigned slot.
+ * name. `places` is ordered newest first. Each slot goes to the node that last had the slot's data. Data
+ * without a slot number goes to the next unassigned slot.
  */
 export function homesAmong(
   places: readonly { readonly node: NodeId; readonly replica?: number }[],

@@ -1,7 +1,7 @@
 /**
  * Deployments with `everywhere` run one replica on each eligible node, like a DaemonSet. The leader adds a
- * slot when a node arrives and removes it when the node goes, so that the replica is not rescheduled
- * elsewhere.
+ * slot when a node arrives. When the node goes, the leader removes the slot, so that the replica is not
+ * rescheduled elsewhere.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit } from "../../../model/scheduling/constraints.ts";

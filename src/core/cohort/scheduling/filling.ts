@@ -1,7 +1,7 @@
 /**
- * Chooses the version for a missing replica. This is normally the desired version. But until that version has
- * passed its trial period, a lost replica restarts in its old version, so that a bad update costs no capacity
- * even if nodes die during it.
+ * Chooses the version for a missing replica, which is normally the desired version. But until the desired
+ * version has passed its trial period, the replica of a dead node restarts in its old version. A bad update
+ * therefore costs no capacity, even if nodes die during the update.
  */
 import type { CohortState } from "../state.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "../versions/versions.ts";
@@ -19,7 +19,7 @@ export function isFilling(state: Wanted, templateHash: string): boolean {
 
 /**
  * Returns the slots to fill next and their common version.
- * - `isDecided`: the desired version has passed its trial period, or the old one cannot be scheduled.
+ * - `isDecided`: the desired version has passed its trial period, or the old version cannot be scheduled.
  * - `isEmptied`: the update itself emptied the slot.
  */
 export function nextFilling(
@@ -30,8 +30,8 @@ export function nextFilling(
   const back = mayFail(state.rollout) && !isDecided ? lastThatRan(state.rollout) : undefined;
   if (back !== undefined && back.template.restart !== "never") {
     const successors = new Set(state.replacements.values());
-    // Find each slot's previous version from the broken promise of its lost node. New slots have no promise,
-    // and completed replicas are skipped, so both get the desired version.
+    // Find each slot's previous version from the promise that broke when its node died. New slots have no
+    // promise, and completed replicas are skipped, so both get the desired version.
     const held = new Map(
       [...state.promises.values()]
         .filter(({ phase }) => phase !== "completed")

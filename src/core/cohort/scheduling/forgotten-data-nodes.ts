@@ -1,7 +1,7 @@
 /**
  * Ensures that no slot waits for data on a node that was permanently removed with `muster node forget`. That
- * command notifies each leader, but a cohort may have no leader at that moment, or a lease may still hold the
- * slot.
+ * command tells each leader to abandon the data. The request has no effect if the cohort has no leader at
+ * that moment, or if a lease still holds the slot.
  */
 import { shortId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
@@ -9,8 +9,8 @@ import { isOccupying } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 
 /**
- * Delay before the leader abandons the data on its own. The request from `muster node forget` should arrive
- * first, because it records the user's name in the history.
+ * Delay before the leader abandons the data without a request. The request from `muster node forget` should
+ * arrive first, because that request records the user's name in the history.
  */
 const commandMs = 5_000;
 

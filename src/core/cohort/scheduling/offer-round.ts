@@ -4,8 +4,8 @@ import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../../m
 import type { Instant } from "../../machine.ts";
 
 /**
- * Number of responses to wait for beyond the number of replicas. Without a choice, the nodes that respond
- * fastest would win every award.
+ * Number of responses to wait for beyond the number of replicas. Without extra offers to choose from, the
+ * nodes that respond fastest would win every award.
  */
 const choiceMin = 2;
 
@@ -63,7 +63,8 @@ export class OfferRound {
 
   /**
    * Returns `close` once the offers cover all replicas and `choiceMin` extra nodes have responded. Otherwise
-   * returns `wait` until the timeout, and then `widen` if more slots are needed and unqueried nodes remain.
+   * returns `wait` until all queried nodes respond or the round times out. After that, returns `widen` if
+   * more capacity is needed and unqueried nodes remain, and otherwise `close`.
    */
   verdict(now: Instant): "wait" | "widen" | "close" {
     const responseCount = this.#offers.size + this.#refusals.size;

@@ -1,6 +1,6 @@
 /**
- * The scheduling policy: which nodes the leader queries, which offers it accepts, and how it explains a
- * failure. The policy is injected because cores do not import each other. The only implementation is in
+ * The scheduling policy: which nodes the leader queries, which offers the leader accepts, and how a failure
+ * is explained. The policy is injected because cores do not import each other. The only implementation is in
  * core/placement.
  */
 import type { NodeId } from "../../../model/ids.ts";
@@ -15,8 +15,9 @@ export interface PlacementPolicy {
     request: PlacementRequest,
   ): { readonly first: readonly NodeId[]; readonly rest: readonly NodeId[] };
   /**
-   * Returns one node per replica, within each offer's slots. Returns fewer than requested if the offers run
-   * out. `heldIn` counts the existing replicas by zone.
+   * Returns one node per replica. A node appears at most `offer.slots` times, the number of replicas that it
+   * has capacity for. Returns fewer nodes than requested if the offers run out. `heldIn` counts the existing
+   * replicas by zone.
    */
   assign(
     offers: readonly Offer[],
@@ -24,13 +25,13 @@ export interface PlacementPolicy {
     heldIn?: ReadonlyMap<string | undefined, number>,
   ): readonly NodeId[];
   /**
-   * Returns the nodes that should preempt replicas of lower priority. Each node gets one replica, up to the
-   * requested count.
+   * Returns the nodes that should preempt replicas of lower priority: at most `request.count` nodes, each of
+   * which receives one replica.
    */
   displace(refusals: readonly Refusal[], request: PlacementRequest): readonly NodeId[];
   /**
-   * Summarizes and counts the reasons for a scheduling failure. `used` are the offers whose slots were all
-   * taken.
+   * Summarizes and counts the reasons for a scheduling failure. `used` lists the offers whose capacity has
+   * been fully assigned.
    */
   explain(
     refusals: readonly Refusal[],

@@ -3,10 +3,10 @@
  * capacity, counting the old replica's resources as free. The old replica keeps running until a node has
  * confirmed.
  *
- * Nodes are ranked by the deployment's preference, then by the fewest other replicas in their zone and on the
- * node, so that replicas spread out again. A tie goes to the old replica's node. If a node lacks capacity,
- * the next one is asked. If the images cannot be pulled, no other node is asked, because the user must fix
- * the spec.
+ * Nodes are ranked by the deployment's placement preference, then by the fewest other replicas in their zone
+ * and on the node, so that replicas spread out again. A tie goes to the old replica's node. If a node lacks
+ * capacity, the next node is asked. If the images cannot be pulled, no other node is asked, because the user
+ * must fix the spec.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { storedWaitingUpdateText } from "../../../model/scheduling/unschedulable.ts";
@@ -135,7 +135,8 @@ function reasonsOf(step: StewardStep, { node, replica, fault, refusedBy }: Prepa
   }
   if (refusedBy.size === 0) return noReasons;
   const refusal = refusedBy.get(state.homes.get(replica) ?? "");
-  // A node that cannot reach a registry also refuses, but that is unrelated to where the data is.
+  // A node that cannot reach a registry refuses with the reason `policy`. Do not report that as a problem
+  // with the slot's data.
   if (refusal !== undefined && refusal.reason !== "policy")
     return refusedData(step, { node: refusal.node, replicas: [replica], refusal });
   const details = [...refusedBy].map(([id, { detail }]) => `${nodeName(fleet, id)}: ${detail}`);

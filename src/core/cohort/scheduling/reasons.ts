@@ -19,7 +19,7 @@ export interface Reasons {
   /** Identifies the set of reasons, ignoring their ever-changing counts. Empty if there are none. */
   readonly key: string;
   readonly lines: readonly string[];
-  /** The commands that the lines suggest, as data. */
+  /** The commands that the text in `lines` suggests, as data. */
   readonly helps?: readonly Advice[];
   /** Undefined while the nodes are queried again after a user request. */
   readonly obstacles: readonly Obstacle[] | undefined;
@@ -37,7 +37,10 @@ export function joined(...all: readonly Reasons[]): Reasons {
   };
 }
 
-/** Returns the reasons for slots whose data node refuses their replicas. */
+/**
+ * Returns the reasons for slots that cannot start because the node with their volume data refuses the
+ * replicas.
+ */
 export function refusedData(
   { state, fleet }: StewardStep,
   {

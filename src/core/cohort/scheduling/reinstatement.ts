@@ -1,7 +1,7 @@
 /**
  * Reinstates the replicas of a node that was declared dead and returns while their slots are still free. A
- * slot stays free if its data is on that node, if it is bound to that node, or if no other node had capacity.
- * Restarting these replicas would only cause an outage, so they keep running.
+ * slot stays free if the slot's data is on that node, if the slot is bound to that node, or if no other node
+ * had capacity. Restarting these replicas would only cause an outage, so they keep running.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
@@ -38,7 +38,7 @@ export class Reinstatement {
    */
   readonly #reported = new Map<PromiseId, InstanceReport | undefined>();
 
-  /** Records the response to an inquiry. `reports` lists everything that the node has. */
+  /** Records the response to an inquiry. `reports` lists all of this cohort's promises that the node has. */
   reported({ promises }: CohortState, node: NodeId, reports: readonly InstanceReport[]): void {
     for (const promise of promises.values()) {
       if (promise.node !== node || isOccupying(promise)) continue;
@@ -49,8 +49,8 @@ export class Reinstatement {
   }
 
   /**
-   * Returns the broken promises to reinstate unless their nodes report them gone. They are not released in
-   * the meantime.
+   * Returns the broken promises to reinstate, unless their nodes report the replicas as gone. These promises
+   * are not released in the meantime.
    */
   candidates({ state, fleet }: StewardStep): readonly PromiseRecord[] {
     for (const id of this.#reported.keys())
@@ -60,8 +60,8 @@ export class Reinstatement {
       const node = isOccupying(promise) ? undefined : fleet.alive.get(promise.node);
       if (node === undefined) return false;
       if (this.#reported.has(promise.id) && this.#reported.get(promise.id) === undefined) return false;
-      // With `everywhere`, the slot was removed with the node and is added again for it, unless the node is
-      // draining.
+      // With `everywhere`, the slot was removed when the node died. The slot is added again on the node's
+      // return, unless the node is draining.
       const isWanted = isEverywhere(place)
         ? replicas > 0 &&
           node.isLeaving !== true &&

@@ -1,6 +1,7 @@
 /**
- * The leader's scheduler for empty slots. A slot with data on a node goes to that node (`data-node-scheduler.ts`). For
- * the other slots it requests offers, in one round at a time that covers all of them.
+ * The leader's scheduler for empty slots. A slot with volume data on a node goes to that node
+ * (`data-node-scheduler.ts`). For all other slots together, the scheduler requests offers, in one round at a
+ * time.
  *
  * A round's unused offers briefly serve as fallbacks. A node that refuses an award gets a backoff. A
  * scheduling failure is logged once and retried.
@@ -132,7 +133,10 @@ export class Scheduler {
     return this.#deadline;
   }
 
-  /** Reserves the slot, which is about to become free, for a node that is prepared for it. */
+  /**
+   * Reserves a slot that is about to become free for `node`, which is prepared to run the slot's next
+   * replica.
+   */
   expect(replica: number, node: NodeId): void {
     this.#expected.set(replica, node);
   }
@@ -347,7 +351,7 @@ export class Scheduler {
     return taken.size > 0;
   }
 
-  /** Proposes awards for the best offers, and returns the number of slots that each node got. */
+  /** Proposes awards for the best offers, and returns the number of replicas that each node got. */
   #award(
     step: StewardStep,
     missing: readonly number[],
@@ -418,8 +422,8 @@ export class Scheduler {
 }
 
 /**
- * Returns a reason that names the lost nodes on which the deployment ran, because they have the host paths
- * that it mounts.
+ * Returns a reason that names the dead nodes on which the deployment ran, because those nodes have the host
+ * paths that the deployment mounts.
  */
 function awaited({ state, fleet, isLost }: StewardStep): Reasons {
   const nodes = new Set<NodeId>();
@@ -434,7 +438,8 @@ function awaited({ state, fleet, isLost }: StewardStep): Reasons {
 }
 
 /**
- * Returns whether the slot replaces a replica that can keep serving. Such a slot does not justify preemption.
+ * Returns whether the slot is for the replacement of a replica that can keep serving. Such a slot does not
+ * justify preemption.
  */
 function isStillServed({ state, fleet }: StewardStep, successor: number): boolean {
   const old = [...state.promises.values()].find(
@@ -456,7 +461,7 @@ function heldByNode(state: CohortState): ReadonlyMap<NodeId, number> {
   return held;
 }
 
-/** Nodes that may still run a broken promise of this deployment. */
+/** Returns the nodes that may still run the replica of one of this deployment's broken promises. */
 function nodesToClear(state: CohortState): ReadonlySet<NodeId> {
   const nodes = new Set<NodeId>();
   for (const promise of state.promises.values()) if (!isOccupying(promise)) nodes.add(promise.node);

@@ -1,7 +1,7 @@
 /**
- * The only function that changes a store. The leader calls it before proposing, and every member calls it
- * when the entry is committed. Its refusals are stored in the replicated state, so their text must stay the
- * same in every release.
+ * `changeStore`, the only function that changes a store. The leader calls the function before proposing, and
+ * every Raft member calls it when the entry is committed. Refusals are stored in the replicated state, so
+ * their text must stay the same in every release.
  */
 import { isHeld, type Locks } from "../../../model/storage/lock.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";

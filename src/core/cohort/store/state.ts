@@ -12,7 +12,7 @@ export interface StoredValue {
 }
 
 export interface StoreState {
-  /** The last version that was issued. */
+  /** The last version number that was issued to a value. */
   readonly version: number;
   /** Values sorted by key. */
   readonly values: readonly StoredValue[];
@@ -29,9 +29,10 @@ export type StoreChange = ValueConditions &
 const versionsPerEpoch = 1_000_000_000;
 
 /**
- * Returns the next version. A store that was recovered, restored or created again after a deletion cannot
- * know the last version that was issued. Each of these events starts a new epoch, whose versions are higher
- * than those of all earlier epochs, so an old `If-Match` never matches a new value.
+ * Returns the version number for the next write. A store that was recovered, restored or created again after
+ * a deletion cannot know the last number that was issued. Each of these events starts a new epoch, whose
+ * version numbers are higher than those of all earlier epochs. An old `If-Match` therefore never matches a
+ * new value.
  */
 export function nextVersion({ version }: StoreState, epoch: number): number {
   return Math.max(version, (epoch - 1) * versionsPerEpoch) + 1;

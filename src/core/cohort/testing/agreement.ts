@@ -4,7 +4,7 @@ import { isOccupying } from "../state.ts";
 import type { SimulatedNode } from "./simulated-node.ts";
 
 /**
- * Checks, at every log index, that no slot has two promises and that all members have the same state
+ * Checks, at every log index, that no slot has two promises and that all Raft members have the same state
  * (invariants H1 and H2 in docs/internals/protocols/cohort.md).
  */
 export class Agreement {

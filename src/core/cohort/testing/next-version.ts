@@ -6,7 +6,7 @@ import { replicaSince } from "../../../model/deployment/spec.ts";
 
 export const nextVersion: number = protocolVersions[1] + 1;
 
-/** The versions that an agent of the simulated release gossips. */
+/** The range of protocol versions that an agent of the simulated release gossips. */
 export const nextVersions: typeof protocolVersions = [protocolVersions[0], nextVersion];
 
 /** Marks the template field `hostname` as an addition of `nextVersion`, until the result is disposed. */
