@@ -23,7 +23,7 @@ export interface VoterSituation {
   readonly learners: readonly NodeId[];
   readonly fleet: KnownFleet;
   readonly isLost: (node: NodeId) => boolean;
-  /** Members whose log is close enough to the leader's. */
+  /** Raft members whose log is close enough to the leader's. */
   readonly caughtUp: ReadonlySet<NodeId>;
   /** Voters that have lost log entries that they had acknowledged. */
   readonly forgetful: ReadonlySet<NodeId>;
@@ -32,16 +32,17 @@ export interface VoterSituation {
 /**
  * Returns the next configuration change toward the desired voters, if any.
  *
- * New members join as learners first. A dead or leaving voter is removed only in the change that promotes its
- * replacement, and the group grows by two at a time. The count therefore stays odd and the quorum never
- * shrinks, unless nodes have left permanently and cannot be replaced.
+ * New Raft members join as learners first. A dead or leaving voter is removed only in the change that
+ * promotes its replacement, and the group grows by two at a time. The voter count therefore stays odd and the
+ * quorum never shrinks, unless nodes have left permanently and cannot be replaced.
  */
 export function planVoters(situation: VoterSituation): VoterChange | undefined {
   const { state, voters, learners, fleet, isLost, forgetful } = situation;
   const dead = voters.filter(isLost);
   if (voters.length - dead.length <= voters.length / 2) return undefined;
   // Demote a voter that has lost log entries to a learner until it has caught up (invariant H17 in
-  // docs/internals/protocols/cohort.md). This costs no availability, because it had already stopped voting.
+  // docs/internals/protocols/cohort.md). The demotion costs no availability, because such a voter has already
+  // stopped voting.
   const toDemote = voters.find((node) => forgetful.has(node));
   if (toDemote !== undefined) return { addLearners: [toDemote], promote: [], remove: [] };
   if (state.status !== "active") return undefined;
@@ -66,8 +67,8 @@ export function planVoters(situation: VoterSituation): VoterChange | undefined {
 /**
  * Reduces the number of voters after the fleet was shrunk on purpose. A voter that will never return must not
  * count toward the quorum, or the next failure would stop the group. If no node has left, dead voters keep
- * their votes, because they may return. Only caught-up voters stay, so that the log is not lost with those
- * that go.
+ * their votes, because they may return. Only caught-up voters stay, so that no log entry exists only on the
+ * removed voters.
  */
 function shrinking(
   { state, voters, fleet, caughtUp }: VoterSituation,
@@ -135,7 +136,7 @@ function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeI
 
 /**
  * Returns warnings for the response to a write, naming the nodes whose loss would cost the cohort its quorum.
- * Empty if it tolerates the loss of any one node.
+ * Empty if the cohort tolerates the loss of any one node.
  */
 export function toleranceNotes(
   voters: readonly NodeId[],

@@ -20,7 +20,7 @@ interface Followed {
 export class AckWaits {
   readonly #lead: (group: GroupId) => Followed | undefined;
   readonly #waits = new Set<Wait>();
-  /** Cohorts with a new leader, each with the earliest time at which a wait may succeed. */
+  /** Cohorts with a new leader, each with the earliest time at which a wait for acks may succeed. */
   readonly #begun = new Map<GroupId, Instant>();
   /**
    * Subscribers that caused a wait to time out. They do not block further waits until they have caught up.

@@ -26,7 +26,10 @@ export class EndpointChangeLog {
       this.#slots.set(replica.replica, { replica, changedAt: this.#base });
   }
 
-  /** Log index of the last change. A later state with the same endpoints keeps this version. */
+  /**
+   * Log index of the last change to the endpoints. Later log entries that leave the endpoints unchanged do
+   * not raise it.
+   */
   get index(): number {
     return this.#listing.endpoints.index;
   }
@@ -84,7 +87,7 @@ export class EndpointChangeLog {
 
 /**
  * Serializes all fields except the replicas and the index. A new epoch counts as a change, because
- * subscribers may believe that this cohort lost to another lineage.
+ * subscribers that believe this cohort lost to another lineage must learn of the higher epoch.
  */
 function metadataOf({
   endpoints: { replicas: _replicas, index: _index, ...about },

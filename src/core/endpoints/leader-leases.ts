@@ -1,6 +1,6 @@
 /**
- * Tracks the deployment leaders from which this node receives endpoint updates, each with its deployments and
- * the time at which its lease expires. Heartbeats renew a lease.
+ * Tracks the deployment leaders from which this node receives endpoint updates. Each leader has a set of
+ * deployments and a lease, which its heartbeats renew.
  */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -10,7 +10,7 @@ import type { LiveNode } from "./protocol.ts";
 interface Steward {
   readonly deployments: Set<DeploymentId>;
   receivedAt: Instant;
-  /** Time since which the node is suspect. Undefined while it responds to probes. */
+  /** Time since which the leader's node is suspect. Undefined while that node responds to probes. */
   suspectAt: Instant | undefined;
 }
 
@@ -57,8 +57,8 @@ export class StewardLeases {
   }
 
   /**
-   * Returns the leaders that this membership change removed. A leader that was never in the member list is
-   * kept, because it may have just joined.
+   * Returns the leaders that this change of the fleet's membership removed. A leader that was never listed as
+   * live is kept, because its node may have just joined.
    */
   membersChanged(nodes: readonly LiveNode[], now: Instant): readonly NodeId[] {
     const before = this.#live;

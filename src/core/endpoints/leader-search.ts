@@ -1,6 +1,6 @@
 /**
- * The search for a deployment's leader by a node that subscribes to its endpoints. The search first queries
- * nodes that are reported to be the leader, then each voter in the directory record.
+ * The search for a deployment's leader by a node that subscribes to the deployment's endpoints. The search
+ * first queries nodes that are reported to be the leader, then each voter in the directory record.
  */
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
@@ -22,7 +22,10 @@ interface Search {
   delayMs: number;
   /** True while the directory lookup is in flight. */
   isLookupPending: boolean;
-  /** Earliest time for the next directory lookup, however many hints fail. */
+  /**
+   * Earliest time for the next directory lookup. The limit applies even if every node reported as the leader
+   * turns out to be wrong.
+   */
   nextLookupAt: Instant;
   /** Time at which the subscriber's cached endpoint list is marked stale. */
   staleAt: Instant;
@@ -69,8 +72,8 @@ export class LeaderSearches {
   }
 
   /**
-   * Queries `hint.node` next, because it is reported to lead the group: by itself (`isItsOwn`) or by another
-   * node.
+   * Moves `hint.node`, the reported leader, to the front of the queue. `isItsOwn` is true if the report came
+   * from that node itself.
    */
   hint(
     deployment: DeploymentId,

@@ -1,10 +1,10 @@
 /**
  * State machine that distributes the endpoints of ready replicas from deployment leaders to the nodes that
- * route connections to them.
+ * route connections to those replicas.
  *
- * Each node runs one machine with two roles: publisher for the cohorts that it leads, and subscriber for the
- * deployments that it needs. All state is in memory. A restarted agent starts empty and sends `hello` to its
- * peers.
+ * Each node runs one `EndpointsMachine` with two roles: publisher for the cohorts that the node leads, and
+ * subscriber for the deployments that the node needs. All state is in memory. A restarted agent starts empty
+ * and sends `hello` to its peers.
  */
 import { unreachable } from "../../model/assert.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
@@ -25,8 +25,8 @@ export interface Followed {
    */
   readonly endpoints: DeploymentEndpoints | undefined;
   /**
-   * True if the leader has confirmed the endpoints and will send changes. Otherwise they are the last known
-   * value.
+   * True if the leader has confirmed the endpoints and will send changes. If false, `endpoints` is only the
+   * last known value.
    */
   readonly isFresh: boolean;
 }
@@ -40,7 +40,10 @@ export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect
     this.#follower = new Subscriber(self, rng, options);
   }
 
-  /** Returns the deployment's cached endpoints, or undefined if this node does not follow it. */
+  /**
+   * Returns the deployment's cached endpoints, or undefined if this node does not subscribe to the
+   * deployment.
+   */
   current(deployment: DeploymentId): Followed | undefined {
     const watch = this.#follower.watches.get(deployment);
     if (watch === undefined) return undefined;

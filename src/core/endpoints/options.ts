@@ -1,4 +1,4 @@
-/** Timing options of the endpoints machine, in milliseconds. */
+/** Timing options of `EndpointsMachine`, in milliseconds. */
 export interface EndpointsOptions {
   /** Initial delay before an unacked update is resent. The delay doubles up to `resendMaxMs`. */
   readonly resendMinMs: number;
@@ -6,11 +6,14 @@ export interface EndpointsOptions {
   /** Delay for batching the announcements of cohorts that this node has started to lead. */
   readonly announceMs: number;
   /**
-   * Time that a new leader waits for its predecessor's subscribers to resubscribe. Until then, no change
-   * counts as acked by all.
+   * Time that a new leader waits for its predecessor's subscribers to resubscribe. During that time, no
+   * change counts as acked by all subscribers.
    */
   readonly succeedMs: number;
-  /** Interval between a leader's heartbeats, which list its current versions. */
+  /**
+   * Interval between a leader's heartbeats, which carry the log index of each endpoint list that the leader
+   * publishes.
+   */
   readonly checkMs: number;
   /** Time without a heartbeat after which the endpoint lists from a leader are marked stale. */
   readonly leaseMs: number;
@@ -18,9 +21,9 @@ export interface EndpointsOptions {
   readonly suspectMs: number;
   /** Grace period before an endpoint list that is known to be outdated is marked stale. */
   readonly lagMs: number;
-  /** Time that a subscriber waits for a new leader to announce itself before searching for it. */
+  /** Time that a subscriber waits for a new leader's announcement before searching for the leader. */
   readonly patienceMs: number;
-  /** Timeout for one node's response during a search. The next node is queried after it. */
+  /** Timeout for one node's response during a search. After the timeout, the next node is queried. */
   readonly queryTimeoutMs: number;
   /** Maximum backoff between failed searches. */
   readonly searchMaxMs: number;

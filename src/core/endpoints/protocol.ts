@@ -1,5 +1,5 @@
 /**
- * Inputs, effects and wire messages of the state machine that distributes replica endpoints to nodes. Its
+ * Inputs, effects and wire messages of the state machine that distributes replica endpoints to nodes. The
  * invariants are in docs/internals/protocols/endpoints.md.
  */
 import type { Lineage } from "../../model/cohort/charter.ts";
@@ -15,15 +15,15 @@ export interface Listing {
   /** The node that created the cohort. Used to rank lineages in the same way as directory records. */
   readonly founder: NodeId;
   /**
-   * For a cohort recovered after quorum loss: its original lineage, by which it is ranked against unrelated
-   * lineages.
+   * For a cohort recovered after quorum loss: the deployment's original lineage, by which the cohort is
+   * ranked against unrelated lineages.
    */
   readonly first?: Lineage;
   /** The deployment is deleted, or about to be. */
   readonly isOver: boolean;
 }
 
-/** The wire form of a listing: either complete, or a delta from a version that the receiver has. */
+/** The wire form of a listing: either complete, or a delta from an earlier listing that the receiver has. */
 export interface ListingUpdate {
   readonly about: Omit<DeploymentEndpoints, "replicas">;
   readonly founder: NodeId;
@@ -46,21 +46,25 @@ export type EndpointsMessage =
   /** An update from the leader, resent until `took` acks it. */
   | { readonly kind: "tell"; readonly pieces: readonly ListingUpdate[] }
   /**
-   * The ack: the sender routes new connections by these versions, or does not route to these cohorts at all.
+   * The ack: the sender routes new connections by the listings in `versions`, or does not route to those
+   * cohorts at all.
    */
   | { readonly kind: "took"; readonly versions: readonly Version[] }
-  /** The sender leads these cohorts. With `isAll`, it leads no other cohort that the receiver follows. */
+  /**
+   * The sender leads the cohorts in `versions`. With `isAll`, the sender leads no other cohort to which the
+   * receiver subscribes.
+   */
   | { readonly kind: "leads"; readonly versions: readonly Version[]; readonly isAll: boolean }
   /**
-   * Subscribes to these cohorts and requests anything newer than these versions. Index 0 means that the
-   * sender has no listing.
+   * Subscribes to the cohorts in `versions`, and requests any listing newer than the given index. Index 0
+   * means that the sender has no listing.
    */
   | { readonly kind: "ask"; readonly versions: readonly Version[] }
   /** Unsubscribes from these cohorts. */
   | { readonly kind: "leave"; readonly groups: readonly GroupId[] }
   /**
-   * The response of a node that does not lead the cohort: its copy of the listing, and the node that it
-   * believes to be the leader.
+   * The response of a node that does not lead the cohort. `piece` is the sender's own listing, and `steward`
+   * is the node that the sender believes to be the leader.
    */
   | {
       readonly kind: "hearsay";
@@ -81,14 +85,16 @@ export type EndpointsInput =
   | { readonly kind: "members"; readonly nodes: readonly LiveNode[] }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: EndpointsMessage }
   /**
-   * Cohorts that this node leads, passed whenever their state changes. `isNewlyCreated` means that this node is
-   * the cohort's first leader, so no node is subscribed to an earlier one.
+   * Cohorts that this node leads, passed whenever their state changes. `isNewlyCreated` means that this node
+   * is the cohort's first leader, so no node is subscribed to an earlier leader.
    */
   | {
       readonly kind: "leading";
       readonly listings: readonly (Listing & { readonly isNewlyCreated: boolean })[];
     }
-  /** This node has stopped leading the group. `steward` is the new leader, if the local member knows it. */
+  /**
+   * This node has stopped leading the group. `steward` is the new leader, if known to the local Raft member.
+   */
   | { readonly kind: "led"; readonly group: GroupId; readonly steward?: NodeId }
   | { readonly kind: "follow"; readonly deployment: DeploymentId }
   | { readonly kind: "unfollow"; readonly deployment: DeploymentId }
@@ -104,8 +110,8 @@ export type EndpointsInput =
   /** Confirms a `changed` effect with the same `debt`: this node routes connections by the new listing. */
   | { readonly kind: "taken"; readonly debt: PendingAck }
   /**
-   * Waits until all subscribers have acked. `settled` with the same `wait` number follows, at `until` at the
-   * latest.
+   * Waits until all subscribers have acked. The effect `settled` follows with the same `wait` number, no
+   * later than `until`.
    */
   | { readonly kind: "settle"; readonly wait: number; readonly group: GroupId; readonly until: Instant }
   | { readonly kind: "timeout" };
@@ -119,20 +125,20 @@ export type EndpointsEffect =
   | { readonly kind: "send"; readonly to: readonly NodeId[]; readonly message: EndpointsMessage }
   /** Look up the deployment's directory record. The driver responds with `found`. */
   | { readonly kind: "find"; readonly deployment: DeploymentId }
-  /** Send a `hearsay` message to `to`, with the state of this group's local member if one exists. */
+  /** Send a `hearsay` message to `to`, with the state of this group's local Raft member if one exists. */
   | { readonly kind: "refer"; readonly to: NodeId; readonly group: GroupId }
   /**
    * The result of `current` for this deployment has changed. If `debt` is set, the driver responds with
    * `taken`.
    */
   | { readonly kind: "changed"; readonly deployment: DeploymentId; readonly debt?: PendingAck }
-  /** All of the group's subscribers, except those in `late`, route by its latest listing. */
+  /** All of the group's subscribers, except those in `late`, route by the group's latest listing. */
   | { readonly kind: "settled"; readonly wait: number; readonly late: readonly NodeId[] };
 
 /**
- * Returns true if every node must subscribe to the deployment's endpoints. That is so if it has published
- * ports, aliases or private replicas, which every node handles, or if it has settings for a program, which
- * may run on any node.
+ * Returns true if every node must subscribe to the deployment's endpoints. There are two cases: the
+ * deployment has published ports, aliases or private replicas, which every node handles, or it has settings
+ * for a program, which may run on any node.
  */
 export function isFollowedByAllNodes({
   ports,

@@ -1,6 +1,6 @@
 /**
  * The leader side of endpoint distribution. Sends changes to the subscribers of the cohorts that this node
- * leads, and resends them until they are acked.
+ * leads, and resends each change until it is acked.
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -45,8 +45,8 @@ export class Publisher {
   #announceAt: Instant | undefined;
   #checkAt: Instant | undefined;
   /**
-   * Nodes that have just become live. Each is sent the list of its subscriptions once, because it may still
-   * assume subscriptions that this node has dropped.
+   * Nodes that have just become live. Each is sent the list of its subscriptions once, because a returning
+   * node may still rely on subscriptions that this leader has dropped.
    */
   readonly #newNodes = new Set<NodeId>();
 
@@ -125,8 +125,7 @@ export class Publisher {
     const effects: EndpointsEffect[] = [];
     for (const { group, index } of versions) {
       const lead = this.#leads.get(group);
-      // If the subscriber's index is newer than any seen here, it came from a newer leader, so refer the
-      // subscriber onward.
+      // An index newer than any seen here came from a newer leader, so refer the subscriber onward.
       if (lead?.ledger.hasSeen(index) !== true) effects.push({ kind: "refer", to: from, group });
       else if (this.#nodes.has(from)) {
         lead.asked.add(from);
@@ -143,8 +142,8 @@ export class Publisher {
       if (lead === undefined) continue;
       lead.asked.delete(from);
       if (!isPublic(lead)) this.#drop(from, group, lead);
-      // The node follows another lineage and does not route to this cohort's replicas, so this counts as an
-      // ack.
+      // The node subscribes to another lineage and does not route to this cohort's replicas, so its
+      // unsubscribe counts as an ack.
       else this.receiveAck(from, [{ group, index: lead.ledger.index }]);
     }
   }
@@ -215,7 +214,8 @@ export class Publisher {
     for (const nodes of Map.groupBy(own, ([, groups]) => groups.join()).values()) {
       const groups = nodes[0]?.[1] ?? [];
       const versions = [...common, ...groups.flatMap((group) => this.#versionOf(group))];
-      // A node that has just become live may hold outdated subscriptions, so it gets even an empty list.
+      // A node that has just become live may hold outdated subscriptions, so send the list even if it is
+      // empty.
       if (versions.length > 0 || nodes.some(([node]) => this.#newNodes.has(node)))
         effects.push({
           kind: "send",
@@ -257,7 +257,7 @@ export class Publisher {
     if (isPublic(lead)) for (const node of this.#nodes) this.#subscribe(node, group, lead);
   }
 
-  /** Subscribes a node implicitly, without a request from it. */
+  /** Subscribes a node that has not requested a subscription. */
   #subscribe(node: NodeId, group: GroupId, { followers }: PublishedCohort): void {
     if (followers.has(node)) return;
     followers.set(node, 0);

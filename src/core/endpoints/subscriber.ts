@@ -1,7 +1,7 @@
 /**
  * The subscriber side of endpoint distribution. Caches the latest endpoint list (the listing) of each
- * deployment that this node needs, and tracks whether it is fresh, that is, confirmed by the deployment's
- * leader.
+ * deployment that this node needs. Also tracks whether each listing is fresh, that is, confirmed by the
+ * deployment's leader.
  */
 import { isDeposedBy, type Charter } from "../../model/cohort/charter.ts";
 import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
@@ -116,8 +116,8 @@ export class Subscriber {
       // The deployment is not broadcast to all nodes any more, so this node must subscribe explicitly.
       if (watch.isWanted && wasForAll && !isFollowedByAllNodes(piece.about))
         replies.ask.push({ group, index: 0 });
-      // Unsubscribe now only if there are no routes to remove. Otherwise the leader drops the subscription
-      // when it receives the ack, which is sent after the routes are gone.
+      // Unsubscribe now only if there are no routes to remove. Otherwise the ack ends the subscription, and
+      // that ack is sent only after the routes are gone.
       if (!isNeeded(watch) && before === undefined) replies.leave.push(group);
     }
     if (!isNeeded(watch)) this.#close(watch);
@@ -135,8 +135,8 @@ export class Subscriber {
         if (isAll) replies.ask.push({ group, index: 0 });
       } else if (has === index) {
         const isSubscribed = isAll || watch.publisher === from;
-        // This message is a broadcast announcement, which does not imply a subscription. The node may have
-        // got this version from another voter, so it must subscribe with the new leader.
+        // This message is a broadcast announcement, which does not imply a subscription. This node may have
+        // got the same listing from another voter, so it must still subscribe with the new leader.
         if (!isSubscribed) replies.ask.push(this.#versionOf(watch, group));
         else if (watch.listing?.isOver !== true) this.#confirm(watch, from, now);
       } else if (has === 0 && watch.publisher !== undefined) replies.ask.push({ group, index: 0 });
@@ -233,14 +233,14 @@ export class Subscriber {
   }
 
   /**
-   * Returns the version to report to the leader. The index is 0 while an ack is pending, because the listing
-   * may not be applied yet.
+   * Returns the group and index to report to the leader. The index is 0 while an ack is pending, because this
+   * node may not route by the listing yet.
    */
   #appliedVersion({ group, index }: Version): Version {
     return { group, index: this.#pendingAcks.has(group) ? 0 : index };
   }
 
-  /** Marks the listing as fresh, because the leader has the same version. */
+  /** Marks the listing as fresh, because the leader's listing has the same index. */
   #confirm(watch: Watch, steward: NodeId, now: Instant): void {
     const wasFresh = watch.isFresh;
     this.#setPublisher(watch, steward, now);
@@ -267,8 +267,8 @@ export class Subscriber {
   }
 
   /**
-   * Handles a deleted deployment. If it is created again, its leader announces it. Schedule a delayed search
-   * in case that announcement is lost.
+   * Handles a deleted deployment. If the deployment is created again, the new leader sends an announcement.
+   * Schedules a delayed search in case that announcement is lost.
    */
   #end(watch: Watch, now: Instant): void {
     this.#clearPublisher(watch);
@@ -276,8 +276,8 @@ export class Subscriber {
   }
 
   /**
-   * Marks the listing as stale after losing its leader. The search is delayed, because the next leader
-   * usually announces itself.
+   * Marks the listing as stale after this node has lost contact with the deployment's leader. The search is
+   * delayed, because the next leader usually announces itself.
    */
   #lose(deployment: DeploymentId, now: Instant): void {
     const watch = this.#watches.get(deployment);

@@ -22,12 +22,13 @@ export interface Watch {
 export type MergeResult =
   | { readonly kind: "newer" | "same"; readonly listing: Listing }
   /**
-   * `older`: the update is outdated. `loser`: the update is from a lineage that the cached one supersedes.
+   * `older`: the update is outdated. `loser`: the update is from a lineage that the cached listing's lineage
+   * supersedes.
    */
   | { readonly kind: "older" | "loser" }
   /**
-   * The delta is based on a version that this node lacks. `index` is the version that it has of that lineage.
-   * An earlier epoch of the same group counts as a different lineage.
+   * The delta is based on a listing that this node lacks. `index` is the log index of this node's listing
+   * from the same lineage, or 0. An earlier epoch of the same group counts as a different lineage.
    */
   | { readonly kind: "gap"; readonly index: number };
 
@@ -36,8 +37,9 @@ export function mergeUpdate(known: Listing | undefined, piece: ListingUpdate): M
   const rank = known === undefined ? 1 : compareListed(piece, known);
   if (rank < 0) return { kind: "loser" };
   const index = rank === 0 ? (known?.endpoints.index ?? 0) : 0;
-  // A listing received from a follower may have a higher index than the leader's, from a later log entry that
-  // did not change the endpoints. An update based on that index then describes the same listing.
+  // A listing received from a Raft follower may have a higher index than the leader's listing, because of a
+  // later log entry that did not change the endpoints. An update based on that higher index describes the
+  // same listing.
   const isSame = about.index === index || (since === index && about.index < index);
   if (known !== undefined && rank === 0 && isSame)
     return { kind: "same", listing: { ...known, endpoints: { ...known.endpoints, index: about.index } } };
@@ -53,8 +55,8 @@ export function mergeUpdate(known: Listing | undefined, piece: ListingUpdate): M
 }
 
 /**
- * Ranks an update's lineage against the cached one, as the directory does. Within one group, deletion is an
- * ordinary log entry and does not affect the rank.
+ * Ranks an update's lineage against the cached listing's lineage, as the directory does. Within one Raft
+ * group, deletion is an ordinary log entry and does not affect the rank.
  */
 function compareListed(
   { about: { group, epoch }, founder, first, isOver }: ListingUpdate,

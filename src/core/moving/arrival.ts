@@ -8,7 +8,7 @@ import type { NodeStatusOf, StepResult } from "./protocol.ts";
 export interface Arrival {
   readonly move: Move;
   readonly step: ArrivalStep;
-  /** The time at which the step starts. Undefined while it is in flight. */
+  /** The time at which the step starts. Undefined while the step is in flight. */
   readonly dueAt: Instant | undefined;
 }
 
@@ -37,7 +37,7 @@ export function arrivalAfter(
       return isDone ? next("tell") : next("install", retryMs);
     case "tell":
       return isDone ? next("outlast", pollIntervalMs) : next("tell", retryMs);
-    // Keep the record until the source has finished. A source that missed the target's acceptance will ask
+    // Keep the arrival until the source has finished. A source that missed the target's acceptance will ask
     // again, and must get the same response.
     case "outlast":
       return isDone || source === "forgotten" ? undefined : next("outlast", pollIntervalMs);

@@ -9,7 +9,7 @@ export interface Departure {
   readonly move: Move;
   /** `over` means that the move has ended and is kept only for status queries. */
   readonly step: DepartureStep | "over";
-  /** The time at which the step starts. Undefined while it is in flight. */
+  /** The time at which the step starts. Undefined while the step is in flight. */
   readonly dueAt: Instant | undefined;
   readonly withinMs?: number;
   /** The duration of each copy pass, in milliseconds. */
@@ -40,13 +40,13 @@ export function aborted(departure: Departure, reason: string, now: Instant): Dep
 
 /**
  * Handles an unreachable target. Before the commit point the move is aborted. If the target may already have
- * accepted the data, the source waits until it returns or is removed with `muster node forget`.
+ * accepted the data, the source waits until the target returns or is removed with `muster node forget`.
  */
 export function withTarget(departure: Departure, standing: NodeStatusOf, now: Instant): Departure {
   const target = standing(departure.move.to);
   if (target !== "up" && isRevocable(departure))
     return aborted(departure, "the target node is unreachable", now);
-  // The target may have run the replicas in the meantime. Give up the replicas' promises on this node, so
+  // The target may have run the replicas before its removal. Give up the replicas' promises on this node, so
   // that their cohorts decide whether the local data is still valid.
   if (target === "forgotten" && departure.step === "decide")
     return { ...departure, step: "let-go", dueAt: now, reason: "the target node was removed from the fleet" };

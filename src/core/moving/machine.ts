@@ -61,7 +61,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
     return this.#arrivals;
   }
 
-  /** Records of where data that has left this node went, by slot key or volume key. */
+  /** The node to which each slot's or volume's data has moved from this node, by slot key or volume key. */
   get forwardings(): ReadonlyMap<string, Forwarding> {
     return this.#forwardings;
   }
@@ -193,7 +193,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
     for (const [id, departure] of this.#departures) {
       const { move, step, dueAt, reason } = departure;
       if (step === "over") continue;
-      // A step may hang on a lost target, so wake up regularly to check the target's status.
+      // A step may hang on an unreachable target, so wake up regularly to check the target's status.
       times.push(dueAt !== undefined && dueAt > now ? dueAt : now + retryMs);
       if (dueAt === undefined || dueAt > now) continue;
       this.#departures.set(id, { ...departure, dueAt: undefined });

@@ -1,6 +1,6 @@
 /**
- * The records of volume moves that a node persists, including forwardings, which name the node that data has
- * moved to.
+ * The records of volume moves that a node persists. They include forwardings, each of which names the node to
+ * which some data has moved.
  */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MoveSet, MoveSetVolume, Move } from "../../model/storage/volume-move.ts";
@@ -22,8 +22,8 @@ export const departureSteps = [
 export type DepartureStep = (typeof departureSteps)[number];
 
 /**
- * The target's steps. In `expect` and `outlast`, it polls the source to learn whether the move is still in
- * progress.
+ * The target's steps. In `expect` and `outlast`, the target polls the source to learn whether the move is
+ * still in progress.
  */
 export const arrivalSteps = ["expect", "install", "tell", "outlast", "drop"] as const;
 export type ArrivalStep = (typeof arrivalSteps)[number];
@@ -32,7 +32,7 @@ export type ArrivalStep = (typeof arrivalSteps)[number];
 export interface Forwarding {
   readonly key: string;
   readonly to: NodeId;
-  /** For a shared volume: the epoch of its location on the new node. */
+  /** For a shared volume: the epoch of the volume's location on the new node. */
   readonly epoch?: number;
 }
 

@@ -50,7 +50,7 @@ export function moveSetOf(
   return { volumes, parties };
 }
 
-/** Returns the slots that have data on the node, or are about to. */
+/** Returns the slots that have data on the node, or whose replica is about to write its first data there. */
 function slotsOn({ homes = [], replicas }: MovableDeployment, node: NodeId): readonly number[] {
   const beginning = replicas.filter(
     ({ replica, phase }) => phase !== "broken" && !homes.some((home) => home.replica === replica),
@@ -81,6 +81,7 @@ function movesWith(
   if (mounts.length > 0 && mounts.every(({ cache }) => cache === true)) return false;
   if (suffix === undefined) return areAll;
   const slot = Number(suffix);
-  // If a slot's data is on another node, its volume here is an outdated copy and stays.
+  // If a slot's data is on another node, the slot's volume on this node is an outdated copy and does not
+  // move.
   return slots.includes(slot) || (areAll && mover.homes?.some(({ replica }) => replica === slot) !== true);
 }

@@ -26,7 +26,7 @@ export type MovingInput =
   | { readonly kind: "start"; readonly ledger: MoveRecords }
   /** Start a move with this node as the source. Ignored while another move includes one of the volumes. */
   | { readonly kind: "depart"; readonly move: Move; readonly withinMs?: number }
-  /** Abort a move. Ignored once it has reached `decide`. */
+  /** Abort a move. Ignored once the move has reached `decide`. */
   | { readonly kind: "cancel"; readonly id: string; readonly reason: string }
   /** Start a move with this node as the target. Ignored while another move includes one of the volumes. */
   | { readonly kind: "expect"; readonly move: Move }

@@ -15,7 +15,10 @@ export interface Hint extends Omit<Site, "runs"> {
 export interface Sample {
   /** Nodes to query immediately, likely fits first. */
   readonly first: readonly NodeId[];
-  /** Nodes to query if those are not enough: likely fits first, then nodes that appear not to fit. */
+  /**
+   * Nodes to query if the nodes in `first` are not enough: likely fits first, then nodes that appear not to
+   * fit.
+   */
   readonly rest: readonly NodeId[];
 }
 
@@ -27,8 +30,8 @@ export const queriedMax = 500;
 
 /**
  * Chooses the nodes to query: a random sample of 2 * `request.count` + 3 nodes. Choosing among a few random
- * candidates is nearly as good as choosing among all (Mitzenmacher, the power of two choices), and its cost
- * does not grow with the fleet.
+ * candidates is nearly as good as choosing among all (Mitzenmacher, the power of two choices), and the number
+ * of requests does not grow with the fleet.
  */
 export function sample(candidates: readonly Hint[], request: PlacementRequest, rng: Rng): Sample {
   const likely: NodeId[] = [];
@@ -45,18 +48,18 @@ export function sample(candidates: readonly Hint[], request: PlacementRequest, r
     (fits ? likely : unlikely).push(site.id);
   }
   const firstSize = Math.min(2 * request.count + 3, queriedMax);
-  // If few nodes appear to fit, query the others too. The gossiped capacities may be stale, and the user
-  // should see the nodes' own reasons for refusing.
+  // If few nodes appear to fit, also query the nodes that appear not to. The gossiped capacities may be
+  // stale, and the user should see the nodes' own reasons for refusing.
   const pool = [...likely, ...unlikely];
   return { first: pool.slice(0, firstSize), rest: pool.slice(firstSize, queriedMax) };
 }
 
 /**
  * Returns one node per replica, or fewer if the offers are not enough. Nodes are ranked by the deployment's
- * preference, then by fewest replicas in the zone, fewest replicas on the node, fewest promises, largest free
- * share, cached images and lowest ID.
+ * placement preference, then by fewest replicas in the zone, fewest replicas on the node, fewest promises,
+ * largest free share, cached images and lowest ID.
  *
- * Replicas that share a volume all go to the one node that offers the most slots.
+ * Replicas that share a volume all go to the one node that has capacity for the most replicas.
  */
 export function assign(
   offers: readonly Offer[],

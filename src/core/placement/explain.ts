@@ -76,7 +76,7 @@ function detailOf(group: readonly Refusal[], request: PlacementRequest): string 
 function formatPreemption(group: readonly Refusal[]): string {
   const names = group.flatMap(({ madeRoomFor }) => madeRoomFor ?? []);
   const isFirst = group.some(({ displaces }) => displaces !== undefined);
-  // The API's redaction finds other namespaces' names by the text "made room for", so it must not change.
+  // Do not reword "made room for": the API's redaction finds other namespaces' names by that text.
   return `${isFirst ? "; lower-priority replicas can be preempted" : ""}${names.length === 0 ? "" : `; made room for ${named(names)}`}`;
 }
 
@@ -92,7 +92,7 @@ function most(group: readonly Refusal[], of: "cpuMillis" | "memoryBytes"): numbe
   return Math.max(0, ...group.map((refusal) => refusal.free?.[of] ?? 0));
 }
 
-/** Returns the reason why a node that offered some slots did not offer more. */
+/** Returns the reason why a node that offered capacity for some replicas did not offer more. */
 export function exhaustion(offer: Offer, request: PlacementRequest): Refusal {
   const { cpuMillis, memoryBytes } = request.resources;
   const free = {

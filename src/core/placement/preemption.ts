@@ -1,7 +1,7 @@
 /**
- * Preemption: replicas of higher priority evict those of lower priority. It frees only CPU and memory, so a
- * port or anti-affinity conflict is won by the replica that came first. Only replicas that can run on another
- * node are evicted.
+ * Preemption: replicas of higher priority evict those of lower priority. Preemption frees only CPU and
+ * memory, so a port or anti-affinity conflict is won by the replica that came first. Only replicas that can
+ * run on another node are evicted.
  */
 import type { PromiseId } from "../../model/ids.ts";
 import { rankOf, type Place } from "../../model/scheduling/constraints.ts";
@@ -19,7 +19,7 @@ interface Need {
 /**
  * Returns the replicas to evict after a node has refused for lack of CPU or memory: lowest priority first,
  * youngest first within a priority, and no more than necessary. Returns an empty list if replicas that are
- * already stopping free enough, and undefined if evicting all candidates would not.
+ * already stopping free enough capacity. Returns undefined if evicting all candidates would not free enough.
  */
 export function displacedBy(
   { capacity, lines, kept = [] }: PromiseTableSummary,
@@ -63,7 +63,10 @@ export function displacedBy(
     .toReversed();
 }
 
-/** Returns whether the new replica must run on the same node as this one. */
+/**
+ * Returns whether the new replica's placement rules (`place`) require the same node as the given existing
+ * replica.
+ */
 function isNeighbour({ holder }: PromiseRow, place: Place | undefined): boolean {
   return place?.on?.includes(`runs=${holder}`) === true;
 }

@@ -29,7 +29,7 @@ export interface PromiseRow extends PortNeeds {
   readonly isGoing?: true;
 }
 
-/** Capacity that is reserved for a promise until the replicas that it preempted have stopped. */
+/** Capacity that is reserved for a promise until the replicas preempted for that promise have stopped. */
 export interface KeptCapacity {
   readonly promise: PromiseId;
   readonly resources: Resources;
@@ -37,20 +37,20 @@ export interface KeptCapacity {
 
 export interface PromiseTableSummary {
   readonly node: NodeId;
-  /** The node's name, zone and labels. The deployments that it runs are in `lines`. */
+  /** The node's name, zone and labels. The deployments that the node runs are in `lines`. */
   readonly site: Omit<Site, "id" | "runs">;
-  /** The node's admission policy. Without one it accepts any replica that fits. */
+  /** The node's admission policy. Without a policy, the node accepts any replica that fits. */
   readonly policy?: NodePolicy;
   readonly capacity: Resources;
   readonly lines: readonly PromiseRow[];
   /** Capacity reserved for pending preemptions, if any. */
   readonly kept?: readonly KeptCapacity[];
   /**
-   * Whether a published port forwards to all replicas of its deployment, so that several of them can share
-   * this node.
+   * Whether a published port forwards to all replicas of its deployment, so that several of those replicas
+   * can share this node.
    */
   readonly sharesPorts: boolean;
-  /** Host ports that are used by programs outside the promise table. */
+  /** Host ports that are used by processes outside the promise table. */
   readonly takenPorts: readonly TakenPort[];
   /** Whether the node's disk has space for another replica's files. */
   readonly hasDisk: boolean;
@@ -90,8 +90,8 @@ export function isFixed(published: number | undefined): published is number {
 }
 
 /**
- * Returns the host ports that this deployment cannot use, because other promises or outside programs have
- * them.
+ * Returns the host ports that this deployment cannot use, because other promises or processes outside Muster
+ * use them.
  */
 export function portsInUse(
   table: PromiseTableSummary,

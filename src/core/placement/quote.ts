@@ -3,7 +3,7 @@
  * atomically. Both apply the same rules, so an award is never refused while its offer is still accurate.
  *
  * Do not reword refusals that name a deployment: the API matches their text to redact names from other
- * namespaces. `formatCause` rewords them for display.
+ * namespaces. `formatCause` rewords the refusals for display.
  */
 import { formatMemory } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
@@ -33,8 +33,8 @@ import { needsOf, type PortNeeds } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
 /**
- * Adds preemption details to a refusal: which replicas would have to be evicted, and which deployment
- * preempted this one earlier.
+ * Adds preemption details to a refusal: how many replicas would have to be evicted, their highest priority,
+ * and which deployment preempted the requesting deployment earlier.
  */
 function withDisplacement(table: PromiseTableSummary, refusal: Refusal, request: PlacementRequest): Refusal {
   if (refusal.free === undefined) return refusal;

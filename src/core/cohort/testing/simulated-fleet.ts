@@ -37,7 +37,9 @@ interface Entry {
   readonly command: CohortCommand;
 }
 
-/** Deep-copies a command as a real log would, so that it shares nothing with the proposer. */
+/**
+ * Deep-copies a command as a real log would, so that the logged command shares no objects with the proposer.
+ */
 function copied(command: CohortCommand): CohortCommand {
   return JSON.parse(JSON.stringify(command));
 }
@@ -288,7 +290,10 @@ export class World {
     });
   }
 
-  /** Sends the report to all members, and resends it every second until it is acknowledged. */
+  /**
+   * Sends the replica's status report to all Raft members, and resends the report every second until it is
+   * acknowledged.
+   */
   #report(node: Node, kept: Kept): void {
     if (kept.ackedSeq >= kept.seq || node.promiseTable.get(kept.terms.id) !== kept) return;
     for (const to of this.nodes)
@@ -326,7 +331,7 @@ export class World {
     });
   }
 
-  /** Applies all committed entries that the node lacks. A new member gets a snapshot first. */
+  /** Applies all committed entries that the node lacks. A new Raft member gets a snapshot first. */
   #applyAt(node: Node): void {
     if (!node.isUp || node.machine === undefined) return;
     if (node.machine.state === undefined) {

@@ -1,4 +1,4 @@
-/** A node of a simulated cohort. Its promise table survives power losses. */
+/** A node of a simulated cohort. The node's promise table survives power losses. */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { InstancePhase, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -33,7 +33,7 @@ export function specOf(replicas: number, version: number, hasPort = false): Depl
   };
 }
 
-/** The version whose program exits shortly after each start. */
+/** The version whose container exits shortly after each start. */
 export const badVersion = 13;
 
 export function isBad({ template }: PromiseTerms): boolean {
@@ -55,10 +55,7 @@ export interface SimulatedNode {
   /** The node works, but the membership protocol considers it dead. */
   isMisjudged: boolean;
   isLeaving: boolean;
-  /**
-   * Number of power losses and agent restarts. Events that were scheduled before the latest one are
-   * discarded.
-   */
+  /** Number of power losses and agent restarts. Incrementing the count cancels the node's pending events. */
   life: number;
   readonly promiseTable: Map<PromiseId, Kept>;
   readonly tombstones: Set<PromiseId>;
@@ -103,7 +100,7 @@ export function simulatedNode(id: NodeId): SimulatedNode {
   return { id, ...how, promiseTable: new Map(), tombstones: new Set(), machine: undefined };
 }
 
-/** Returns the initial record of an admitted promise. */
+/** Returns the initial promise table entry for an admitted promise. */
 export function keptOf(terms: PromiseTerms): Kept {
   return { terms, phase: "admitted", restarts: 0, seq: 0, ackedSeq: 0, isReleased: false };
 }

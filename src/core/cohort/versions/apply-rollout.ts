@@ -47,7 +47,8 @@ export function applySettled(draft: Draft, { templateHash }: Change<"settled">):
 
 /**
  * Marks a rolled-back failure as resolved when the user applies the version that the rollback restored,
- * because the manifest then matches what runs. The failure record is kept to prevent a rollback loop.
+ * because the manifest then matches the running version. `rollout.failure` is kept to prevent a rollback
+ * loop.
  */
 export function endFailure(draft: Draft): void {
   const { rollout, templateHash } = draft;
@@ -84,7 +85,7 @@ export function pause(draft: Draft): boolean {
 }
 
 /**
- * Resumes the rollout. If it was paused by a failure, the replicas of the failed version that are not running
+ * Resumes the rollout. If a failure paused the rollout, the failed version's replicas that are not running
  * are replaced for another try.
  */
 export function resume(draft: Draft): boolean {
@@ -106,8 +107,8 @@ export function resume(draft: Draft): boolean {
 
 /**
  * Returns the last version that worked. A job's rollout never completes, so a job's version counts as working
- * unless it failed or its run did. A version without a run (never due, or dropped from the run history) also
- * counts.
+ * unless the version or its latest run failed. A version without a run (never due, or dropped from the run
+ * history) also counts as working.
  */
 function lastGood({ rollout, job }: Draft): FormerVersion | undefined {
   if (job === undefined) return lastThatRan(rollout);

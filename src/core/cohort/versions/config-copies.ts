@@ -1,8 +1,8 @@
 /**
  * Tracks which version of each config a deployment uses. A "copy" is the content of one config version,
- * embedded in the template. Each deployment version therefore has its own copies, and a rollback restores
- * them. Replicas with the same template hash have the same copies, except for configs that are reloaded in
- * place.
+ * embedded in the template. Each deployment version therefore has its own copies, which a rollback restores.
+ * Replicas with the same template hash have the same copies, except for configs that are reloaded without a
+ * restart.
  */
 import {
   copyOf,
@@ -36,7 +36,8 @@ function runsToEnd({ spec, promises, checksEnds }: Draft): boolean {
 
 /**
  * Adopts new config versions that need no new replicas, and returns whether anything changed. If replicas
- * must be replaced, returns the new spec for the caller to apply, with the first words of its history event.
+ * must be replaced, instead returns the new spec for the caller to apply, and a prefix for the history
+ * event's text.
  */
 export function takeCopies(
   draft: Draft,
@@ -60,8 +61,9 @@ export function takeCopies(
 }
 
 /**
- * Merges the deployment's current config contents into a new spec. The spec carries the contents read by the
- * node that received the API request, and those are used only if they are newer.
+ * Merges the deployment's current config contents into a new spec. The new spec carries the contents as read
+ * by the node that received the API request. Those contents are used only if they are newer than the
+ * deployment's.
  */
 export function withKeptCopies(
   { spec: { template: held } }: Pick<Draft, "spec">,
@@ -75,8 +77,8 @@ export function withKeptCopies(
 }
 
 /**
- * Returns whether an earlier version has this hash but other config copies. Its replicas may still run and
- * would be mistaken for new ones.
+ * Returns whether an earlier version has this hash but other config contents. That version's replicas may
+ * still run, and would be mistaken for replicas of the new version.
  */
 export function isHashTaken(
   { base, rollout }: Draft,

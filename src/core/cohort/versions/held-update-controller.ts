@@ -1,5 +1,6 @@
 /**
- * The leader's controller for a held update. It evaluates the dependency versions received during its term.
+ * The leader's controller for a held update. The controller evaluates the dependency versions that the leader
+ * has received in its term.
  */
 import type { DeploymentName } from "../../../model/ids.ts";
 import { formatWaiting } from "../../../model/deployment/start-order.ts";
@@ -11,8 +12,8 @@ import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { heldFor, waitingUpdate } from "./held-update.ts";
 
 /**
- * A dependency that is still missing after this time counts as deleted. The time is longer than a node may
- * keep treating an outdated endpoint list as fresh.
+ * A dependency that is still missing after this time counts as deleted. A node may treat an outdated endpoint
+ * list as fresh for a while, so this time is longer than that period.
  */
 export const goneMs = 30_000;
 
@@ -50,8 +51,8 @@ export class HeldUpdateController {
         againAt = earlier(againAt, dueAt);
         verdict = verdictOnMissing(awaited.templateHash !== "", since, now);
       }
-      // Omit the cause for another namespace, because it may contain details that this namespace must not
-      // read.
+      // Omit the cause if the dependency is in another namespace, because the cause may contain details that
+      // this namespace must not read.
       const isSameNamespace = name.startsWith(`${state.spec.namespace}/`);
       if (verdict.kind === "failed")
         failure ??= `${name} ${verdict.description}${isSameNamespace && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;

@@ -1,7 +1,7 @@
 /**
  * A held update: an update that waits for new versions of the deployments in its `after` list (invariant H30
- * in docs/internals/protocols/cohort.md). Its spec is stored separately, and applied once those deployments
- * meet their conditions. Until then the leader reconciles only the old version.
+ * in docs/internals/protocols/cohort.md). The new spec is stored separately, and is applied once those
+ * deployments meet their conditions. Until then the leader reconciles only the old version.
  */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
@@ -27,8 +27,8 @@ export interface HeldUpdate {
   /** Readable reasons for the wait. */
   readonly reasons: readonly string[];
   /**
-   * Set if the update was cancelled. The record then only reports the failure, until the next spec is
-   * applied.
+   * Set if the update was cancelled. The `HeldUpdate` is then kept only to report the failure, until the next
+   * spec is applied.
    */
   readonly failure?: { readonly version: number; readonly cause: string };
 }

@@ -1,7 +1,7 @@
 /**
  * Tracks how long each replica of the desired template has had its current health, on the leader's clock.
  * These observations decide when an update continues (trial.ts) and when a version settles or fails
- * (version-watch.ts). A new leader starts them from zero.
+ * (version-watch.ts). A new leader starts without observations.
  */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
@@ -11,8 +11,8 @@ export interface Observation {
   /** `waiting` means that the replica has not started or has stopped serving. `well` means healthy. */
   readonly standing: "waiting" | "unwell" | "well";
   /**
-   * The time since which the replica has had this status. A restart resets the time of a healthy replica, but
-   * not of one that never became ready.
+   * The time since which the replica has had its current `standing`. A restart resets the time for a healthy
+   * replica, but not for a replica that never became ready.
    */
   readonly since: Instant;
   /** The restart count when the replica was last seen healthy or completed. */

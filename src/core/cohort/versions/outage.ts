@@ -34,10 +34,12 @@ export function outageWarning({
 }
 
 /**
- * Returns how long a new replica may be unready while no replica serves, or undefined when `readyWithin` applies.
+ * Returns how long a new replica may be unready while no replica serves, or undefined when `readyWithin`
+ * applies.
  *
- * A new program may migrate its data for minutes, and a rollback in the middle would do harm. The wait is therefore shortened only
- * for a replica that has crashed again and waits for its restart, or whose version differs from the last working one only in secrets and configs.
+ * A new version may migrate its data for minutes, and a rollback in the middle would do harm. The wait is
+ * therefore shortened only in two cases: the replica has crashed again and waits for its restart, or its
+ * version differs from the last working version only in secrets and configs.
  */
 export function outageLimitMs({ state, isLost }: StewardStep, { phase }: PromiseRecord): number | undefined {
   const { spec, templateHash, promises, rollout, history } = state;

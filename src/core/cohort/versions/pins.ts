@@ -1,7 +1,7 @@
 /**
  * Pins image tags to digests, so that all replicas of a version run the same image. Unless the request
- * provides the digest, the first replica that pulls the image determines it. Every later award of the version
- * carries the pin.
+ * provides the digest, the first replica that pulls the image determines the digest. Every later award of the
+ * version carries the pin.
  */
 import { defined } from "../../../model/assert.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -59,9 +59,9 @@ export function settlePins(draft: Draft, id: PromiseId): void {
 }
 
 /**
- * Returns the hash and pins that result from a user's change. `resolvedPins` has the current digests of some tags,
- * and other tags keep their digests from the desired version. If a digest differs from this hash's earlier
- * pin, the result is a new version, as after a restart.
+ * Returns the hash and pins that result from a user's change. `resolvedPins` has the current digests of some
+ * tags, and other tags keep their digests from the desired version. If a digest differs from the earlier pin
+ * for `templateHash`, the result is a new version, as after a restart.
  */
 export function pinnedVersion(
   draft: Draft,
@@ -89,7 +89,10 @@ export function pinnedVersion(
   };
 }
 
-/** Returns the pins for an award. A scheduled job with `pull: always` gets none for that tag, so its node resolves the tag for each run. */
+/**
+ * Returns the pins for an award. In a scheduled job, a tag with `pull: always` gets no pin, so that the node
+ * resolves the tag for each run.
+ */
 export function pinsOfAward(
   { pins, spec }: Pick<CohortState, "pins" | "spec">,
   templateHash: string,
@@ -106,8 +109,8 @@ export function keptImages({ pins }: Pick<CohortState, "pins">, exceptHash?: str
 }
 
 /**
- * Returns whether a replica on this node reports an image digest but no pin, while its version still has an
- * unpinned tag.
+ * Returns whether a replica on `node` reports an image digest but no pin, while the replica's version still
+ * has an unpinned tag.
  */
 export function lacksPins({ promises, templates, pins }: CohortState, node: NodeId): boolean {
   return [...promises.values()].some(({ node: holder, templateHash, containers }) => {

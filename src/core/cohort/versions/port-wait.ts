@@ -1,6 +1,6 @@
 /**
- * Decides which replicas become ready only once their port accepts connections, and how long their nodes wait
- * for that.
+ * The port wait: decides which replicas become ready only once their port accepts connections, and how long
+ * their nodes wait for the port.
  */
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
@@ -14,9 +14,9 @@ import type { StewardStep } from "../leader/steward-step.ts";
 const portWaitMsMax = 30_000;
 
 /**
- * Returns the port wait for an award. Only replicas that replace another one wait. In a new deployment no
- * other replica serves meanwhile, and a replica may need to resolve its own DNS name, which requires
- * readiness, before it listens.
+ * Returns the port wait for an award. Only a replica that replaces another replica waits. In a new
+ * deployment, no other replica would serve during the wait. A replica there may also need to resolve its own
+ * DNS name before listening, and that name resolves only once a replica is ready.
  */
 export function portWaitOf(
   { state }: StewardStep,
@@ -25,7 +25,7 @@ export function portWaitOf(
   const { rollout, replacements, promises, spec } = state;
   const isUpdate = rollout?.isUnderWay === true && rollout.former.length > 0;
   if (!isUpdate && ![...replacements.values()].includes(replica)) return {};
-  // Skip the wait if it has already timed out for another replica of this version.
+  // Skip the wait if the port wait has already timed out for another replica of this version.
   for (const other of promises.values())
     if (other.templateHash === templateHash && hasClosedPort(other)) return {};
   // Wait for at most half of `readyWithin`, so that a closed port does not fail the version.

@@ -1,4 +1,4 @@
-/** The leader's controller for start-first replacements. It decides when they begin and end. */
+/** The leader's controller that decides when start-first replacements begin and end. */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Pace } from "../leader/reconcile.ts";
 import { canStartFirst } from "../../../model/deployment/template.ts";
@@ -59,9 +59,9 @@ export class ReplacementController {
  * Returns the slots of an update whose successors cannot be scheduled, so that the old replicas must stop
  * first.
  *
- * Returns none while another successor has been scheduled, because capacity frees up when the replica that it
- * replaces stops. A replica that must leave its node is excluded: stopping it frees no usable capacity, so it
- * keeps serving.
+ * Returns no slots while another successor has been scheduled, because capacity frees up when that
+ * successor's predecessor stops. A replica that must leave its node is excluded and keeps serving, because
+ * stopping it frees no usable capacity.
  */
 function updatesWithoutCapacity(
   { replacements, promises, templateHash, spec }: CohortState,

@@ -1,7 +1,7 @@
 /**
  * Start-first replacement: the old replica serves until its successor does. The successor gets its own slot,
- * because two replicas in one slot would share an address. Once it serves, it keeps that slot and the old
- * slot is closed.
+ * because two replicas in one slot would share an address. Once the successor serves, it keeps that slot, and
+ * the old slot is closed.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { canOverlap } from "../../../model/deployment/template.ts";

@@ -1,10 +1,10 @@
 /**
- * The trial in which a new template must prove itself before an update continues. Without it, a version that
- * crashes shortly after starting would replace every replica.
+ * The trial in which a new template must prove itself before an update continues. Without a trial, a version
+ * that crashes shortly after starting would replace every replica.
  *
- * With a readiness or startup probe, becoming ready is the proof. Without one, the replica must run for a
- * while. If a new replica restarts later in the update, the proof is revoked until all new replicas have run
- * for that long. If the spec sets `watch`, each new replica counts only after that time.
+ * With a readiness or startup probe, becoming ready is the proof. Without a probe, the replica must run for
+ * `trialMs`. If a new replica restarts later in the update, the proof is revoked until all new replicas have
+ * run for `trialMs`. If the spec sets `watch`, each new replica counts only after the `watch` time.
  */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
@@ -36,8 +36,8 @@ export class Trial {
   }
 
   check(state: CohortState, observations: Observations, now: Instant): Verdict {
-    // No new replica serves beside an old one yet. Allow the first replacement, because that replica is the
-    // one on trial.
+    // No new replica serves beside an old replica yet. Allow the first replacement, because the trial needs
+    // one new replica.
     if (!isMixed(state)) {
       this.#hasFailed = false;
       return { isOver: true, isProven: false, isWatched: isAlwaysWatched };

@@ -10,7 +10,7 @@ import type { FormerVersion } from "./versions.ts";
 /**
  * Returns the template and hash to restore. With `keepsCopies` the former template gets the current secrets
  * and configs, because an old password may have been revoked. If the two versions differ only in secrets and
- * configs, the former values are restored, because that is the change that the user is undoing.
+ * configs, the former values are restored, because the user is then undoing exactly that change.
  */
 export function undoTarget(
   draft: Draft,

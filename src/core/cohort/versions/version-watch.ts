@@ -1,10 +1,11 @@
 /**
  * Decides the outcome of a rollout. A version has settled when all its scheduled replicas have run for a
- * while. It has failed when one of them crash-loops, cannot start its program, or stays unready for too long.
+ * while. A version has failed when one of its replicas crash-loops, cannot start its command, or stays
+ * unready for too long.
  *
  * An image that cannot be pulled or a lack of capacity is not a failure: nothing has changed yet, and the
- * update waits. A run-once program never fails its version either, because a rollback would run the previous
- * version a second time.
+ * update waits. A replica with `restart: never` does not fail its version either, because a rollback would
+ * run the previous version a second time.
  */
 import { startupAllowanceMs } from "../../../model/container/probe.ts";
 import { failedContainer } from "../../../model/cohort/promise.ts";

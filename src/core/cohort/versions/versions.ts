@@ -55,8 +55,8 @@ export function lastThatRan(rollout: Rollout | undefined): FormerVersion | undef
 }
 
 /**
- * Returns whether the version can be rolled back: an earlier version ran, and this one is not itself a
- * rollback. The latter prevents rollback loops.
+ * Returns whether the desired version can be rolled back automatically: an earlier version ran, and the
+ * desired version is not itself the result of a rollback. The second condition prevents rollback loops.
  */
 export function mayFail(rollout: Rollout | undefined): boolean {
   const isOpen = rollout?.isUnderWay === true && rollout.isPaused !== true && rollout.failure === undefined;

@@ -1,6 +1,6 @@
 /**
- * A simulation of endpoints machines on a lossy network in virtual time. Cohorts are modelled only by their
- * true state.
+ * A simulation of one `EndpointsMachine` per node, on a lossy network in virtual time. A cohort runs no Raft:
+ * it is one shared object that holds the committed state.
  */
 import { assert, defined } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
@@ -38,7 +38,7 @@ export interface Cohort {
   isPublic: boolean;
   isOver: boolean;
   steward: Node | undefined;
-  /** The node that the cohort's members believe to be the leader. */
+  /** The node that the cohort's voters believe to be the leader. */
   knownSteward: Node | undefined;
   readonly voters: readonly Node[];
   readonly replicas: Map<number, ReplicaEndpoint>;
@@ -57,7 +57,7 @@ export class SimulatedFleet {
   lossShare = 0;
   /** If true, some messages are delivered out of order. */
   reorders = false;
-  /** Probability that a node sees another member as suspect. */
+  /** Probability that a node sees another node as suspect. */
   suspicion = 0;
   /** If true, a cohort that loses its leader elects a new one. */
   elects = true;
@@ -106,7 +106,7 @@ export class SimulatedFleet {
     this.#queue.push({ at: this.now + milliseconds, order: this.#order, run });
   }
 
-  /** Delivers the member list to every node, each after a random delay. */
+  /** Delivers the list of live nodes to every node, each after a random delay. */
   announce(): void {
     for (const node of this.nodes) {
       const { life } = node;
@@ -206,7 +206,10 @@ export class SimulatedFleet {
     });
   }
 
-  /** Starts waiting for acks. Returns the key under which `settled` will list the late nodes. */
+  /**
+   * Makes the leader wait until the nodes ack the cohort's current endpoints. Returns the key under which
+   * `settled` will list the nodes that did not ack in time.
+   */
   settle(cohort: Cohort, timeoutMs: number): number {
     const wait = ++this.#waits;
     const { steward, group } = cohort;
@@ -307,7 +310,10 @@ export class SimulatedFleet {
     });
   }
 
-  /** Sends `hearsay`. Only a voter includes the listing and the leader. */
+  /**
+   * Sends a non-leader's reply (`hearsay`). If the sender is a voter, the reply includes the cohort's
+   * endpoints and the leader's ID.
+   */
   #refer(node: Node, to: NodeId, group: GroupId): void {
     const cohort = this.#of(deploymentOf(group));
     const steward = cohort.knownSteward?.id;
