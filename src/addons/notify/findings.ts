@@ -25,7 +25,8 @@ export interface Finding {
    */
   readonly marks: readonly string[];
   /**
-   * Whether this is a one-time event, which is reported even if it is over before the notification is sent.
+   * Whether the finding is a one-time event, such as a failed job run. Such an event is reported even if it
+   * is over before the notification is sent.
    */
   readonly isIncident: boolean;
   readonly headline: string;
@@ -44,8 +45,8 @@ const restartsReportedMin = 3;
 export const reportedMark = "reported ";
 
 /**
- * Returns the findings, keyed by deployment name or node ID. `sinceMs` returns the time up to which a node's
- * deaths have already been reported.
+ * Returns the findings, keyed by deployment name or node ID. The callback `sinceMs` returns the time up to
+ * which a node's deaths have already been reported.
  */
 export function findingsOf(
   state: FleetState,

@@ -12,8 +12,8 @@ export class FleetState {
   readonly deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly histories = new Map<DeploymentName, HistoryEvent[]>();
   /**
-   * The deployments whose state may be stale, because their leader has not confirmed it. Undefined until the
-   * initial sync is complete.
+   * The deployments whose state may be stale, because their leader has not confirmed that state. Undefined
+   * until the initial sync is complete.
    */
   unsure: ReadonlySet<DeploymentName> | undefined;
   readonly #namespaces: readonly string[] | undefined;

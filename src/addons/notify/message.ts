@@ -23,7 +23,10 @@ export interface Message {
   readonly more: number;
 }
 
-/** Slack allows 3,000 characters in a block, and ntfy turns more than 4,096 bytes into an attachment. */
+/**
+ * Size limit of a message's text. Slack allows 3,000 characters in a block, and ntfy turns more than 4,096
+ * bytes into an attachment.
+ */
 const textMaxBytes = 2_700;
 const lineMaxBytes = 300;
 const titleMaxBytes = 140;
@@ -93,8 +96,8 @@ export function textOf({ items, more }: Message, dropped: number): string {
 }
 
 /**
- * Returns `textOf`, shortened to `lengthMax` characters. Trailing items are replaced by a count, and then the
- * remaining item loses its details.
+ * Returns `textOf`, shortened to `lengthMax` characters. Trailing items are replaced by a count first. If the
+ * first item alone is too long, its details are dropped from the end.
  */
 export function textWithin(message: Message, dropped: number, lengthMax: number): string {
   const text = textOf(message, dropped);

@@ -33,16 +33,19 @@ export interface Ledger {
 export interface Timing {
   /** How long to wait for more changes to batch into one message. */
   readonly gatherMs: number;
-  /** How long a problem or a recovery must last before it is reported. */
+  /**
+   * How often the subject was reported as unhealthy, for flap damping. Resets after `quietPeriodMs` without a
+   * notification about the subject.
+   */
   readonly patienceMs: number;
 }
 
 const holdMaxMs = 3_600_000;
-/** The flap count of a node or deployment resets after this long without a report. */
+/** The flap count of a node or deployment resets after this long without a notification about it. */
 const quietPeriodMs = 2 * holdMaxMs;
 /**
- * The notification of a node's death is delayed until its replicas run elsewhere, but by at most this many
- * `gatherMs` intervals.
+ * The notification of a node's death is delayed until that node's replicas run elsewhere, but by at most this
+ * many `gatherMs` intervals.
  */
 const batchIntervalsMax = 3;
 
@@ -92,8 +95,8 @@ export class Notifier {
     for (const subject of this.#waiting.keys()) if (!found.has(subject)) this.#waiting.delete(subject);
     for (const [subject, { marks, atMs }] of this.#reported) {
       const about = found.get(subject)?.about;
-      // A node's entry is kept while the node exists, because its timestamp shows which of the node's deaths
-      // were already reported.
+      // A node's entry is kept while the node exists, because the entry's `atMs` shows which of the node's
+      // deaths were already reported.
       if (
         about === undefined ||
         (about === "deployment" && marks.length === 0 && nowMs - atMs > quietPeriodMs)
@@ -112,7 +115,8 @@ export class Notifier {
     if (nowMs - (this.#dueMs ?? Infinity) < this.#timing.gatherMs * (isMoving ? batchIntervalsMax : 1))
       return undefined;
 
-    // Problems caused by a death are reported with it, without waiting for `patienceMs`.
+    // Problems caused by a node's death go into the same message as the death, without waiting for
+    // `patienceMs`.
     if (deaths.length > 0)
       for (const [subject, one] of this.#waiting)
         if (one.finding.state === "unwell" && !this.#isReportedUnhealthy(subject)) due.set(subject, one);
@@ -148,26 +152,27 @@ export class Notifier {
       const sinceMs = before?.finding.state === change.state ? before.sinceMs : nowMs;
       this.#waiting.set(subject, { finding: change, sinceMs });
     };
-    // `attention` is the generic identifier, used for a crash loop for example. It is new only if all known
-    // problems were reported by a program about itself. Those may last for weeks, and must not mask a crash
-    // loop.
+    // `attention` is the generic problem identifier, used for a crash loop for example. `attention` counts as
+    // new only if every known problem is one that a program reported about itself. A program's own problems
+    // may last for weeks, and must not mask a crash loop.
     const isNew = (mark: string): boolean =>
       mark === "attention" ? known.every((one) => one.startsWith(reportedMark)) : !known.includes(mark);
     if (finding.marks.some(isNew)) return wait(finding);
-    // If the node died and came back between two checks, its status is healthy and only the deployments'
-    // event histories show the death.
+    // If the node died and came back between two calls of `step`, the node's status is healthy and only the
+    // deployments' event histories show the death.
     if (known.length === 0 && (finding.hit?.length ?? 0) > 0)
       return wait({ ...finding, ...death, headline: `${finding.name} was declared dead, but is back` });
     if (before?.finding.isIncident === true) return;
     if (finding.state === "well" && known.length > 0) return wait(finding);
-    // A crash loop appears `unsettled` between crashes, which must not reset its timer.
+    // A crash-looping deployment appears `unsettled` between crashes. Keep its entry in `#waiting`, so that
+    // the `patienceMs` wait does not start over.
     if (finding.state !== "unsettled" || before?.finding.state === "well") this.#waiting.delete(subject);
   }
 
   /**
    * Returns whether a change should be reported now. For flap damping, the hold time doubles each time a
    * subject is reported as unhealthy. The hold time delays the report of a recovery, and of further problems
-   * while the subject is unhealthy. It never delays the first problem after a recovery.
+   * while the subject is unhealthy. The first problem after a recovery is not subject to the hold time.
    */
   #isDue(subject: string, { finding, sinceMs }: Waiting, nowMs: number): boolean {
     const { patienceMs } = this.#timing;

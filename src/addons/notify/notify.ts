@@ -73,8 +73,9 @@ export const notify: Addon = {
       ? undefined
       : `no receiver is configured: set a URL in one of ${services.join(", ")}`;
   },
-  // The deployment is not `exclusive`, because an exclusive replica stops when quorum is lost, which is when
-  // notifications matter most. Updates are stop-first, because two replicas would send everything twice.
+  // The deployment is not `exclusive`, because an exclusive replica stops when quorum is lost, and
+  // notifications matter most during such an outage. Updates are stop-first, because two replicas would send
+  // everything twice.
   manifest: (_declaring, container) => ({ ...container, api: "read", update: { order: "stop-first" } }),
   hint: ({ self }) =>
     `Each new receiver gets a test message now. If none arrives, see muster logs ${self.namespace}/${self.name}.`,

@@ -1,6 +1,6 @@
 /**
  * The main loop of the notify add-on. Separate loops watch the fleet, deliver to each receiver and save the
- * state, so that none blocks another.
+ * state, so that no loop blocks another.
  */
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -30,13 +30,13 @@ const key = "told.1";
 const requestTimeoutMs = 10_000;
 const pollIntervalMs = 100;
 /**
- * Number of consecutive failures after which a receiver is reported as a problem. The attempts take at least
- * 7 s.
+ * Number of consecutive failures after which a receiver is reported as a problem. With the backoff, that many
+ * attempts take at least 7 s.
  */
 const failuresReported = 4;
 /**
- * How far back to report node deaths if the saved state is unreadable. A death may then be repeated, but is
- * not missed.
+ * How far back to report node deaths if the saved state is unreadable. A recent death may be reported twice,
+ * but is not missed.
  */
 const lookBackMs = 600_000;
 
@@ -49,8 +49,8 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
   const ids = [...receivers.keys()];
   const saved = await loadState(running);
   /**
-   * Created at the watch's first heartbeat. The notifier compares times with event timestamps, so it must
-   * start from the agent's clock, which the heartbeat carries.
+   * Created at the watch's first heartbeat, which carries the agent's clock. The notifier needs that clock
+   * because it compares its own times with event timestamps.
    */
   let notifier: Notifier | undefined;
   let outbox = onlyFor(saved?.outbox ?? { letters: [], dropped: {} }, ids);
@@ -155,8 +155,9 @@ function idOf({ service, url }: Receiver): string {
 }
 
 /**
- * Loads the saved state, or returns undefined on the first start. A stale read is accepted, because the
- * store's leader may have been on the node whose death caused this replica to start.
+ * Loads the saved state, or returns undefined on the first start. A stale read is accepted because the store
+ * may have no leader yet: this replica may be the replacement for one on a dead node, where the store's
+ * leader also ran.
  */
 async function loadState({ client, self, log, signal }: RunContext): Promise<SavedState | undefined> {
   for (let tries = 1; ; tries += 1) {

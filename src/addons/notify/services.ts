@@ -26,8 +26,8 @@ const mattermostPath = /\/hooks\/[a-z\d]{26}$/;
 const discordLengthMax = 2_000;
 
 /**
- * Returns the payload format. Detects a Discord or Mattermost URL given as `slack`, and a Discord URL given
- * as `json`, because neither service supports Slack's blocks.
+ * Returns the payload format. A Discord or Mattermost URL in the `slack` parameter gets that service's own
+ * format, because neither supports Slack's blocks. So does a Discord URL in the `json` parameter.
  */
 function formatOf(service: Service, path: string): Service {
   if ((service === "slack" || service === "json") && discordPath.test(path)) return "discord";
@@ -101,7 +101,7 @@ function escapeForSlack(text: string): string {
   return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
 }
 
-/** Returns a validation error for the URL, without echoing it. */
+/** Returns a validation error for the URL, or undefined. The error never quotes the URL, which is secret. */
 export function urlFault(service: Service, text: string): string | undefined {
   const url = /\s/.test(text.trim()) ? null : URL.parse(text.trim());
   if (url === null || !/^https?:$/.test(url.protocol))

@@ -1,9 +1,10 @@
 /**
- * Reschedules the tasks add-on's tasks that have no restart policy, if their node dies.
+ * Rescheduling of tasks that have no restart policy, after their node dies.
  *
- * Such a task is a deployment with `restart: never`, which Muster does not replace when its node dies. In the
- * orchestrator Orion, whose API the add-on implements, the restart policy applies only when the process
- * exits, and tasks on a dead node are always rescheduled. So the add-on restarts the deployment.
+ * Such a task is a deployment with `restart: never`, whose replica Muster does not replace when its node
+ * dies. The tasks add-on implements the API of the orchestrator Orion. In Orion, the restart policy applies
+ * only when the process exits, and tasks on a dead node are always rescheduled. So the add-on restarts the
+ * deployment.
  */
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/streams/watch-fleet.ts";
@@ -16,7 +17,8 @@ const retryMs = 1_000;
 export async function rescheduleTasks(running: RunContext): Promise<void> {
   const { client, self, signal } = running;
   /**
-   * The interrupted deployments by `NAMESPACE/NAME`, with the version of the watch event that reported each.
+   * The interrupted deployments by `NAMESPACE/NAME`. Each value is the `version` field of the watch event
+   * that reported the interruption.
    */
   const pending = new Map<string, string>();
   const watch = async (): Promise<void> => {
@@ -45,7 +47,7 @@ export async function rescheduleTasks(running: RunContext): Promise<void> {
 }
 
 /**
- * Restarts a task whose node was lost. Returns false if the task must be checked again later, for example if
+ * Restarts a task whose node has died. Returns false if the task must be checked again later, for example if
  * the response did not come from the deployment's leader: only the leader knows whether the process has
  * exited in the meantime.
  */

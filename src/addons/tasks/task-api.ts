@@ -41,7 +41,7 @@ const digestOf = (text: string): Buffer => createHash("sha256").update(text).dig
 
 export class TaskApi {
   readonly #running: RunContext;
-  /** Tasks are created one at a time, so that the task limit cannot be exceeded. */
+  /** Tasks are created one at a time, so that concurrent requests cannot exceed `max-tasks`. */
   #createQueue: Promise<unknown> = Promise.resolve();
   #waiting = 0;
 
@@ -72,8 +72,8 @@ export class TaskApi {
     if (path === "/nodes") return json(200, await this.#nodes());
     if (path === "/raft") {
       const tasks = await this.#tasks();
-      // Orion clients look for the leader, which accepts writes. Here every node accepts writes, so each
-      // reports itself as leader.
+      // Orion clients look for the leader, because only Orion's leader accepts writes. Every replica of this
+      // add-on accepts writes, so each reports itself as leader.
       return json(200, {
         state: "Leader",
         taskCount: tasks.length,

@@ -100,15 +100,15 @@ const restarts = new Map([
 ]);
 
 /**
- * Returns the task's manifest. Fields are copied individually, so that a request cannot set any others.
- * Throws ProblemError.
+ * Returns the task's manifest. Fields are copied individually, so that a request cannot set any other
+ * manifest field. Throws ProblemError.
  */
 export function manifestOf({ Command, ...task }: Task): ManifestFields {
   const restart = restarts.get(task.RestartPolicy);
   if (task.Image === "") throw invalid("Image: this field is required");
   if (restart === undefined)
     throw invalid("RestartPolicy: expected no, always, unless-stopped or on-failure");
-  // Every Orion node has the label role=manager, so that selector is dropped.
+  // Every Orion node has the label role=manager, so that selector matches all nodes and is dropped.
   const selectors = Object.entries(task.NodeSelectors ?? {}).filter(
     ([key, value]) => key !== "role" || value !== "manager",
   );
@@ -132,8 +132,8 @@ export function manifestOf({ Command, ...task }: Task): ManifestFields {
 }
 
 /**
- * Returns whether the task was interrupted: its node died while the task ran, or its node restarted and has
- * no exit code for the task.
+ * Returns whether the task was interrupted: the task's node died while the task ran, or the node restarted
+ * and has no exit code for the task.
  */
 export function isInterrupted(view: Pick<DeploymentView, "desired" | "replicas" | "templateHash">): boolean {
   const current = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
@@ -145,8 +145,8 @@ function isLost({ phase, exitCode }: ReplicaView): boolean {
 }
 
 /**
- * Returns the task that a deployment represents, or undefined. The label is validated, because any editor of
- * the namespace can write it.
+ * Returns the task that a deployment represents, or undefined. The `muster.task` label is validated, because
+ * any editor of the namespace can set that label.
  */
 export function taskIn({ name, status, spec: { template }, replicas }: DeploymentView): Task | undefined {
   if (status !== "active") return undefined;

@@ -1,6 +1,6 @@
 /**
- * Adds `--host` or `--context` to the commands that the web dashboard suggests, so that they target the fleet
- * that it shows. The server computes the prefixes, and the page applies them.
+ * Helpers that add `--host` or `--context` to the commands that the web dashboard suggests, so that the
+ * commands target the displayed fleet. The server computes the prefixes, and the page applies them.
  */
 import { adviceCommands } from "../../model/problems/advice-text.ts";
 

@@ -1,6 +1,6 @@
 /**
- * The messages between the web dashboard and its server. Both come from the same build, so this is not a
- * public API and is not versioned.
+ * The messages between the web dashboard's page and its server. The page and the server come from the same
+ * build, so the messages are not a public API and are not versioned.
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { PastUsageView } from "../../model/usage/past-usage.ts";
@@ -19,7 +19,7 @@ export interface Named {
 export interface PageRequests {
   /** Returns a deployment's whole retained history. The watch has only the latest events. */
   readonly history: { readonly given: Named; readonly answer: readonly HistoryEvent[] };
-  /** Returns one hour of usage for the deployment's containers. `pastSeries` sums them. */
+  /** Returns one hour of usage for each of the deployment's containers. `pastSeries` sums the usage. */
   readonly past: { readonly given: Named; readonly answer: PastUsageView };
   readonly scale: { readonly given: Named & { readonly replicas: number }; readonly answer: Notes };
   /** Restarts all replicas one by one, or the containers of one replica. */
@@ -41,12 +41,12 @@ export type FleetLine = WatchLine | NetworkLine | IngressLine;
 
 /** A message on the `/watch` WebSocket. */
 export type WatchMessage =
-  /** A full snapshot, ending with `synced`. It replaces the page's state. */
+  /** A full snapshot that replaces the page's state. The last event in `whole` is `synced`. */
   | { readonly whole: readonly FleetLine[]; readonly onlooker: DashboardUser }
   | { readonly lines: readonly FleetLine[] }
   /**
-   * The server cannot reach any agent. It repeats this message once per second and sends nothing else, until
-   * the next full snapshot.
+   * The server cannot reach any agent. Until the next full snapshot, the server repeats this message once per
+   * second and sends nothing else.
    */
   | { readonly lost: Problem };
 
@@ -57,7 +57,7 @@ export interface LogsRequest extends Named {
   /** Defaults to the first container. */
   readonly container?: string;
   readonly tail: number;
-  /** Returns the log of the last failed run instead of following the current log. */
+  /** If true, requests the log of the last failed run instead of following the current log. */
   readonly previous?: boolean;
 }
 
@@ -92,8 +92,8 @@ export type StreamMessage =
   { readonly lines: readonly PageLogLine[] } | { readonly started: true } | StreamEnd;
 
 /**
- * Browsers cannot set headers on a WebSocket, so the page sends its token as a second subprotocol,
- * `bearer.TOKEN`, next to this one.
+ * The WebSocket subprotocol. Browsers cannot set headers on a WebSocket, so the page sends its token as a
+ * second subprotocol, `bearer.TOKEN`.
  */
 export const subprotocol = "muster";
 

@@ -11,7 +11,9 @@ const newLinkHint = "press Enter in the terminal that runs muster ui --web, and 
 const newSecret = (): string =>
   crypto.getRandomValues(new Uint8Array(32)).toBase64({ alphabet: "base64url", omitPadding: true });
 
-/** Secrets are looked up by their hashes, so lookup timing reveals nothing about them. */
+/**
+ * Returns the hash under which a secret is stored. Looking up hashes prevents timing attacks on the secrets.
+ */
 export const digestOf = (secret: string): string => Bun.CryptoHasher.hash("sha256", secret, "base64");
 
 export class Sessions {
@@ -41,7 +43,7 @@ export class Sessions {
     return token;
   }
 
-  /** Authenticates a request. Returns a signal that aborts when its session ends. */
+  /** Authenticates a request. Returns a signal that aborts when the request's session ends. */
   authenticate(request: Request): AbortSignal {
     const digest = digestOf(bearerOf(request) ?? "");
     const session = this.#sessions.get(digest);
@@ -53,8 +55,8 @@ export class Sessions {
 }
 
 /**
- * Returns the request's bearer token. The token is never read from the URL, because URLs get logged. Nor is
- * it read from a cookie, because a browser would also send that with requests from other pages.
+ * Returns the request's bearer token. The token is never read from the URL, because URLs get logged. Cookies
+ * are not used either, because a browser would also send a cookie with requests from other pages.
  */
 export function bearerOf({ headers }: Request): string | undefined {
   return (/^Bearer +(\S+)$/i.exec(headers.get("authorization") ?? "") ??
@@ -66,8 +68,8 @@ function unauthorized(message: string): ProblemError {
 }
 
 /**
- * Returns whether the Host header is a loopback name, which prevents DNS rebinding. Any port is accepted,
- * because a tunnel may change it.
+ * Returns whether the Host header is a loopback name. The check prevents DNS rebinding. Any port is accepted,
+ * because a tunnel may change the port.
  */
 export function isLoopbackHost({ headers }: Request): boolean {
   return /^(127\.0\.0\.1|localhost|\[::1\])(:\d{1,5})?$/.test(headers.get("host") ?? "");

@@ -1,7 +1,7 @@
 /**
- * Polls the fleet's network status for the web dashboard, because the API's watch stream does not include it.
- * One poll serves all open pages. Polling runs only while a deployment publishes ports or a node has a
- * firewall.
+ * A poller of the fleet's network status for the web dashboard. The API's watch stream does not include that
+ * status. One poll serves all open pages. Polling runs only while a deployment publishes ports or a node has
+ * a firewall.
  */
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";

@@ -1,6 +1,6 @@
 /**
- * The static files of the web dashboard. The build embeds them in the executable. When run from source, they
- * are bundled at startup.
+ * The static files of the web dashboard. The build embeds the files in the executable. When Muster runs from
+ * source, the files are bundled at startup.
  */
 import { join } from "node:path";
 

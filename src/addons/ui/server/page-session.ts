@@ -21,7 +21,8 @@ export interface PageSession {
   /** Aborts when the session ends, which closes its streams. */
   readonly ended: AbortSignal;
   /**
-   * Acquires a concurrency slot and returns a function that releases it. Throws ProblemError if none is free.
+   * Counts a stream or request against the concurrency limit, and returns a function that undoes the count.
+   * Throws ProblemError if the limit is reached.
    */
   acquireSlot(kind: "stream" | "question"): () => void;
 }
@@ -36,8 +37,8 @@ export interface SocketHandlers {
 
 export const socketHandler: WebSocketHandler<SocketHandlers> = {
   maxPayloadLength: pageBytesMax,
-  // The streams apply their own backpressure, so this limit should never be reached. Above it Bun would drop
-  // messages silently, so the socket is closed instead.
+  // The streams apply their own backpressure, so this limit should never be reached. Above the limit Bun
+  // would drop messages silently, so the socket is closed instead.
   backpressureLimit: 256 * 1024 * 1024,
   closeOnBackpressureLimit: true,
   open: (socket) => socket.data.open(socket),
@@ -65,7 +66,7 @@ export async function handlePageRequest(
     throw new ProblemError({ code: "invalid-request", message: `${path} requires a WebSocket connection` });
   }
   const release = session.acquireSlot("question");
-  // Disable the server's timeout, because the API client has its own.
+  // Disable the server's timeout, because the API client has its own timeout.
   server.timeout(request, 0);
   return json(await handleRequest(session.reach, path, request).finally(release));
 }

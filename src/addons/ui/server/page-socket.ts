@@ -9,7 +9,7 @@ import type { StreamMessage, WatchMessage } from "../page-messages.ts";
 const behindBytes = 1024 * 1024;
 
 export class PageSocket {
-  /** Handles a message from the page. If it throws, the stream ends. */
+  /** Handles a message from the page. If the handler throws, the stream ends. */
   onMessage: (data: string | Uint8Array) => void = () => {};
   readonly #socket: Pick<ServerWebSocket, "send" | "close" | "getBufferedAmount">;
   readonly #closed = new AbortController();
@@ -48,7 +48,7 @@ export class PageSocket {
     this.#drain = Promise.withResolvers<void>();
   }
 
-  /** Closes the socket. Must also be called when the page has closed it. */
+  /** Closes the socket. Must also be called when the page has closed the socket. */
   close(): void {
     if (this.closed.aborted) return;
     this.#closed.abort();

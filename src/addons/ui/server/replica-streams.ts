@@ -35,7 +35,8 @@ export const streamLogs: ReplicaStream = async (access, page, first) => {
   try {
     for await (const line of access.client.logs(key, { ...query, follow, signal: page.closed })) {
       lines.push(line);
-      // Count 64 extra characters per line for its other JSON fields, so that empty lines also fill a batch.
+      // Count 64 extra characters per line for the JSON fields other than `text`, so that empty lines also
+      // fill a batch.
       characters += line.text.length + 64;
       if (characters > batchCharacters) flush();
       else timer ??= setTimeout(flush, batchMs);
@@ -52,8 +53,8 @@ const sizeSchema = v.object({ columns: side, rows: side });
 const shellSchema = v.object({ ...namedEntries, ...choiceEntries, ...sizeSchema.entries });
 
 /**
- * Limit on a shell's buffered input or output. The agent's exec stream has no backpressure, so a slow page
- * cannot throttle it.
+ * Limit on a shell's buffered input or output. The agent's exec stream has no backpressure, so output would
+ * pile up for a slow page.
  */
 const shellLagBytes = 8 * 1024 * 1024;
 
@@ -63,7 +64,8 @@ export const streamShell: ReplicaStream = async (access, page, first) => {
   const request = { args: ["sh"], env: ["TERM=xterm-256color"], terminal: { columns, rows } };
   const opening = access.client.exec(key, choice, request);
 
-  // Input is chained on this promise, which keeps it in order and queues it until the shell has started.
+  // Each input is chained on this promise, so that input stays in order and waits until the shell has
+  // started.
   let inputQueue: Promise<unknown> = opening;
   let waitingBytes = 0;
   page.onMessage = (data) => {
@@ -78,7 +80,7 @@ export const streamShell: ReplicaStream = async (access, page, first) => {
         else session.resize(input.columns, input.rows);
         waitingBytes -= bytes;
       })
-      // A failed shell is reported through its output stream.
+      // Write errors are ignored, because a failed shell is reported through its output stream.
       .catch(() => {});
   };
 

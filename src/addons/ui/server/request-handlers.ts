@@ -1,6 +1,6 @@
 /**
- * The handlers for a page's non-streaming requests. Each request is validated and rebuilt, never forwarded
- * unchanged.
+ * The handlers for a page's non-streaming requests. A handler validates the request and makes its own API
+ * call, and never forwards the request to the agent unchanged.
  */
 import * as v from "valibot";
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";

@@ -6,8 +6,8 @@ import type { PageFiles } from "./page-files.ts";
 export type FileHandler = (request: Request) => Response | undefined;
 
 /**
- * Returns a handler for the static files, which returns undefined for any other request. Each file is
- * decompressed only once, because requests for them are unauthenticated.
+ * Returns a handler for the static files. The handler returns undefined for any other request. Files are
+ * decompressed once in advance, so that unauthenticated requests cause no such work.
  */
 export function fileHandler(files: PageFiles): FileHandler {
   const byPath = new Map(

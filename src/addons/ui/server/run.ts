@@ -1,6 +1,6 @@
 /**
- * Runs `muster ui --web`. It does not open a browser, because the login link would be in the browser's
- * arguments, which all users of the machine can see.
+ * The command `muster ui --web`. The command does not open a browser, because the login link would be in the
+ * browser's arguments, which all users of the machine can see.
  */
 import { CommandFailure } from "../../../client/failures.ts";
 import { textLines } from "../../../client/streams/text-lines.ts";
