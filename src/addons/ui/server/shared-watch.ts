@@ -30,7 +30,7 @@ export class SharedWatch {
     this.#access = access;
   }
 
-  /** Streams the watch to a page until its socket closes. */
+  /** Streams the watch to a page until the page's socket closes. */
   serve(page: PageSocket): void {
     const session = (this.#current ??= new WatchSession(this.#access));
     session.add(page);
@@ -51,8 +51,8 @@ class WatchSession {
   #unsent: string[] = [];
   #lost: Problem | undefined;
   /**
-   * Timer that sends heartbeats to the pages while no agent does, so that a page can tell a dead dashboard
-   * server from an unreachable fleet.
+   * Timer that sends heartbeats to the pages while no agent responds, so that a page can tell a dead
+   * dashboard server from an unreachable fleet.
    */
   #beat: Timer | undefined;
 
@@ -83,7 +83,8 @@ class WatchSession {
         await this.#read();
       } catch (error) {
         this.#markDisconnected(problemFor(this.#access, error));
-        // Connect to another node next time, because this node may be the only one that refuses the user.
+        // Connect to another node next time, because the error may be specific to the current node, for
+        // example if only that node refuses the user.
         const { client } = this.#access;
         await client.connection().then(
           (connection) => client.passOver(connection),
@@ -95,8 +96,8 @@ class WatchSession {
   }
 
   /**
-   * Reads the watch. Returns if the caller's permissions change, because the cache may then hold data that
-   * the caller must not see.
+   * Reads the watch. Returns if the user's permissions change, so that `#run` discards the cache. The cache
+   * may hold data that the user may no longer see.
    */
   async #read(): Promise<void> {
     const { client, namespace, isReadOnly, aimed: withTarget } = this.#access;

@@ -20,8 +20,8 @@ export class WatchCache {
   }
 
   /**
-   * Drops the usage readings and the heartbeat after a disconnect, because they are only valid for the agent
-   * that sent them.
+   * Drops the usage readings and the heartbeat after a disconnect. Both are valid only for the agent that
+   * sent them, and the next connection may go to another agent.
    */
   forgetReadings(): void {
     this.#lines.delete("usage");

@@ -1,6 +1,6 @@
 /**
- * The dashboards' copy of the fleet's state, reduced from watch events. It uses no I/O and no clock.
- * `viewModelOf` turns it into a view model.
+ * The dashboards' copy of the fleet's state, built from watch events without I/O or a clock. `viewModelOf`
+ * turns the state into a view model.
  */
 import type { IngressReading } from "../../../client/ingress/overview.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
@@ -20,8 +20,8 @@ import type {
 } from "../../../model/watch/stream.ts";
 
 /**
- * The network status, which the watch does not include. While `needsNetwork` is true, a dashboard polls it
- * every `networkEveryMs` and passes it in as this event.
+ * An event with the network status, which the watch does not include. While `needsNetwork` is true, a
+ * dashboard polls the status every `networkEveryMs` and passes this event to `apply`.
  */
 export interface NetworkLine {
   readonly network: NetworkView | undefined;
@@ -30,8 +30,8 @@ export interface NetworkLine {
 export const networkEveryMs = 15_000;
 
 /**
- * The ingress controllers' status, which the watch does not include, so the dashboards poll it. Null clears
- * the previous status.
+ * An event with the ingress controllers' status, which the dashboards poll because the watch does not include
+ * it. Null clears the previous status.
  */
 export interface IngressLine {
   readonly entrance: IngressReading | null;
@@ -63,7 +63,7 @@ export class DashboardState {
 
   /**
    * Applies an event, ignoring unknown kinds. The state stays valid across a reconnect if the new watch
-   * resumes from the known versions (the request's `have` field).
+   * resumes from the last received events, through the request's `have` field.
    */
   apply(line: WatchLine | NetworkLine | IngressLine): void {
     if ("deployment" in line) this.#applyDeployment(line);
@@ -86,8 +86,8 @@ export class DashboardState {
   }
 
   /**
-   * The deployments whose state may be stale, because their leader has not confirmed it. Some may have no
-   * entry in `deployments`.
+   * The deployments whose state may be stale, because their leader has not confirmed that state. Some may
+   * have no entry in `deployments`.
    */
   get unsure(): ReadonlySet<DeploymentName> {
     return this.#unsure;
@@ -112,14 +112,16 @@ export class DashboardState {
     return this.#rates;
   }
 
-  /** The names of the nodes with two consecutive usage readings. `rates` has no CPU usage for the others. */
+  /**
+   * The names of the nodes with two consecutive usage readings. Only these nodes have a CPU usage in `rates`.
+   */
   get measured(): ReadonlySet<string> {
     return this.#measured;
   }
 
   /**
-   * Whether the network status could reveal a problem. It is polled only then, because the query goes to
-   * every node.
+   * Whether the network status could reveal a problem. The status is polled only while this is true, because
+   * each poll queries every node.
    */
   get needsNetwork(): boolean {
     const ports = [...this.#deployments.values()].flatMap((one) => one.ports);

@@ -68,13 +68,16 @@ export interface DeploymentRow extends ResourceUsage {
   readonly names: readonly NameRow[];
   /** Labels such as `tier=web`. */
   readonly labels: readonly string[];
-  /** The names of the nodes that have a replica that is not lost. */
+  /**
+   * The names of the nodes that have a replica of the deployment, except replicas that were lost with their
+   * node.
+   */
   readonly on: readonly string[];
   readonly leader: string | undefined;
   readonly voters: readonly string[];
   /** A description of the cohort, such as `leader n1, voters n1 n2 n3; tolerates the loss of one of them`. */
   readonly cohortText: string;
-  /** A description of the nodes that hold the deployment's data. Undefined if it has no data. */
+  /** A description of the nodes that hold the deployment's data. Undefined if the deployment has no data. */
   readonly dataText: string | undefined;
   readonly replicas: readonly ReplicaRow[];
   /** The row's cells in the deployment-by-node matrix, in the order of the view model's `machines`. */
@@ -103,7 +106,7 @@ export interface ReplicaRow extends ResourceUsage {
   readonly promise: PromiseId;
   readonly node: NodeId;
   readonly nodeName: string;
-  /** The symbol to draw. */
+  /** The status symbol to draw for the replica. */
   readonly mark: "runs" | "starts" | "fails" | "ends";
   /** The phase, such as `running`, `not ready`, `restarting` or `lost`. */
   readonly phase: string;
@@ -112,7 +115,7 @@ export interface ReplicaRow extends ResourceUsage {
    * ready) or `broken` (lost with its node).
    */
   readonly assessment: "kept" | "late" | "broken";
-  /** The time spent in that phase, such as `6m`. */
+  /** The time spent in the current phase, such as `6m`. */
   readonly age: string;
   readonly restarts: number;
   /** The status message from the replica's node. May be empty. */
@@ -241,7 +244,8 @@ function formatRuns(is: WatchedDeployment | undefined): string {
 }
 
 function formatData({ homes = [], replicas }: WatchedDeployment): string | undefined {
-  // Ignore unused slots. A slot keeps its data after a scale-down, but nothing depends on that data.
+  // Ignore slots without a replica. A slot keeps its data after a scale-down, but no running replica needs
+  // that data.
   const used = homes.filter((home) => replicas.some(({ replica }) => replica === home.replica));
   const names = (used.length > 0 ? used : homes).map(({ nodeName }) => sanitize(nodeName));
   const [first, ...others] = [...new Set(names)].toSorted(byName);

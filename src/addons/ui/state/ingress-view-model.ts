@@ -1,6 +1,6 @@
 /**
  * The view model of the ingress, shared by both dashboards. Each ingress problem is shown on the deployment
- * whose owner has to fix it.
+ * in which it has to be fixed.
  */
 import {
   declarerOf,
@@ -45,8 +45,8 @@ export function ingressViewModel(
 }
 
 /**
- * Ingress problems to skip, because they mean that replicas are missing. The deployment's own row already
- * reports that, and also knows whether the replicas are merely starting.
+ * Kinds of ingress problem that only mean that replicas are missing. They are skipped, because the
+ * deployment's own row already reports missing replicas, and can tell whether they are merely starting.
  */
 const reportedByRow: ReadonlySet<IngressProblem["kind"]> = new Set(["no-replica", "no-feeder"]);
 

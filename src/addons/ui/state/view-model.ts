@@ -22,7 +22,7 @@ export interface FleetViewModel {
   readonly isSynced: boolean;
   /** The name of the node that the dashboard is connected to. */
   readonly connectedNode: string | undefined;
-  /** The current time on that node's clock. */
+  /** The current time on the connected node's clock. */
   readonly nowMs: number;
   /** A summary such as `Three of seven deployments need attention.` */
   readonly headline: string;
@@ -61,8 +61,8 @@ export interface NodeRow extends ResourceUsage {
   readonly cpuShare: Share;
   readonly memoryShare: Share;
   /**
-   * The node's replicas that are not lost. Like `votes` and `leads` (the deployments of which the node is a
-   * voter or the leader), it counts only visible deployments.
+   * The number of replicas on the node that are not lost. `votes` and `leads` count the deployments of which
+   * the node is a voter or the leader. All three count only deployments that the user can see.
    */
   readonly replicas: number;
   readonly votes: number;
@@ -75,8 +75,8 @@ export interface Share {
 }
 
 /**
- * Returns the view model. `localNowMs` is the time on the user's machine. That clock may be wrong, so it is
- * used only until the first heartbeat provides the node's time.
+ * Returns the view model. `localNowMs` is the time on the user's machine, whose clock may be wrong.
+ * `localNowMs` is used only until the first heartbeat provides the node's time.
  */
 export function viewModelOf(state: DashboardState, localNowMs: number): FleetViewModel {
   const { isSynced, connectedNode } = state;

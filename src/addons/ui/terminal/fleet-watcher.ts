@@ -15,7 +15,10 @@ export interface WatchOptions extends DashboardOptions {
 }
 
 const debounceMs = 50;
-/** The pause after a redraw, as a multiple of the redraw's duration. It limits CPU usage on a large fleet. */
+/**
+ * The pause after a redraw, as a multiple of the redraw's duration. The pause limits CPU usage on a large
+ * fleet.
+ */
 const pauseFactor = 20;
 
 export class FleetWatcher {

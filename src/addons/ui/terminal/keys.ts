@@ -46,8 +46,8 @@ const controls: Readonly<Record<string, KeyName>> = {
 };
 
 /**
- * Keys by the final character of their escape sequence, prefixed with its first parameter if that character
- * is `~`. Shift and Ctrl are ignored.
+ * Key names, indexed by the final character of the key's escape sequence. If that character is `~`, the index
+ * starts with the sequence's first parameter. Shift and Ctrl are ignored.
  */
 const sequences: Readonly<Record<string, KeyName>> = {
   A: "up",

@@ -1,6 +1,6 @@
 /**
- * The line-oriented dashboard, which prints one line per change. It is for screen readers and for output that
- * is not a terminal.
+ * The line-oriented dashboard, which prints one line per change, for screen readers and for output that is
+ * not a terminal.
  */
 import { formatDay, formatTarget } from "../../../client/ingress/cells.ts";
 import type { NameRow } from "../../../client/ingress/overview.ts";
@@ -46,8 +46,8 @@ export async function showLines(options: LinesOptions): Promise<void> {
 }
 
 /**
- * One statement about a node, deployment or host. `text` is printed again only if `key` changes. The key
- * omits ages and restart counts, so that they do not cause new lines.
+ * One statement about a node, deployment or host. `text` is printed again only if `key` changes. `key` omits
+ * ages and restart counts, so that a change in those values prints nothing.
  */
 interface Fact {
   readonly key: string;
@@ -150,8 +150,8 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
   const reasons = seriousProblems.map(({ what, next }) =>
     next === "" ? what : `${what}. Next: ${aimed(next)}`,
   );
-  // A crash loop cycles through `restarted`, `not-ready` and `backoff`. They count as one kind, so that the
-  // loop is printed only once.
+  // A crash loop cycles through `restarted`, `not-ready` and `backoff`. The three count as one kind, so that
+  // the loop is printed only once.
   const kinds = new Set(
     seriousProblems.map(({ kind, id = "" }) =>
       kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,
@@ -166,8 +166,8 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
 }
 
 /**
- * Describes a job. Ages are omitted, because they change every second. A failed run is reported as a problem
- * instead.
+ * Describes a job. Ages are omitted, because they change every second. A failed run is omitted too, because
+ * it is already among the deployment's problems.
  */
 function jobFacts({ working, last, isStopped }: JobView, where: string): readonly string[] {
   if (working !== undefined) return [`run ${working.number} is in progress${where}`];

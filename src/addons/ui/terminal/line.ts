@@ -1,8 +1,9 @@
 /**
  * A line of the terminal dashboard as a list of styled text spans, with layout functions.
  *
- * Styles are stored next to the text and never in it, and `span` sanitizes every text. User input therefore
- * cannot reach the terminal as an escape sequence. Widths are in columns, not characters.
+ * A span's style is a separate field, so its text needs no escape sequences, and `span` sanitizes every text.
+ * User input therefore cannot reach the terminal as an escape sequence. Widths are in columns, not
+ * characters.
  */
 import { sanitize } from "../../../model/sanitize.ts";
 
@@ -87,7 +88,7 @@ export function hardWrap(line: Line, columns: number): readonly Line[] {
   let rest = line;
   do {
     const [head, tail] = split(rest, Math.max(2, columns));
-    // A single grapheme cluster may be wider than the screen.
+    // Not even one grapheme cluster fits the width, so stop wrapping to avoid an endless loop.
     if (textOf(head) === "") return [...lines, rest];
     lines.push(head);
     rest = tail;
@@ -96,7 +97,8 @@ export function hardWrap(line: Line, columns: number): readonly Line[] {
 }
 
 /**
- * Word-wraps a line. `prefix` is the prefix of the first line, and the other lines are indented by its width.
+ * Word-wraps a line. `prefix` starts the first output line, and the following lines are indented by the width
+ * of `prefix`.
  */
 export function paragraph(prefix: Line, line: Line, columns: number): readonly Line[] {
   const indent = widthOf(prefix);
@@ -140,7 +142,7 @@ export function table(rows: readonly (readonly Line[])[], cellMax = 32): readonl
   );
 }
 
-/** Places two blocks side by side. The second begins at `column`. */
+/** Places two blocks of lines side by side. `right` begins at `column`. */
 export function sideBySide(left: readonly Line[], right: readonly Line[], column: number): readonly Line[] {
   return Array.from({ length: Math.max(left.length, right.length) }, (_, row) => [
     ...fit(left[row] ?? [], column - 3),

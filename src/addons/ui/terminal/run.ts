@@ -1,4 +1,7 @@
-/** Runs the terminal dashboard. It connects the pure state to the fleet, the terminal and process signals. */
+/**
+ * The terminal dashboard's driver, which connects the pure UI state to the fleet, the terminal and process
+ * signals.
+ */
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { Interrupted } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
@@ -66,8 +69,8 @@ class View {
     const { signal } = this.#options;
     if (signal.aborted) return;
     const quit = (): void => this.#end();
-    // An uncaught error also closes the dashboard first, so that its stack trace is printed on the main
-    // screen and stays visible.
+    // An uncaught error closes the dashboard before the stack trace is printed. The trace then appears on the
+    // terminal's main screen, where it stays visible.
     const listeners = Object.entries({
       SIGHUP: quit,
       SIGQUIT: quit,
@@ -93,7 +96,10 @@ class View {
     }
   }
 
-  /** Stops the whole process group, as Ctrl-Z normally does. `kill` returns when the job is resumed. */
+  /**
+   * Stops the whole process group, as Ctrl-Z normally does. `kill` returns when the shell resumes the
+   * process.
+   */
   readonly #suspend = (): void => {
     const stop = (): void => {
       process.off("SIGTSTP", this.#suspend);
@@ -108,7 +114,7 @@ class View {
     this.#tty.draw();
   }
 
-  /** Sets the state, and starts or stops the log stream to match it. */
+  /** Sets the state, and starts or stops the log stream if the log page's source has changed. */
   #setState(state: State): void {
     const before = this.#state;
     this.#state = state;

@@ -8,7 +8,7 @@ export interface Size {
 
 export interface Frame {
   readonly lines: readonly Line[];
-  /** The zero-based cursor position. Screen readers and magnifiers follow it. */
+  /** The zero-based cursor position. Screen readers and magnifiers follow the cursor. */
   readonly cursor: { readonly row: number; readonly column: number };
 }
 
@@ -38,8 +38,8 @@ export class Screen {
   paint({ lines, cursor }: Frame, { columns, rows }: Size): string {
     const next = Array.from({ length: rows }, (_, row) => this.#bytesOf(truncate(lines[row] ?? [], columns)));
     const shown = this.#shown;
-    // Erase the line before writing it. Erasing (`CSI K`) after a line that fills the screen's width would
-    // remove its last character.
+    // Erase the line before writing, not after. If the text fills the screen's width, a following erase (`CSI
+    // K`) would remove the last character.
     const changed = next.map((line, row) =>
       line === (shown?.[row] ?? "") ? "" : `${csi}${row + 1}H${csi}K${line}`,
     );

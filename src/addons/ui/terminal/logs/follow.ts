@@ -48,7 +48,8 @@ export async function followLog(
       entries = [];
     };
     try {
-      // An empty log produces no lines, so flush anyway to let the page show that it is empty.
+      // An empty log produces no lines. Flush after a delay anyway, so that the page stops showing
+      // "Loading…".
       timer = setTimeout(flush, 5 * batchMs);
       for await (const line of client.logs(key, query)) {
         if (isFirst && entries.length === 0) timer = void clearTimeout(timer);

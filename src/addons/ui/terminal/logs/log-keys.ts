@@ -8,8 +8,8 @@ import { withEntries } from "./log.ts";
 import { Pager } from "./pager.ts";
 
 /**
- * Returns the initial log state. It selects the container that the deployment's problem refers to, or else
- * the first container.
+ * Returns the initial log state. The selected container is the one that the deployment's problem refers to,
+ * or else the first container.
  */
 export function logsOf({ key, label, replicas, problems, is }: DeploymentRow): Logs {
   const containers = [...new Set(replicas.flatMap((one) => one.containers))];
@@ -32,7 +32,10 @@ export function pagerOf(logs: Logs, { columns, rows }: Size): Pager {
   return new Pager(logs, { columns, rows: Math.max(1, rows - 1) });
 }
 
-/** Applies a search. It starts at the newest match, because the cause of a failure is usually at the end. */
+/**
+ * Applies a search and jumps to the newest match, because the cause of a failure is usually at the end of the
+ * log.
+ */
 export function searched(logs: Logs, search: string, body: Size): Logs {
   const next = { ...logs, search, isFiltered: logs.isFiltered && search !== "" };
   return atMatch(next, pagerOf(next, body).matches().at(-1), body);

@@ -12,7 +12,7 @@ export interface LogEntry {
   readonly replica: number;
   /** The sanitized text. */
   readonly text: string;
-  /** The number of truncated characters. */
+  /** The number of characters that were cut from the end of an overlong line. */
   readonly more: number;
 }
 
@@ -32,8 +32,8 @@ export function withEntries(entries: readonly LogEntry[], more: readonly LogEntr
 }
 
 /**
- * Returns a pattern for a literal search, or undefined for an empty one. It is case-sensitive only if the
- * search has an upper-case letter.
+ * Returns a pattern for a literal search, or undefined for an empty search. The pattern is case-sensitive
+ * only if the search has an upper-case letter.
  */
 export function patternOf(search: string): RegExp | undefined {
   if (search === "") return undefined;

@@ -44,8 +44,8 @@ export class Pager {
   }
 
   /**
-   * Returns the visible rows. `foundRow` is the row at which the current match's line begins, if it is
-   * visible.
+   * Returns the visible rows. `foundRow` is the screen row at which the log line with the current match
+   * begins, or undefined if that line is not visible.
    */
   page(): { readonly lines: readonly Line[]; readonly foundRow: number | undefined; readonly below: number } {
     const top = this.#top();

@@ -137,8 +137,8 @@ export function fleetTable(state: State, size: Size): Frame {
     0,
     rows.findIndex((row) => row === chosen),
   );
-  // Scroll by whole pages, so that moving the selection usually redraws only two rows. That matters on a slow
-  // connection.
+  // Scroll by whole pages, so that moving the selection usually redraws only two rows. Small redraws matter
+  // on a slow connection.
   const from = Math.max(0, Math.min(at - (at % available), rows.length - available));
   const lines = rows.slice(from, from + available).map((row) => {
     const own = leadOf((column) => column.of(row));
