@@ -39,9 +39,9 @@ export const ui: Addon = {
         {
           host: hostIn(values),
           port,
-          // The timeout is long because an image pull through the API sends nothing until it finishes. It is
-          // not longer, because the ingress uses the longest timeout of any host as the client timeout for
-          // all hosts.
+          // The timeout is long because an image pull through the API sends nothing until the pull finishes.
+          // An even longer value would affect other hosts: the ingress uses the longest timeout of any host
+          // as the client timeout for all hosts.
           timeout: "10m",
           headers: { "Strict-Transport-Security": "max-age=31536000" },
           ...(values["addresses"] === undefined ? {} : { addresses: listIn(values["addresses"]) }),

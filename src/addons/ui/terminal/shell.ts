@@ -16,8 +16,8 @@ export interface ShellPorts {
 const interruptByte = 3;
 
 /**
- * Resolves with the shell's exit code, or with undefined if it was cancelled. Rejects if the shell cannot
- * start or the connection breaks.
+ * Resolves with the shell's exit code, or with undefined if the shell was cancelled. Rejects if the shell
+ * cannot start or the connection breaks.
  */
 export async function runShell(
   { client, tty, device, signal }: ShellPorts,
@@ -40,7 +40,7 @@ export async function runShell(
   };
   const runSession = async (): Promise<number> => {
     await device.write(`\r\n${span(title).text}. Type "exit" to return to the dashboard.\r\n`);
-    // Use TERM=xterm, because any image that has a terminfo database has that entry.
+    // Use TERM=xterm, because every image with a terminfo database has an entry for xterm.
     session = await client.exec(
       key,
       { replica },

@@ -30,7 +30,7 @@ export type Page = "fleet" | "matrix" | "deployment" | "machines" | "promises" |
 export interface State {
   readonly fleet: Fleet;
   readonly page: Page;
-  /** The selected deployment. It is stored by name, because rows get reordered. */
+  /** The selected deployment, stored by name rather than by index because rows get reordered. */
   readonly selected: DeploymentName | undefined;
   readonly replica: number | undefined;
   /** The filter text for the deployment list. */
@@ -65,8 +65,8 @@ export interface Logs extends PagerState {
 }
 
 /**
- * A change that awaits confirmation. It holds all its parameters, so the user confirms exactly what was shown
- * even if the fleet changes meanwhile.
+ * A change that awaits confirmation. All parameters are fixed when the prompt opens, so the user confirms
+ * exactly what was shown even if the fleet changes meanwhile.
  */
 export type Change =
   | {
@@ -104,8 +104,9 @@ export function firstState(fleet: Fleet): State {
 }
 
 /**
- * Returns the state with new fleet data. The first row is selected once, and the selection then follows that
- * deployment's name. So if a new row is inserted above it, the next key still acts on the same deployment.
+ * Returns the state with new fleet data. Initially the first row is selected, and from then on the selection
+ * follows that deployment's name. So if a new row is inserted above the selection, the next key still acts on
+ * the same deployment.
  */
 export function withFleet(state: State, fleet: Fleet): State {
   const next = { ...state, fleet };

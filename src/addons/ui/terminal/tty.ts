@@ -1,8 +1,9 @@
 /**
- * Controls the terminal while the dashboard runs: its modes, key input, and frame output with flow control.
+ * Control of the terminal while the dashboard runs: terminal modes, key input, and frame output with flow
+ * control.
  *
  * For flow control, each frame ends with a device status request. The terminal's response, called a receipt
- * here, confirms that it has displayed the frame.
+ * here, confirms that the frame has been displayed.
  */
 import { KeyReader, receiptRequest, type Input } from "./keys.ts";
 import { Screen, type Frame, type Size } from "./screen.ts";
@@ -20,8 +21,8 @@ export interface Device {
 
 export interface TtyClient {
   /**
-   * Renders a frame. Called only when the terminal is ready for one, so a slow connection skips intermediate
-   * states.
+   * Renders a frame. Called only when the terminal is ready for another frame, so a slow connection skips
+   * intermediate states.
    */
   frame(size: Size): Frame;
   onInput(input: Exclude<Input, { kind: "receipt" }>): void;
@@ -49,11 +50,11 @@ const escapeMs = 50;
  * frame was displayed, because ssh buffers megabytes.
  */
 const unconfirmedMax = 2;
-/** Time after which the terminal's confirmation of a frame counts as lost, and drawing resumes. */
+/** Time after which the dashboard stops waiting for the terminal to confirm a frame, and resumes drawing. */
 const receiptMs = 10_000;
 /**
- * Timeout for each of two waits on exit: for the terminal's outstanding confirmations, which the next program
- * would otherwise read as keys, and for the last write.
+ * Timeout for each of two waits on exit. The first wait is for the terminal's outstanding receipts, which the
+ * next program would otherwise read as keys. The second is for the last write.
  */
 const exitTimeoutMs = 1_000;
 
@@ -79,7 +80,7 @@ export class Tty {
     this.#screen = new Screen(hasColour);
   }
 
-  /** Takes over the terminal. Returns a function that restores it. */
+  /** Takes over the terminal. Returns a function that restores the terminal. */
   open(): () => Promise<void> {
     const unlisten = this.#device.onResize(() => {
       this.#guest?.resize(this.#device.size());
@@ -123,7 +124,9 @@ export class Tty {
     this.draw();
   }
 
-  /** Restores the terminal while `stop` runs. */
+  /**
+   * Returns the terminal to its original mode and screen, calls `stop`, and then shows the dashboard again.
+   */
   async suspend(stop: () => void): Promise<void> {
     if (!this.#isShown) return;
     await this.#release();
@@ -153,8 +156,8 @@ export class Tty {
   async #hide(): Promise<void> {
     if (!this.#isShown) return;
     this.#isShown = false;
-    // Wait for the terminal to confirm the last frames, unless so many confirmations are missing that it
-    // evidently never sends any.
+    // Wait for the terminal to confirm the last frames. Skip the wait if more than `unconfirmedMax` frames
+    // are unconfirmed, which means that this terminal never sends receipts.
     if (this.#unconfirmed > 0 && this.#unconfirmed <= unconfirmedMax)
       await withTimeout(new Promise((resolve) => (this.#confirmed = resolve)));
     this.#confirmed = undefined;

@@ -1,7 +1,7 @@
 /**
- * Admission control for the bearer tokens that the ui add-on receives. The agent authenticates every request,
- * so this file only protects the agent by rate-limiting tokens that have not been verified yet. Requests with
- * a verified token are never delayed by this limit.
+ * Admission control for the bearer tokens that the ui add-on receives. Authentication is left to the agent,
+ * which checks every request. This file only protects the agent from overload, by rate-limiting tokens that
+ * have not been verified yet. Requests with a verified token are never delayed by this limit.
  */
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { tokenPattern } from "../../../model/permissions/token.ts";
@@ -20,19 +20,19 @@ export const unknownTokenLimits = {
   roundMs: 10_000,
 };
 
-/** Time after its last request at which a token is dropped from memory. */
+/** A token that has been unused for this long is dropped from memory. */
 const idleMs = 10 * 60_000;
 
 export class TokenHolders {
   readonly #make: CreateTokenHolder;
   /**
-   * The verified tokens. This map, `#checks` (verifications in progress) and `#refused` are keyed by the
+   * The verified tokens. `#known`, `#checks` (verifications in progress) and `#refused` are all keyed by the
    * token's hash.
    */
   readonly #known = new Map<string, TokenHolder>();
   readonly #checks = new Map<string, Promise<TokenHolder>>();
   readonly #refused = new Map<string, Problem>();
-  /** The number of rejected and pending checks per address. */
+  /** The number of rejected and pending token verifications per client address. */
   #attempts = new Map<string, number>();
   readonly #rounds = setInterval(() => this.#beginRound(), unknownTokenLimits.roundMs).unref();
 

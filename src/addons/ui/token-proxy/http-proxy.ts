@@ -29,8 +29,8 @@ const responseHeaders = [
 ];
 
 /**
- * Keep-alive data by content type, which clients of such a stream ignore. It is needed because proxies and
- * routers close a connection that is idle for a minute.
+ * Keep-alive data by content type. Clients of such a stream ignore this data. Without keep-alives, proxies
+ * and routers would close a connection that is idle for a minute.
  */
 const keepAlives = new Map([
   ["application/x-ndjson", "\n"],
@@ -103,7 +103,7 @@ function relayed(
         controller.enqueue(value);
       } catch {
         // Abort the connection, so that the client cannot mistake a truncated body for a complete one. No
-        // error is passed, because the server would print it.
+        // error object is passed, because Bun's server would print the error.
         controller.error(undefined);
         finished.abort();
       } finally {

@@ -2,8 +2,8 @@
  * The ui add-on's state for one access token, shared by all browser tabs and CLI commands that use the token.
  *
  * The add-on's API socket has operator permissions, so a request without a token would run as an operator. To
- * prevent that, only this file knows the socket's path, and it attaches the token to every connection: the
- * API client, proxied HTTP requests and proxied WebSockets.
+ * prevent that, only this file connects to the socket, and attaches the token to every connection: the API
+ * client, proxied HTTP requests and proxied WebSockets.
  */
 import { withHostFlag } from "../../../client/connection/host-flag-hints.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";
@@ -17,8 +17,8 @@ import type { PageAccess } from "../server/page-access.ts";
 import type { PageSession } from "../server/page-session.ts";
 
 /**
- * Limits on concurrent requests and streams. The agent allows a replica 300 connections, and Bun queues
- * requests beyond 256.
+ * Limits on concurrent requests and streams, in total (`all`) and per token. The total stays below the 300
+ * connections that the agent allows a replica, and below the 256 requests after which Bun queues.
  */
 export const concurrencyLimits = { all: 200, token: 100 };
 
@@ -113,7 +113,7 @@ class TokenHolder implements PageSession {
     };
   }
 
-  /** Verifies the token with the agent. Rejects with ProblemError if it is not valid. */
+  /** Verifies the token with the agent. Rejects with ProblemError if the token is not valid. */
   async confirm(): Promise<void> {
     const release = this.acquireSlot();
     try {
@@ -121,8 +121,8 @@ class TokenHolder implements PageSession {
       const response = await this.fetch("/v1/self", { method: "GET", headers: {}, body: null, signal });
       const self: { readonly problem?: Problem; readonly api?: string } = JSON.parse(await response.text());
       if (self.problem !== undefined) throw new ProblemError(self.problem);
-      // Reject a response that describes the add-on's own identity (`api` is set). That would mean that the
-      // agent ignored the token header, which would give anyone the add-on's permissions.
+      // Reject a response that describes the add-on's own identity (`api` is set). Such a response means that
+      // the agent ignored the token header, so accepting it would give anyone the add-on's permissions.
       if (!response.ok || self.api !== undefined) throw new ProblemError(unknownTokenProblem);
     } finally {
       release();

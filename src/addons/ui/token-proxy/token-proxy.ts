@@ -2,8 +2,8 @@
  * The ui add-on's HTTP server, which serves the web dashboard and the API behind the ingress.
  *
  * `X-Forwarded-Proto` and `X-Forwarded-For` can be trusted, because only the ingress can reach the port (see
- * ui.ts), and it overwrites both headers. This file has no API client or socket of its own: every request
- * goes through a `TokenHolder`, which attaches the caller's token.
+ * ui.ts), and the ingress overwrites both headers. This file has no API client or socket of its own: every
+ * request goes through a `TokenHolder`, which attaches the caller's token.
  */
 import type { Server } from "bun";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -69,7 +69,7 @@ export function serveTokenProxy({
       if (path === "/session") return await holder.confirm().then(() => json(null));
       if (!isOfApi) return await handlePageRequest(holder, request, server);
       if (isSession(request) && (await proxySession(holder, request, server))) return undefined;
-      // Disable Bun's idle timeout for this request, because the ingress enforces its own.
+      // Disable Bun's idle timeout for this request, because the ingress enforces its own timeout.
       server.timeout(request, 0);
       return await proxyRequest(holder, request, beatMs);
     } catch (error) {
@@ -83,15 +83,15 @@ export function serveTokenProxy({
     reusePort: false,
     // Longer than the ingress's idle timeout, so that a connection is never closed just as a request arrives.
     idleTimeout: 120,
-    // No size limit, because uploaded archives can have any size. No body is read before its token is
-    // verified, and the agent limits the size of all other bodies.
+    // No size limit, because uploaded archives can have any size. No body is read before the request's token
+    // is verified, and the agent limits the size of bodies other than archives.
     maxRequestBodySize: Number.MAX_SAFE_INTEGER,
     fetch: (request, self) =>
       handle(request, self).catch((error: unknown) =>
         errorResponse(problemFor({ aimed: String, explained: (problem) => problem }, error)),
       ),
-    // Bun pings an idle WebSocket before this timeout (in seconds), which also stops the ingress from closing
-    // the connection as idle.
+    // Bun pings an idle WebSocket before this timeout (in seconds) expires. The pings also stop the ingress
+    // from closing the connection as idle.
     websocket: { ...socketHandler, idleTimeout: 48 },
   });
   return {

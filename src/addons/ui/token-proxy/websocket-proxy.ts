@@ -12,8 +12,8 @@ const unsentInputBytesMax = 1024 * 1024;
 const openingMs = 10_000;
 
 /**
- * Returns whether the request opens an `exec`, `attach` or `forward` WebSocket. The path is matched strictly,
- * because it is appended to a `ws+unix:` URL that also contains the path of the agent's socket.
+ * Returns whether the request opens an `exec`, `attach` or `forward` WebSocket. The request path is matched
+ * strictly, so that it cannot alter the socket path in the `ws+unix:` URL to which it is appended.
  */
 export function isSession({ headers, url }: Request): boolean {
   return (
@@ -23,8 +23,8 @@ export function isSession({ headers, url }: Request): boolean {
 }
 
 /**
- * Proxies the WebSocket. Returns false if the agent rejects it. A rejected WebSocket carries no error, so the
- * caller then repeats the request as plain HTTP to get the reason.
+ * Proxies the WebSocket. Returns false if the agent rejects the handshake. A rejected handshake exposes no
+ * error message, so the caller repeats the request as plain HTTP to get the reason.
  */
 export async function proxySession(
   holder: TokenHolder,
@@ -65,7 +65,7 @@ export async function proxySession(
       else if (inner.readyState === WebSocket.OPEN) inner.send(message);
     },
     drain: () => void inner.resume(),
-    // The agent stops the process when its connection closes.
+    // Closing the connection to the agent makes the agent stop the session's process.
     close: () => inner.terminate(),
   };
   if (server.upgrade(request, { data })) return true;

@@ -17,7 +17,7 @@ import { CommandPrefixContext, formatTimeOfDay } from "./widgets.tsx";
 export function App() {
   const { live, loss } = useLive();
   const route = useRoute();
-  // The filter is kept here, so that it survives a visit to a deployment's page.
+  // The filter text is kept in the root component, so that it survives a visit to a deployment's page.
   const [find, setFind] = useState("");
   const row = live?.viewModel.rows.find(({ name }) => name === route?.deployment);
   const place = route === undefined ? undefined : (row?.label ?? route.deployment);
@@ -68,8 +68,8 @@ export function App() {
 }
 
 /**
- * Returns the summary for screen readers. It omits replica counts and ages, because each change would trigger
- * another announcement.
+ * Returns the summary for screen readers. Replica counts and ages are omitted, because each change would
+ * trigger another announcement.
  */
 function fleetAnnouncement(live: Live | undefined): string {
   const { headline = "", unresponsiveText = "" } = live?.viewModel ?? {};
@@ -114,8 +114,8 @@ function useTitle(place: string | undefined, needing: number): void {
 }
 
 /**
- * Manages the focus. A new page focuses its heading, going back focuses the row that was opened, and a redraw
- * never loses the focus.
+ * Manages the keyboard focus. Opening a page focuses its heading, and going back focuses the row that was
+ * opened. If a redraw removes the focused element, the heading gets the focus.
  */
 function useFocus(deployment: string | undefined): void {
   const shown = useRef(deployment);

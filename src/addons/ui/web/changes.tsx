@@ -38,13 +38,13 @@ export function Changes({ mayChange, rows, children }: Props) {
   const [done, setDone] = useState("");
   const row = mayChange ? rows.find(({ name }) => name === change?.deployment) : undefined;
   useEffect(() => {
-    // Clear the message only if it is still the one shown. Effects are cleaned up after rendering, so this
-    // timer can fire after a newer message has appeared.
+    // Clear the message only if no newer message has replaced it. Effects are cleaned up after rendering, so
+    // this timer can fire after a newer message has appeared.
     const timer = setTimeout(() => setDone((shown) => (shown === done ? "" : shown)), doneShownMs);
     return () => clearTimeout(timer);
   }, [done]);
-  // Drop the change if its deployment disappears, so that the dialog does not reopen for a later one with the
-  // same name.
+  // Drop the change if its deployment disappears, so that the dialog does not reopen for a later deployment
+  // with the same name.
   useEffect(() => {
     if (change !== undefined && row === undefined) propose(undefined);
   }, [change, row]);

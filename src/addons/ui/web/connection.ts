@@ -23,7 +23,7 @@ import {
 
 /**
  * Whether the page is served by the `ui` add-on through the ingress, as opposed to `muster ui --web`. Only
- * the add-on uses HTTPS, and only it accepts tokens from `muster access add`.
+ * the add-on uses HTTPS, and only the add-on accepts tokens from `muster access add`.
  */
 export const isAtIngress = location.protocol === "https:";
 
@@ -31,8 +31,8 @@ export const isAtIngress = location.protocol === "https:";
  * The token is kept in web storage, which is scoped to host and port. A cookie would be sent to every port of
  * the host.
  *
- * A token for the `ui` add-on is long-lived, so it is stored per tab: a closed tab leaves nothing behind, and
- * two tabs can use different tokens.
+ * A token for the `ui` add-on is long-lived, so it is stored per tab, in `sessionStorage`. Closing the tab
+ * then removes the token, and two tabs can use different tokens.
  */
 const storage = isAtIngress ? sessionStorage : localStorage;
 const tokenStorageKey = "muster-session";
@@ -52,7 +52,8 @@ const serverGone: Problem = isAtIngress
 export const hasToken = (): boolean => token() !== "";
 
 /**
- * Stores and verifies `input`, which is a fleet token or a link that contains one. Resolves like `signIn`.
+ * Stores and verifies `input`, which is an access token or a link that contains one. Resolves with the reason
+ * for a failure, or with undefined on success.
  */
 export async function submitToken(input: string): Promise<Problem | undefined> {
   const bare = input.trim().replace(/^.*#(token=)?|^token=/, "");
@@ -76,7 +77,8 @@ export async function signIn(): Promise<Problem | undefined> {
     storage.setItem(tokenStorageKey, await request<string>("/session", { key }));
     return undefined;
   } catch (error) {
-    // A login link works only once. If this browser has already used it, the existing session is still valid.
+    // A login link works only once. If this browser has already used the link, the existing session may still
+    // be valid.
     return (await sessionProblem()) === undefined ? undefined : problemOf(error);
   }
 }
@@ -131,7 +133,7 @@ export interface Watcher {
 /** A tab that is hidden for this long disconnects until it is shown again. */
 const hiddenTimeoutMs = 10_000;
 const retryMs = 1_000;
-/** Timeout for the snapshot. It is a single message, which can take a while over a slow tunnel. */
+/** Timeout for the snapshot. The snapshot is a single message, which can take a while over a slow tunnel. */
 const snapshotTimeoutMs = 60_000;
 
 /**
@@ -176,11 +178,11 @@ export function watch(watcher: Watcher): () => void {
       else if (message.lines.length > 0) watcher.onLines(message.lines);
     });
     own.addEventListener("close", async () => {
-      // A WebSocket does not expose why it was rejected, so ask with a plain request.
+      // A WebSocket does not expose why it was rejected, so get the reason with a plain HTTP request.
       const problem = socket === own ? await sessionProblem() : undefined;
       if (socket !== own) return;
-      // Do not retry a rejected access token, because it never becomes valid again. With `muster ui --web`,
-      // keep retrying: tabs share their session, and another tab may sign in.
+      // With the `ui` add-on, do not retry a rejected access token, because the token never becomes valid
+      // again. With `muster ui --web`, keep retrying: tabs share their session, and another tab may sign in.
       if (isAtIngress && problem?.code === "unauthorized") disconnect();
       else reconnectLater();
       watcher.onLost(problem ?? serverGone);
@@ -210,7 +212,7 @@ export interface LogReader {
 
 /**
  * Follows a log. The stream survives the death of the connected node, without duplicate lines. Returns a
- * function that stops it.
+ * function that stops the stream.
  */
 export function followLogs(wanted: LogsRequest, reader: LogReader): () => void {
   return stream("/logs", wanted, reader).close;

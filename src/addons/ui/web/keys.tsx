@@ -1,6 +1,6 @@
 /**
- * Keyboard shortcuts. They act on visible elements: links and buttons with `data-key`, and rows with
- * `data-row`. A shortcut can therefore do nothing that a click cannot.
+ * Keyboard shortcuts. Each shortcut acts on a visible element: a link or button with `data-key`, or a row
+ * with `data-row`. A shortcut can therefore do nothing that a click cannot.
  */
 import { Fragment } from "preact";
 import { useEffect, useState } from "preact/hooks";
@@ -20,8 +20,8 @@ const shortcuts = [
 ] as const;
 
 /**
- * The localStorage key that turns off single-key shortcuts. Users of speech input need this, because dictated
- * words would trigger the shortcuts.
+ * The localStorage key that turns off single-key shortcuts. Users of speech input need that setting, because
+ * dictated words would trigger the shortcuts.
  */
 const disabledStorageKey = "muster.keys-off";
 
@@ -76,8 +76,8 @@ function onKey(event: KeyboardEvent): void {
 }
 
 /**
- * Handles a key in the search field, and returns whether it was used. The browser itself clears the field on
- * the first Esc.
+ * Handles a key in the search field, and returns whether the key was handled. The browser itself clears the
+ * field on the first Esc.
  */
 function inFind(field: HTMLInputElement, key: string): boolean {
   if (key !== "Enter" && key !== "ArrowDown" && !(key === "Escape" && field.value === "")) return false;

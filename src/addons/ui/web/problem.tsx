@@ -1,6 +1,6 @@
 /**
- * Shows a problem and how to fix it: a button if the page can do it, and otherwise a hint with a command to
- * copy.
+ * The component that shows a problem and its fix: a button if the page can perform the fix, and otherwise a
+ * hint with a command to copy.
  */
 import type { ComponentChildren } from "preact";
 import { formatHelp, type SuggestedFix } from "../../../format/deployment-status.ts";
@@ -72,7 +72,9 @@ function HintAction({ row, help }: { readonly row: DeploymentRow; readonly help:
   );
 }
 
-/** Focuses the timeline. If it is already on the page, the link alone would do nothing. */
+/**
+ * Focuses the timeline. If the timeline is already on the page, following the link alone would do nothing.
+ */
 function showTimeline(): void {
   document.querySelector<HTMLElement>(".story summary")?.focus();
 }

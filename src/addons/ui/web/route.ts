@@ -1,13 +1,14 @@
 /**
  * Client-side routes, stored in the URL fragment, such as `#/shop/web/logs?replica=1`. The server never sees
- * them.
+ * the fragment.
  */
 
 export const tabs = ["story", "logs", "shell"] as const;
 export type Tab = (typeof tabs)[number];
 
 /**
- * The replica and container of a log or shell. If omitted, logs show all replicas and a shell uses any one.
+ * The replica and container of a log or shell. Without `replica`, a log shows all replicas and a shell uses
+ * any running replica.
  */
 export interface Choice {
   readonly replica?: number | undefined;

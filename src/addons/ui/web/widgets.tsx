@@ -65,7 +65,10 @@ interface MoreProps {
   readonly onChange: (isAll: boolean) => void;
 }
 
-/** The button that expands a long list. It stays in place when pressed, so that it keeps the focus. */
+/**
+ * The button that expands a long list. The button stays on the page after being pressed, so that the keyboard
+ * focus is not lost.
+ */
 export function More({ count, few, isAll, onChange }: MoreProps) {
   if (count <= few) return null;
   return (

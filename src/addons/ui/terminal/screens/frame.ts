@@ -128,8 +128,8 @@ function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
 }
 
 /**
- * Returns the footer. A long notice is wrapped over up to four rows instead of being truncated, because it
- * usually ends with the suggested fix.
+ * Returns the footer. A long notice is wrapped over up to four rows instead of being truncated, because a
+ * notice usually ends with the suggested fix.
  */
 function footerOf(state: State, columns: number, hasMore: boolean): readonly Line[] {
   const { prompt, notice, logs, find, fleet } = state;

@@ -24,15 +24,16 @@ import { curveOf, xOf } from "./curve.ts";
  */
 const pollIntervalMs = 3 * pastStepMs;
 /**
- * Minimum length of the time axis, in samples (five minutes). The axis grows to one hour as a new deployment
- * collects data.
+ * Minimum length of the time axis, in samples (five minutes). The axis grows to one hour as usage data
+ * accumulates.
  */
 const stepsMin = 30;
 
 export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly nowMs: number }) {
   const [past, setPast] = useState<PastUsageView>();
   const [problem, setProblem] = useState<Problem>();
-  // Polling follows the fleet's heartbeat, so it pauses while the tab is hidden or the fleet is unreachable.
+  // `nowMs` advances only with the watch's heartbeats, so polling pauses while the tab is hidden or the fleet
+  // is unreachable.
   const pollCount = Math.floor(nowMs / pollIntervalMs);
   useEffect(() => {
     let isLate = false;
@@ -100,7 +101,7 @@ interface ChartProps {
   readonly untilMs: number;
   readonly now: number | undefined;
   readonly format: (figure: number | undefined) => string;
-  /** The minimum of the y-axis's top value, so that noise near zero does not look like a spike. */
+  /** The y-axis always reaches at least this value, so that noise near zero does not look like a spike. */
   readonly topMin: number;
 }
 

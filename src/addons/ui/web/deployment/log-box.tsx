@@ -1,5 +1,6 @@
 /**
- * The scrolling log view. It follows the end, and pauses while the user has scrolled up or is selecting text.
+ * The scrolling log view, which follows the end of the log. Following pauses while the user has scrolled up
+ * or is selecting text.
  */
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
@@ -45,7 +46,7 @@ export function LogBox({ lines, pattern, children }: Props) {
   function onScroll({ scrollHeight, scrollTop, clientHeight }: HTMLElement): void {
     belowPx.current = scrollHeight - scrollTop;
     const isEnd = belowPx.current - clientHeight < 24;
-    // Only scrolling up stops following. The end can also move out of view when the box is resized.
+    // Stop following only if the user scrolled up, and not if resizing the box moved the end out of view.
     if (isEnd || scrollTop < topPx.current) setAtEnd(isEnd);
     topPx.current = scrollTop;
     if (isEnd) setCount(linesAtOnce);

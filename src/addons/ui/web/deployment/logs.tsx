@@ -1,6 +1,6 @@
 /**
- * The logs of all replicas, sorted by time. They are rendered as text and not in a terminal, so that users
- * can select and search them.
+ * The logs of all replicas, sorted by time. The logs are rendered as page text and not in a terminal
+ * emulator, so that users can select and search them.
  */
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { counted } from "../../../../format/counting.ts";

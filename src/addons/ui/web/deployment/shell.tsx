@@ -13,7 +13,7 @@ export function Shell({ row, choice: requested }: { readonly row: DeploymentRow;
   const [turn, setTurn] = useState(0);
   const [ending, setEnding] = useState<StreamEnd>();
   const running = row.replicas.filter(({ phase }) => phase === "running" || phase === "not ready");
-  // The page picks the replica rather than leaving that to the agent, so that it can show where the shell
+  // The page picks the replica instead of letting the agent choose, so that the page can show where the shell
   // runs.
   const choice = useMemo(() => ({ ...requested, replica: requested.replica ?? running[0]?.replica }), [turn]);
   useEffect(() => {

@@ -1,6 +1,6 @@
 /**
- * The xterm.js terminal. It is larger than the rest of the page, so this file is loaded only when a shell
- * opens.
+ * The xterm.js terminal. The library is larger than the rest of the page's code, so this file is loaded only
+ * when a shell opens.
  */
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal, type ITheme } from "@xterm/xterm";
@@ -22,7 +22,7 @@ export function runShell(
     fontSize: 13,
     lineHeight: 1.25,
     screenReaderMode: true,
-    // Programs assume a dark background when they choose colours, so enforce a minimum contrast.
+    // Terminal applications assume a dark background when they choose colours, so enforce a minimum contrast.
     minimumContrastRatio: 4.5,
     theme: theme(),
   });
@@ -43,7 +43,7 @@ export function runShell(
       },
     },
   );
-  // Programs need Tab and Esc, so Shift+Tab is the key that moves the focus out of the terminal.
+  // Terminal applications need Tab and Esc, so Shift+Tab is the key that moves the focus out of the terminal.
   terminal.attachCustomKeyEventHandler(({ key, shiftKey }) => !isOver && !(key === "Tab" && shiftKey));
   terminal.onData((typed) => shell.write(typed));
   terminal.onBinary((bytes) => shell.write(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0))));

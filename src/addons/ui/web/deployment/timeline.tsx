@@ -77,7 +77,8 @@ interface IncidentItemProps {
 }
 
 function IncidentItem({ incident, isNewest, isWrong, nowMs }: IncidentItemProps) {
-  // The open state is kept here, so that a newer incident does not close the one being read.
+  // Each item has its own open state, so that the arrival of a newer incident does not close the incident
+  // being read.
   const [isOpen, setOpen] = useState(isNewest);
   return (
     <li>

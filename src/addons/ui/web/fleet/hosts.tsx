@@ -8,7 +8,7 @@ import { sentence } from "../sentences.ts";
 import { Hint } from "../problem.tsx";
 import { More } from "../widgets.tsx";
 
-/** A host name. It is not a link if the host is closed or routes to another deployment. */
+/** A host name, shown as a link unless the host is closed or routes to another deployment. */
 export function HostLink({ row: { url, name, kind, takenBy } }: { readonly row: NameRow }) {
   if (url === undefined || kind === "closed" || takenBy !== undefined) return <>{name}</>;
   return (
@@ -30,7 +30,7 @@ export function IngressTable({
   const { titles, figureTitles, rows } = namesTable(ingress.names, nowMs);
   const troubled = new Set(ingress.problems.map(({ deployment, host }) => `${deployment} ${host}`));
   // Problems are normally shown on a deployment's row. A user who sees only one namespace has no row for the
-  // ingress, so its problems are shown here.
+  // ingress deployment, so the ingress's own problems are shown here.
   const withoutRow = ingress.problems.filter(
     (one) => !deployments.some(({ name }) => name === one.deployment),
   );

@@ -165,7 +165,10 @@ interface CellModel {
   readonly style: string;
   readonly marks: readonly Mark[];
   readonly words: string;
-  /** The leader's name, shown instead of the underline if one column holds all nodes. */
+  /**
+   * The name of the deployment's leader. If a single column holds all nodes, the name replaces the underline
+   * that otherwise marks the leader.
+   */
   readonly leader: string | undefined;
 }
 

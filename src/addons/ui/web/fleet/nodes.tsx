@@ -2,7 +2,7 @@
 import { formatByteSize } from "../../../../format/bytes.ts";
 import type { NodeRow, Share } from "../../state/view-model.ts";
 
-/** The node list, shown below the matrix if its headers are too narrow for meters. */
+/** The node list, shown below the matrix if the matrix's column headers are too narrow for meters. */
 export function Machines({ machines }: { readonly machines: readonly NodeRow[] }) {
   return (
     <section class="machines">
