@@ -17,9 +17,9 @@ export type DeploymentName = string;
 export const idPattern = /^[0-9a-f]{32}$/;
 
 /**
- * Returns the id of a cohort lineage. `lineage` is eight hex digits. The first encodes how many nodes took
- * part in the creation, and is lower for more nodes. The rest are random, so that a retried creation never
- * collides with the remains of an earlier attempt.
+ * Returns the id of a cohort lineage. `lineage` is eight hex digits. The first digit encodes how many nodes
+ * took part in the creation, and is lower for more nodes. The rest are random, so that a retried creation
+ * never collides with the remains of an earlier attempt.
  */
 export function groupIdOf(deployment: DeploymentId, epoch: number, lineage: string): GroupId {
   return `${deployment}.${epoch}.${lineage}`;

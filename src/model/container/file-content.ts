@@ -2,7 +2,10 @@
 
 export interface FileContent {
   readonly content: string;
-  /** The bytes are not UTF-8, or hold a NUL. `content` is then base64, unless it is sealed. */
+  /**
+   * Set if the bytes are not UTF-8, or contain a NUL. `content` is then base64, unless it is encrypted
+   * (sealed).
+   */
   readonly binary?: true;
 }
 

@@ -20,8 +20,9 @@ const retriesDefault = 3;
 const firstMsMax = 1_000;
 
 /**
- * As in Docker, an unhealthy container gets no traffic and is not restarted. Docker's start period needs no
- * equivalent, because failures before the first success have no effect.
+ * Returns the readiness probe for a Docker health check. As in Docker, an unhealthy container gets no traffic
+ * and is not restarted. Docker's start period needs no equivalent, because failures before the first success
+ * have no effect.
  */
 export function probeOf({ command, intervalMs = durationMsDefault, timeoutMs, retries }: HealthCheck): Probe {
   return {
@@ -35,8 +36,8 @@ export function probeOf({ command, intervalMs = durationMsDefault, timeoutMs, re
 }
 
 /**
- * Returns whether the probe follows Docker's timing: the period runs from the end of one check to the start
- * of the next, so the timeout may exceed it.
+ * Returns whether the probe follows Docker's timing, in which the period runs from the end of one check to
+ * the start of the next. The timeout of such a probe may exceed its period.
  */
 export function isHealthCheck(purpose: string, { action }: Probe): boolean {
   return purpose === "readiness" && action.kind === "exec";

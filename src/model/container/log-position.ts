@@ -1,6 +1,6 @@
 /**
- * A reader's position in one log. A read resumes at a timestamp, which several lines may share, so the lines
- * with that timestamp that were already delivered are skipped.
+ * A reader's position in one container log. A read resumes at a timestamp, which several lines may share. The
+ * position counts the lines already delivered with that timestamp, so that they can be skipped.
  */
 import type { LogLine } from "./log-line.ts";
 
@@ -8,7 +8,9 @@ export class LogPosition {
   #lastMs: number | undefined;
   /** The number of delivered lines with the last timestamp. */
   #count = 0;
-  /** How many of those lines the resumed read has yet to repeat. */
+  /**
+   * The number of already delivered lines that the resumed read will still return, and that must be skipped.
+   */
   #toSkip = 0;
 
   passed({ atMs }: LogLine): void {

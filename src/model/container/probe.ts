@@ -11,7 +11,7 @@ export type ProbeAction =
       readonly scheme: "http" | "https";
       readonly headers: Readonly<Record<string, string>>;
     }
-  /** A connection that is accepted is success. */
+  /** Opens a TCP connection. An accepted connection is success. */
   | { readonly kind: "tcp"; readonly port: number }
   /** The gRPC health checking protocol; `SERVING` is success. */
   | { readonly kind: "grpc"; readonly port: number; readonly service: string };
@@ -35,9 +35,9 @@ export interface Probes {
   /** On failure, the container gets no traffic. */
   readonly readiness?: Probe;
   /**
-   * Uses the image's health check, if any, as the readiness probe. Cannot be combined with `readiness`. It is
-   * off by default, because otherwise an upgrade would make the readiness of existing containers depend on an
-   * untested check.
+   * Uses the image's health check, if any, as the readiness probe. Cannot be combined with `readiness`. Off
+   * by default, because otherwise upgrading Muster would make the readiness of existing containers depend on
+   * an untested check.
    */
   readonly asksImage?: true;
   /** On failure, the container is killed and its restart policy applies. */
@@ -51,5 +51,5 @@ export function startupAllowanceMs({ startup, readiness }: Probes): number {
   return startupMs + (readiness?.initialDelayMs ?? 0);
 }
 
-/** Runs before the stop signal; its time counts towards the stop timeout. */
+/** A hook that runs before the stop signal. Its duration counts towards the stop timeout. */
 export type StopHook = Extract<ProbeAction, { readonly kind: "exec" | "http" }>;

@@ -1,12 +1,14 @@
 /**
- * Secret files. A spec stores their content sealed: only nodes of the fleet can decrypt it, and a reader of
- * the spec can at most see that it changed.
+ * Secret files. A spec stores their content encrypted ("sealed") with a key that only the fleet's nodes have.
+ * A reader of the spec can at most see that the content changed.
  */
 import type { ContainerTemplate, FileSpec, ReplicaTemplate } from "../deployment/spec.ts";
 
 /** The prefix of sealed content. Base64url follows. */
 export const sealedPrefix = "muster-sealed:";
-/** Small enough that the sealed content still fits within the size limit for files. */
+/**
+ * Maximum size of a secret. Small enough that the sealed content still fits within the size limit for files.
+ */
 export const secretBytesMax = 95 * 1024;
 
 const sealedPattern = new RegExp(`^${sealedPrefix}[A-Za-z0-9_-]{100,}$`);

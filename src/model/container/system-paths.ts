@@ -1,8 +1,8 @@
 import { isWithin } from "./tree-path.ts";
 
 /**
- * Reserved paths in a container. A mount over them, or inside /proc or /sys, would break the container's
- * isolation.
+ * Reserved paths in a container. A mount over a reserved path, or inside /proc or /sys, would break the
+ * container's isolation.
  */
 const kernelTrees = ["/proc", "/sys"] as const;
 const devices: ReadonlySet<string> = new Set(["/dev", "/dev/pts", "/dev/mqueue"]);

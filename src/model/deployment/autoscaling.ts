@@ -1,6 +1,6 @@
 /**
- * Autoscaling settings. In a spec that has them, `replicas` is the current count, or 0 while the deployment
- * is stopped.
+ * Autoscaling settings. In an autoscaled spec, `replicas` is the current count, or 0 while the deployment is
+ * stopped.
  */
 import type { ReplicaTemplate } from "./spec.ts";
 import { reservationOf } from "./template.ts";
@@ -20,8 +20,8 @@ export interface ScaleView extends Scale {
   /** The load requires more replicas than `max`. */
   readonly isOverloaded?: true;
   /**
-   * The mean over the last minute. Present only in a direct response from the leader, and only while it has
-   * measurements.
+   * The mean CPU usage over the last minute. Present only in a direct response from the leader, and only
+   * while the leader has measurements.
    */
   readonly loadPercent?: number;
 }
@@ -41,8 +41,8 @@ export function isAutoscaled<Spec extends Sized>(spec: Spec): spec is Spec & { r
 }
 
 /**
- * Returns the spec with the current replica count, clamped to the `scale` range. The spec's own count applies
- * only if nothing is running.
+ * Returns `spec`, for an autoscaled deployment with the current replica count from `before`, clamped to the
+ * `scale` range. The count in `spec` applies only if nothing is running.
  */
 export function withCurrentReplicaCount<Spec extends Sized>(before: Sized | undefined, spec: Spec): Spec {
   if (!isAutoscaled(spec)) return spec;
@@ -51,8 +51,8 @@ export function withCurrentReplicaCount<Spec extends Sized>(before: Sized | unde
 }
 
 /**
- * Returns a replica's reserved CPU. Init containers are ignored, because they have exited by the time it is
- * ready.
+ * Returns a replica's reserved CPU. Init containers are ignored, because they have exited by the time the
+ * replica is ready.
  */
 export function reservedCpuOf({ containers }: ReplicaTemplate): number {
   return containers.reduce((sum, { resources }) => sum + reservationOf(resources).cpuMillis, 0);

@@ -31,7 +31,10 @@ export function allKnown<View extends DeploymentView>(
   return listed.filter(isKnown);
 }
 
-/** Returns the refusal of a request that depends on the deployment's state. `consequence` follows "so" in the message. */
+/**
+ * Returns the error for a request that needs the state of a deployment whose leader does not respond.
+ * `consequence` follows "so" in the message.
+ */
 export function unknownProblem(
   key: Pick<DeploymentView, "namespace" | "name">,
   consequence = "its state is not known",

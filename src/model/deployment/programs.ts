@@ -24,8 +24,8 @@ export function programName(name: string): DeploymentName {
 }
 
 /**
- * Returns the sorted callers that may connect besides the deployment's own namespace, or undefined if there
- * are none.
+ * Returns the sorted callers from outside the deployment's namespace that may connect to the deployment.
+ * Returns undefined if there are none.
  */
 export function callersOf(spec: {
   readonly allow?: readonly Caller[];

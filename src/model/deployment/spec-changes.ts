@@ -11,8 +11,9 @@ import { formatScale } from "./autoscaling.ts";
 type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
 
 /**
- * Returns a phrase such as `application shop` for each change. The type requires every field, because a
- * change without a phrase would go undetected. The text is stored in histories, so it must not change.
+ * Returns a phrase such as `application shop` for each change. The type of `changes` requires an entry for
+ * every field, because a change without a phrase would go undetected. The phrases are stored in histories, so
+ * they must not change.
  */
 export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
   const { application, after = {}, update = {}, place, guarantee } = spec;

@@ -20,7 +20,7 @@ export function restartedHash(templateHash: string, declaration: number): string
   return `${baseHash(templateHash)}+${declaration}`;
 }
 
-/** Returns the number that `restartedHash` has put into a hash, or 0. */
+/** Returns the version number that `restartedHash` appended to a hash, or 0 if there is none. */
 export function numberInHash(templateHash: string): number {
   return Number(/\+(\d+)/.exec(templateHash)?.[1] ?? 0);
 }
@@ -28,8 +28,8 @@ export function numberInHash(templateHash: string): number {
 const strayMark = "+stray";
 
 /**
- * Returns the hash for a replica that started with a different image than its version pins. An update treats
- * it as another version.
+ * Returns the template hash for a replica that started with a different image digest than its version pins.
+ * The hash differs from the version's, so an update treats the replica as outdated.
  */
 export function strayHash(templateHash: string): string {
   return `${templateHash}${strayMark}`;

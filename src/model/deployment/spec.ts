@@ -23,17 +23,17 @@ export interface PortSpec {
   readonly container: number;
   /** The host port, or `anyPort`. Undefined if the port is not published. */
   readonly published?: number;
-  /** Publishes the port only to the node itself. By default it is published on every address. */
+  /** Publishes the port only to the node itself. By default, the port is published on every address. */
   readonly local?: true;
   /**
-   * Publishes the port only on this address, and so only on nodes that have it. The address is in canonical
-   * form, such as `192.0.2.7` or `2001:db8::7`. Cannot be combined with `local` or `anyPort`.
+   * Publishes the port only on this address, and so only on nodes that have the address. The address is in
+   * canonical form, such as `192.0.2.7` or `2001:db8::7`. Cannot be combined with `local` or `anyPort`.
    */
   readonly address?: string;
   /**
-   * Publishes the port only on nodes that run a replica, and routes it to that replica, which limits each
-   * node to one. By default the port is on every node and routes to any ready replica. Cannot be combined
-   * with `anyPort`, which implies it.
+   * Publishes the port only on nodes that run a replica, and routes it to the local replica. Each node can
+   * therefore run only one replica. By default, the port is open on every node and routes to any ready
+   * replica. Cannot be combined with `anyPort`, which is always direct.
    */
   readonly direct?: true;
   readonly protocol: Protocol;
@@ -86,15 +86,15 @@ export type Mount =
       readonly target: string;
       readonly readOnly: boolean;
       /**
-       * The data is disposable, so the replica may move to another node with an empty volume. By default it
-       * stays with its data.
+       * The data is disposable, so the replica may move to another node with an empty volume. By default, the
+       * replica stays on the node that has its data.
        */
       readonly cache?: true;
-      /** Each replica gets its own volume. By default, the replicas on one node share it. */
+      /** Each replica gets its own volume. By default, the replicas on one node share one volume. */
       readonly perReplica?: true;
       /**
-       * The volume belongs to the namespace. All deployments that mount it see one directory, and so run on
-       * the node that has it. Cannot be combined with `cache` or `perReplica`.
+       * The volume belongs to the namespace. All deployments that mount the volume see one directory, and so
+       * run on the node that stores it. Cannot be combined with `cache` or `perReplica`.
        */
       readonly shared?: true;
       /** The relative, normalized path within the volume to mount. Defaults to the whole volume. */
@@ -124,26 +124,26 @@ export type Mount =
 export interface FileSpec {
   readonly path: string;
   /**
-   * The content, encrypted for a secret file (see secret-file.ts). If it is undefined when a secret file is
-   * applied, the current content is kept.
+   * The content, which is encrypted for a secret file (see secret-file.ts). If a secret file is applied
+   * without `content`, its current content is kept.
    */
   readonly content?: string;
-  /** The content is binary: base64, unless it is sealed. */
+  /** Set if the content is binary. `content` is then base64, unless it is encrypted (sealed). */
   readonly binary?: true;
   /** Permission bits, such as 0o644. */
   readonly mode: number;
   /** `user[:group]`, as names from the image or as numbers. Defaults to the container's user. */
   readonly owner?: string;
   /**
-   * The content is never shown, and is kept in memory on the replica's node. By default it is stored in the
-   * spec as plain text.
+   * The content is never shown, and is kept in memory on the replica's node. By default, the content is
+   * stored in the spec as plain text.
    */
   readonly secret?: true;
   /** The config or secret that provides the content. Excludes `content` and `secret`. */
   readonly from?: string;
   /**
-   * With `from`: a new version is written into the file, and the container gets this signal. By default the
-   * replica is replaced instead.
+   * With `from`: when the config changes, its new content is written into the file, and the container gets
+   * this signal. By default, the replica is replaced instead.
    */
   readonly reload?: string;
 }
@@ -170,7 +170,7 @@ export interface RuntimeSettings {
   readonly userNamespace: boolean;
   /** Runs a small init as PID 1, which cleans up leftover processes and forwards signals. */
   readonly init?: true;
-  /** Keeps standard input open for attached clients. By default the container has none. */
+  /** Keeps standard input open for attached clients. By default, the container has no standard input. */
   readonly stdin?: true;
   /** Allocates a terminal. All output is then `stdout`. */
   readonly terminal?: true;
@@ -210,7 +210,10 @@ export interface ContainerTemplate extends RuntimeSettings {
   readonly ports: readonly PortSpec[];
   readonly probes: Probes;
   readonly preStop?: StopHook;
-  /** The container runs for as long as the others do, and does not affect the replica's result. */
+  /**
+   * The container runs for as long as the replica's other containers do, and does not affect the replica's
+   * result.
+   */
   readonly sidecar?: true;
   /** A name such as SIGTERM. Defaults to the image's stop signal. */
   readonly stopSignal?: string;
@@ -224,10 +227,13 @@ export interface ContainerTemplate extends RuntimeSettings {
 export const networkModes = ["host", "none", "internal"] as const;
 export type NetworkMode = (typeof networkModes)[number];
 
-/** The value, as in Docker, that makes a replica share a namespace with the host. */
+/** The value, as in Docker, that makes a replica share a Linux namespace with the host. */
 export const ofMachine = "host";
 
-/** Overrides for the host's resolv.conf(5) settings. The fleet's own names resolve regardless of them. */
+/**
+ * Overrides for the host's resolv.conf(5) settings. The fleet's own DNS names resolve regardless of these
+ * overrides.
+ */
 export interface Resolvers {
   /** IP addresses of the DNS servers for external names, in order of preference. */
   readonly servers?: readonly string[];
@@ -260,13 +266,13 @@ export interface SharedSettings {
 }
 
 /**
- * Settings of a one-off run. Its process starts when a client attaches, and the leader deletes the deployment
- * afterwards.
+ * Settings of a one-off run. The process starts when a client attaches, and the leader deletes the deployment
+ * after the process exits.
  */
 export interface OneOff {
   /** The deployment in the same namespace whose network access and volumes the one-off uses. */
   readonly from?: string;
-  /** The replica of `from` whose data it mounts. Defaults to 0. */
+  /** The replica of `from` whose data the one-off run mounts. Defaults to 0. */
   readonly replica?: number;
 }
 
@@ -278,10 +284,16 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly labels: Readonly<Record<string, string>>;
   /** Containers that run to successful completion, one after another, before any of `containers` starts. */
   readonly initContainers: readonly ContainerTemplate[];
-  /** At least one; they share network, host name and IPC. Started in this order, stopped in the reverse. */
+  /**
+   * At least one container. The containers share their network, host name and IPC namespace. They start in
+   * this order, and stop in reverse order.
+   */
   readonly containers: readonly ContainerTemplate[];
   readonly restart: RestartPolicy;
-  /** Maximum number of restarts per container, after which it stays exited. Unlimited if undefined. */
+  /**
+   * Maximum number of restarts per container. A container that reaches the limit stays exited. Unlimited if
+   * undefined.
+   */
   readonly restartLimit?: number;
   /** Milliseconds between the stop signal and SIGKILL. */
   readonly stopTimeoutMs: number;
@@ -295,13 +307,16 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly pid?: typeof ofMachine;
   /** Shares the host's IPC namespace and /dev/shm. By default, the replica has its own. */
   readonly ipc?: typeof ofMachine;
-  /** If undefined, the replica starts automatically and stays until it is deleted. */
+  /**
+   * Set for a one-off run. If undefined, the replica starts automatically and stays until the deployment is
+   * deleted.
+   */
   readonly oneOff?: OneOff;
-  /** The scope of the replica's own API socket. If undefined, it has no socket. */
+  /** The scope of the replica's own API socket. If undefined, the replica has no socket. */
   readonly api?: ApiScope;
   /**
-   * A copy of each config that the template uses, sorted by name. Muster adds these, and they are not part of
-   * the hash. Undefined if it uses none.
+   * A copy of each config that the template uses, sorted by name. Muster adds the copies, which are not part
+   * of the template hash. Undefined if the template uses no configs.
    */
   readonly configs?: readonly ConfigCopy[];
 }
@@ -314,8 +329,8 @@ export interface DeploymentSpec extends Reach {
   readonly scale?: Scale;
   readonly template: ReplicaTemplate;
   /**
-   * The application in this namespace to which the deployment belongs. It lets an apply detect deployments
-   * that were removed from the application.
+   * The application in this namespace to which the deployment belongs. The field lets an apply detect
+   * deployments that were removed from the application.
    */
   readonly application?: string;
   /** The states that other deployments must reach before the first replica starts. */
@@ -327,8 +342,8 @@ export interface DeploymentSpec extends Reach {
   /** By default, replicas run on any node with enough capacity. */
   readonly place?: Place;
   /**
-   * At most one instance of each replica runs (lease.ts). By default, a lost replica is replaced as soon as
-   * possible.
+   * At most one instance of each replica runs (lease.ts). By default, a replica on a dead node is replaced as
+   * soon as possible.
    */
   readonly guarantee?: "exclusive";
   /** If undefined, the deployment is a service, whose replicas run continuously. */
@@ -336,8 +351,8 @@ export interface DeploymentSpec extends Reach {
 }
 
 /**
- * The protocol version (protocol.ts) that added each optional field of a spec. The type requires every field,
- * because one without a version would reach nodes that drop it.
+ * The protocol version (protocol.ts) that added each optional field of a spec. The type requires an entry for
+ * every optional field. A field without an entry could be sent to older nodes, which would drop it.
  */
 type Since<Shape> = {
   readonly [Field in keyof Shape as object extends Pick<Shape, Field> ? Field : never]-?: number;
@@ -404,9 +419,9 @@ export const deploymentSince: Since<DeploymentSpec> = {
 export type Setting = keyof RuntimeSettings | keyof SharedSettings | "mounts" | "ephemeralBytes";
 
 /**
- * Describes each setting that needs a separate root file system, which the runtime `process` therefore
- * refuses. Undefined means that this runtime supports it. The type requires every setting, so that none is
- * silently ignored.
+ * Describes each setting that needs a separate root file system. The runtime `process` has none, and refuses
+ * these settings. Undefined marks a setting that this runtime supports. The type requires an entry for every
+ * setting, so that none is silently ignored.
  */
 export const treeNeeds: Readonly<Record<Setting, string | undefined>> = {
   mounts: "mounts",

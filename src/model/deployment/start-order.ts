@@ -2,8 +2,9 @@
 import type { DeploymentName } from "../ids.ts";
 
 /**
- * `running`: it has been started. `ready`: one of its replicas is ready. `ended`: all replicas have
- * succeeded, which requires a restart policy that does not restart them.
+ * The states that a prerequisite can be required to reach. `running`: the deployment has been started.
+ * `ready`: one of its replicas is ready. `ended`: all replicas have succeeded, which requires a restart
+ * policy that does not restart them.
  */
 export const milestones = ["running", "ready", "ended"] as const;
 export type Milestone = (typeof milestones)[number];
@@ -15,15 +16,15 @@ export type Prerequisites = Readonly<Record<DeploymentName, Milestone>>;
 export const prerequisitesMax = 64;
 
 /**
- * The state of a deployment that has no ready replica. `failed` means that it exited with an error and is not
- * restarted.
+ * The state of a deployment that has no ready replica. `failed` means that a replica exited with an error and
+ * is not restarted.
  */
 export const progresses = ["started", "ended", "failed"] as const;
 export type Progress = (typeof progresses)[number];
 
 /**
- * A prerequisite's state as its leader reports it. `missing`: it does not exist. `idle`: nothing has started
- * yet. `taken-back`: its new version failed.
+ * A prerequisite's state as its leader reports it. `missing`: the deployment does not exist. `idle`: nothing
+ * has started yet. `taken-back`: the deployment's new version failed.
  */
 export type Standing = Progress | "ready" | "idle" | "missing" | "taken-back";
 
@@ -81,7 +82,8 @@ export function formatWaiting(name: DeploymentName, milestone: Milestone, standi
 }
 
 /**
- * Formats milestones as `migrate has completed and db is ready`. Names in `namespace` are shown without it.
+ * Formats milestones as `migrate has completed and db is ready`. Deployments in `namespace` are shown without
+ * the namespace prefix.
  */
 export function formatMilestones(awaited: Prerequisites, namespace: string): string {
   const own = `${namespace}/`;
@@ -122,7 +124,7 @@ function pathTo(
   return chain.toReversed();
 }
 
-/** `a waits for b, b for c, c for a`. */
+/** Formats a dependency cycle: `a waits for b, b for c, c for a`. */
 export function formatCycle(circle: readonly DeploymentName[]): string {
   return circle
     .map(

@@ -74,12 +74,15 @@ export function singleContainer(
   return { ...templateDefaults, ...replica, containers: [{ ...containerDefaults, ...container }] };
 }
 
-/** Returns the first container, which represents the replica wherever only one can. */
+/** Returns the first container, which represents the replica wherever a single container is needed. */
 export function mainContainer(template: ReplicaTemplate): ContainerTemplate {
   return defined(template.containers[0], "a replica's first container");
 }
 
-/** Returns the resources that a container reserves on its node. They default to its limits. */
+/**
+ * Returns the resources that a container reserves on its node. The reservations default to the container's
+ * limits.
+ */
 export function reservationOf({
   cpuMillis,
   memoryBytes,
@@ -219,8 +222,9 @@ export function sharedVolumesOf({
 }
 
 /**
- * Returns a volume's name on the node, within its owner. The replica suffix cannot collide, because users'
- * volume names contain no dot.
+ * Returns a volume's name on the node, which is unique within the owning deployment or namespace. A
+ * per-replica volume gets a suffix such as `.0`. The suffixed name cannot collide with another, because
+ * users' volume names contain no dot.
  */
 export function volumeName({ volume, perReplica }: VolumeMount, replica: number): string {
   return perReplica === true ? `${volume}.${replica}` : volume;
@@ -237,8 +241,8 @@ export function imagesOf(template: ReplicaTemplate): readonly string[] {
 export interface PortNeeds {
   readonly ports: readonly PortSpec[];
   /**
-   * The replica binds host ports itself or has direct ports, which limits each node to one replica. Otherwise
-   * ports route to any replica.
+   * Set if the replica binds host ports itself or has direct ports, so each node can run only one replica.
+   * Otherwise a published port routes to any replica.
    */
   readonly holdsPorts?: true;
 }
@@ -294,7 +298,10 @@ export function formatImages(template: ReplicaTemplate): string {
   return more === 0 ? image : `${image} and ${more} more`;
 }
 
-/** Like `formatImages`, plus the config versions, which may be the only difference between two versions. */
+/**
+ * Like `formatImages`, plus the config versions, because two versions of a deployment may differ only in
+ * their configs.
+ */
 export function versionContents(template: ReplicaTemplate): string {
   const fixed = (template.configs ?? []).filter(({ name }) => !isReloaded(template, name));
   return [formatImages(template), ...fixed.map(formatCopy)].join(", ");
@@ -309,9 +316,9 @@ export function canOverlap(template: ReplicaTemplate): boolean {
 }
 
 /**
- * Returns whether an update may start the new replica before it stops this one. With an explicit
+ * Returns whether an update may start the new replica before stopping the old one. With an explicit
  * `start-first`, the user vouches that two processes may use the shared volumes concurrently. A direct port
- * rules it out, because the port would have to move to another node.
+ * always prevents starting first, because the port would have to move to another node.
  */
 export function canStartFirst(template: ReplicaTemplate, order: string | undefined): boolean {
   const isBlockedByData = order === "start-first" ? keepsOwnData(template) : keepsData(template);
@@ -330,6 +337,6 @@ function isSolitary(template: ReplicaTemplate): boolean {
     ({ devices, mounts }) =>
       devices !== undefined || mounts.some((mount) => mount.kind === "bind" && !mount.readOnly),
   );
-  // In the host's network, both instances would bind the same ports, including undeclared ones.
+  // With host networking, two instances would bind the same ports, including undeclared ones.
   return template.restart === "never" || template.networkMode === "host" || isAlone;
 }

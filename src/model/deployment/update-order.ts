@@ -11,8 +11,8 @@ export interface AwaitedVersion {
   /** Empty if the version has not been declared yet. */
   readonly templateHash: string;
   /**
-   * The write's log position. Earlier reports from the cohort are about earlier versions, even if they have
-   * the same hash.
+   * The write's log position. Anything that the prerequisite's cohort reported before this position is about
+   * an earlier version, even if the hash is the same.
    */
   readonly epoch: number;
   readonly index: number;
@@ -27,8 +27,8 @@ export const undeclaredVersion: AwaitedVersion = { templateHash: "", epoch: 0, i
  */
 export interface DeclaredOrder {
   /**
-   * Versions of the deployments in `after`. The new version starts only once these have reached their
-   * milestones.
+   * Versions of the deployments in `after`. The new version starts only once all of the listed versions have
+   * reached their milestones.
    */
   readonly afterVersions?: AwaitedVersions;
   /** Replaces the replicas even if the template is unchanged, so that a job runs again. */
@@ -62,20 +62,23 @@ export const versionStandings = ["idle", "started", "ready", "ended", "failed", 
 export const listedCauseMax = 500;
 
 /**
- * The status of a deployment's desired version. The leader publishes it in the endpoint list, where dependent
- * deployments read it.
+ * The status of a deployment's desired version. The leader publishes the status in the deployment's endpoint
+ * list, to which dependent deployments subscribe.
  */
 export interface ListedVersion {
   readonly templateHash: string;
   readonly standing: (typeof versionStandings)[number];
   /**
-   * The log index of the last write. Including it makes every write republish the endpoint list, so a
-   * dependent deployment can tell that the list reflects the write it waits for.
+   * The log index of the last write. Because this field changes, every write republishes the endpoint list. A
+   * dependent deployment can therefore tell when the list reflects the awaited write.
    */
   readonly writeIndex: number;
   /** The hash of an update that is itself waiting for other deployments. */
   readonly heldHash?: string;
-  /** The newest version that will never reach its milestone: the desired one, or one that was rolled back. */
+  /**
+   * The newest version that will never reach its milestone. This is either the desired version, or a version
+   * that was rolled back.
+   */
   readonly failure?: { readonly templateHash: string; readonly cause: string };
 }
 
@@ -90,14 +93,17 @@ export interface ReportedVersion {
 export type Verdict =
   | { readonly kind: "reached" | "missing" }
   | { readonly kind: "waiting"; readonly hindrance?: string }
-  /** `description` is a phrase whose subject is the prerequisite. It is stored in histories. */
+  /** `description` is a phrase whose subject is the prerequisite. The phrase is stored in histories. */
   | { readonly kind: "failed"; readonly description: string; readonly cause?: string };
 
 function isNoOlder({ epoch, index }: ReportedVersion, awaited: AwaitedVersion): boolean {
   return epoch === awaited.epoch ? index >= awaited.index : epoch > awaited.epoch;
 }
 
-/** Evaluates a prerequisite of a held update, which accepts only the exact awaited version. */
+/**
+ * Evaluates a prerequisite of a held update. Only the exact awaited version of the prerequisite satisfies the
+ * update.
+ */
 export function verdictOn(
   awaited: AwaitedVersion,
   milestone: Milestone,
@@ -122,8 +128,8 @@ export function verdictOn(
 }
 
 /**
- * Evaluates a prerequisite of a deployment that has never started. Unlike `verdictOn`, it also accepts a
- * later version of the prerequisite, because the waiting deployment has no previous version to fall back on.
+ * Evaluates a prerequisite of a deployment that has never started. Unlike `verdictOn`, also accepts a later
+ * version of the prerequisite, because the waiting deployment has no previous version to fall back on.
  */
 export function standingSince(awaited: AwaitedVersion, reported: ReportedVersion | "missing"): Standing {
   if (reported === "missing" || awaited.templateHash === "") return "missing";

@@ -1,21 +1,25 @@
 /**
- * A deployment's rolling update policy. It is not part of the template, so changing it replaces no replica.
+ * A deployment's rolling update policy. The policy is not part of the template, so changing the policy
+ * replaces no replica.
  */
 
-/** Whether the new replica is ready before the old one stops, or starts after it. */
+/**
+ * `start-first`: the new replica becomes ready before the old one stops. `stop-first`: the old replica stops
+ * before the new one starts.
+ */
 export const updateOrders = ["start-first", "stop-first"] as const;
 
 export const failureActions = ["rollback", "pause"] as const;
 
 export interface UpdatePolicy {
   /**
-   * The number of replicas replaced at a time, once the first has succeeded. See `parallelOf` for the
-   * default.
+   * The number of replicas replaced at a time, once the first new replica has succeeded. See `parallelOf` for
+   * the default.
    */
   readonly parallel?: number;
   /**
-   * How long a new replica must run before it counts as successful. By default, only the first is watched
-   * briefly.
+   * How long a new replica must run before it counts as successful. By default, only the first new replica is
+   * watched, and only briefly.
    */
   readonly watchMs?: number;
   /** How long a new replica may stay unready before its version fails. Defaults to `readyWithinMsDefault`. */
@@ -29,8 +33,8 @@ export interface UpdatePolicy {
 export const readyWithinMsDefault = 300_000;
 
 /**
- * Returns the batch size. Replicas with data default to one at a time, because they usually depend on each
- * other.
+ * Returns the batch size. Replicas with persistent data default to one at a time, because such replicas
+ * usually depend on each other.
  */
 export function parallelOf(
   { parallel }: UpdatePolicy,

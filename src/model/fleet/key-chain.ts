@@ -1,7 +1,7 @@
 /**
  * The history of a fleet's keys. Permanently removing ("forgetting") a node retires the current certificate
  * authority and creates a new one, whose key the removed node never had. Each key change lists the remaining
- * members, whose old certificates stay valid.
+ * nodes, whose old certificates stay valid.
  */
 import { commandName } from "../problems/advice-text.ts";
 import type { NodeId } from "../ids.ts";
@@ -30,8 +30,8 @@ export interface KeyChange extends Authority {
 
 export interface KeyChain {
   /**
-   * The initial keys. The fleet's id and the encryption key for secrets derive from them, regardless of later
-   * rotations.
+   * The initial keys. The fleet's id and the encryption key for secrets always derive from the initial keys,
+   * even after rotations.
    */
   readonly founding: Pick<Authority, "rootPem" | "datagramKey">;
   /** Sorted oldest first. */
@@ -40,7 +40,8 @@ export interface KeyChain {
 
 /**
  * Returns whether `longer` strictly extends `shorter`. The secret keys are compared too, so only a node that
- * has all keys of `shorter` can produce an extension. A removed node lacks the newest keys, and so cannot.
+ * has all keys of `shorter` can produce an extension. A removed node cannot produce one, because it lacks the
+ * newest keys.
  */
 export function isExtension(longer: KeyChain, shorter: KeyChain): boolean {
   if (longer.changes.length <= shorter.changes.length) return false;
@@ -75,14 +76,14 @@ export function rootsOf({ founding, changes }: KeyChain): readonly string[] {
 }
 
 /**
- * Returns why `id`, certified by the root at index `rootAt` of `rootsOf`, is no longer a member. Undefined if
- * it is a member.
+ * Returns why the node `id` no longer belongs to the fleet, or undefined if it still does. `rootAt` is the
+ * index in `rootsOf` of the root that certified the node.
  */
 export function exclusionOf(chain: KeyChain, id: NodeId, rootAt: number): string | undefined {
   const forgotten = forgottenIn(chain, id);
   if (forgotten !== undefined)
     return `the fleet has forgotten ${forgotten.name}, by ${commandName("forget-node")}`;
-  // Find the change that retired this authority. The newest authority is not retired.
+  // Find the key change that retired the certifying root. The newest root (index 0) is not retired.
   const ending = rootAt === 0 ? undefined : chain.changes.at(-rootAt);
   return ending === undefined || ending.members.includes(id)
     ? undefined
@@ -90,7 +91,7 @@ export function exclusionOf(chain: KeyChain, id: NodeId, rootAt: number): string
 }
 
 /**
- * Returns whether the key changes list `id` as a member, or true if the keys never changed. A node that
+ * Returns whether the key changes list `id` as a fleet member, or true if the keys never changed. A node that
  * joined after the last change is not listed, and must prove its membership with its certificate.
  */
 export function isKnownTo(chain: KeyChain, id: NodeId): boolean {

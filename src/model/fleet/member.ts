@@ -2,25 +2,25 @@
 import type { LabelsAndTaints } from "./labels-and-taints.ts";
 
 /**
- * `suspect`: a probe failed, and the member has not refuted it yet. `dead`: the suspicion timed out. `left`:
- * the member left gracefully. A dead or left member may return under the same id.
+ * `suspect`: a probe failed, and the node has not refuted the suspicion yet. `dead`: the suspicion timed out.
+ * `left`: the node left gracefully. A dead or left node may return under the same id.
  */
 export const memberStatuses = ["alive", "suspect", "dead", "left"] as const;
 export type MemberStatus = (typeof memberStatuses)[number];
 
 /**
  * Conditions that a node reports itself, because probes cannot detect them.
- * - `leaving`: it is about to leave the fleet.
- * - `stalled`: its local database rejects writes, so it cannot decide, start or stop anything.
- * - `lost`: it has been stalled for so long that its replicas are rescheduled.
+ * - `leaving`: the node is about to leave the fleet.
+ * - `stalled`: the node's local database rejects writes, so the node cannot decide, start or stop anything.
+ * - `lost`: the node has been stalled for so long that its replicas are rescheduled.
  * - `cordoned` and `draining`: set by a user (`Availability`).
  */
 export const memberConditions = ["leaving", "stalled", "lost", "cordoned", "draining"] as const;
 export type MemberCondition = (typeof memberConditions)[number];
 
 /**
- * `open`: the node accepts replicas. `cordoned`: it accepts no new ones. `draining`: it also gives up the
- * replicas that can move.
+ * `open`: the node accepts replicas. `cordoned`: the node accepts no new replicas. `draining`: like
+ * `cordoned`, and replicas that can move are moved to other nodes.
  */
 export const availabilities = ["open", "cordoned", "draining"] as const;
 export type Availability = (typeof availabilities)[number];
@@ -34,8 +34,8 @@ export const usualBlocks = 2_048;
 export const gossipedNetworksMax = 8;
 
 /**
- * Coarse hints by which the scheduler filters nodes before it requests offers. Keep this small, because it is
- * gossiped.
+ * Coarse hints about a node, by which the leader filters nodes before requesting offers. Keep this type
+ * small, because it is gossiped.
  */
 export interface MemberMeta {
   readonly zone?: string;
@@ -53,7 +53,10 @@ export interface MemberMeta {
   /** The number of replicas that the node has promised. */
   readonly promises?: number;
   readonly condition?: MemberCondition;
-  /** The block of IPv4 addresses that its replicas have (`node/network/blocks/address-blocks.ts`). */
+  /**
+   * The index of the block of IPv4 addresses that the node assigns to its replicas
+   * (`node/network/blocks/address-blocks.ts`).
+   */
   readonly block?: number;
   /**
    * Replaces `block` for a block outside the default range. Gossiped only while every node supports the
@@ -82,8 +85,8 @@ export interface MemberMeta {
   /** Identifies the node's generation of fleet keys (`markOf`). Absent while it has the initial keys. */
   readonly keys?: string;
   /**
-   * A boot id, generated at each start of the agent. Peers use it to detect a restart, so idle Raft groups
-   * with this node can stop sending heartbeats.
+   * A boot id, generated at each start of the agent. Peers detect a restart by a new boot id, so idle Raft
+   * groups need no heartbeats to detect that this node restarted.
    */
   readonly life?: number;
   /** The node has just joined, and may not know the fleet's state yet. */
@@ -95,14 +98,17 @@ export interface MemberMeta {
 /** The fields that describe a node's host network. */
 export type HostNetworkMeta = Pick<MemberMeta, "hasFirewall" | "networks">;
 
-/** One member as gossiped. */
+/** One node of the fleet, as gossiped. */
 export interface MemberRecord {
   /** 32 lower-case hex digits. */
   readonly id: string;
   readonly name: string;
   /** `host:port`, the preferred one first; never empty. */
   readonly addresses: readonly string[];
-  /** Only the member itself raises it; of two records the one with the greater incarnation is newer. */
+  /**
+   * The SWIM incarnation number, which only the node itself raises. The record with the greater incarnation
+   * is the newer one.
+   */
   readonly incarnation: number;
   readonly status: MemberStatus;
   readonly meta: MemberMeta;

@@ -1,4 +1,4 @@
-/** A node's local policy: workloads that it refuses to run, whoever requests them. */
+/** A node's local policy: workloads that the node refuses to run, whoever requests them. */
 import { imageAsWritten, ownImage } from "../images/own-image.ts";
 import { pulledName, splitRegistry, splitVersion } from "../images/image-name.ts";
 import { machineAccesses, type MachineAccess } from "../permissions/machine-access.ts";
@@ -55,7 +55,7 @@ export function policyRefusal(
 }
 
 function isNamedBy(pattern: string, image: string): boolean {
-  // The node's own image belongs to no registry.
+  // The agent's built-in image (`ownImage`) belongs to no registry, so the pattern is not qualified with one.
   const wanted = (image === ownImage ? pattern : anchoredPattern(pattern))
     .split("*")
     .map((part) => part.replaceAll(/[.\\[\]()+?^$|{}]/g, "\\$&"))

@@ -1,9 +1,9 @@
 /**
  * Protocol versions, for fleets that run mixed releases.
  *
- * A fleet is upgraded one node at a time. Every new kind of log entry, spec field, gossip field or RPC
- * therefore comes with a protocol version, and is used only when every node supports that version. An older
- * node would drop it or fail on it.
+ * A fleet is upgraded one node at a time, and an older node would drop or fail on anything new. Every new
+ * kind of log entry, spec field, gossip field or RPC therefore comes with a protocol version, and is used
+ * only when every node supports that version.
  */
 import type { ConfigCopy } from "../storage/config.ts";
 import type { Problem } from "../problems/problem.ts";
@@ -22,14 +22,14 @@ import {
 } from "../deployment/spec.ts";
 
 /**
- * The oldest version that can share a fleet with this release. Every member supports it, so its features need
- * no check.
+ * The oldest protocol version that can share a fleet with this release. Every node in the fleet supports this
+ * version, so its features need no check.
  */
 export const oldestProtocol = 3;
 
 /**
- * The lowest and highest versions that this release supports. Each node gossips its own range. Version 3 is
- * frozen (test/releases), so additions belong to version 4.
+ * The lowest and highest protocol versions that this release supports. Each node gossips its own range.
+ * Version 3 is frozen (test/releases), so additions belong to version 4.
  */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 4];
 
@@ -54,34 +54,37 @@ export const comparesSettingsSince = 4;
 /** The protocol version that added the field `wildcards` to quotas. */
 export const wildcardQuotaSince = 4;
 
-/** The version that added problems reported by programs. */
+/** The protocol version that added problems reported by programs. */
 export const reportedProblemsSince = 4;
 
-/** Returns whether a node whose newest version is `protocol` is too old to take part in the fleet at all. */
+/**
+ * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
+ * all.
+ */
 export function isOutdated(protocol: number): boolean {
   return protocol < oldestProtocol;
 }
 
 /**
- * Returns whether a node whose newest version is `protocol` prevents the fleet from using the features of
- * `version`. An outdated node does not, because it takes no part in the fleet.
+ * Returns whether a node whose newest protocol version is `protocol` prevents the fleet from using the
+ * features of `version`. An outdated node prevents nothing, because it takes no part in the fleet.
  */
 export function isBehind(protocol: number, version: number): boolean {
   return protocol < version && !isOutdated(protocol);
 }
 
-/** Returns the message about an outdated machine, for that machine and for the others. */
+/** Returns the message about an outdated machine. The same text is shown on that machine and on its peers. */
 export function formatOutdated(machine: string): string {
   return `${machine} runs a release that is too old for this fleet: upgrade it to 0.2.0 or later; it keeps its data. A fleet of 0.1.0 must run 0.2.0 on all machines before any later release`;
 }
 
-/** Returns the newest version that any field set in `part` requires. */
+/** Returns the newest protocol version that any field set in `part` requires. */
 function newestIn(part: object, since: Readonly<Record<string, number>>): number {
   const given = Object.entries(part).filter(([, value]) => value !== undefined);
   return Math.max(oldestProtocol, ...given.map(([field]) => since[field] ?? oldestProtocol));
 }
 
-/** Returns the version that a node must support to run this template. */
+/** Returns the protocol version that a node must support to run this template. */
 function protocolOf(template: ReplicaTemplate): number {
   const all = [...template.initContainers, ...template.containers];
   return Math.max(
@@ -91,13 +94,14 @@ function protocolOf(template: ReplicaTemplate): number {
   );
 }
 
-/** Returns the version that a node must support to read these config contents. */
+/** Returns the protocol version that a node must support to read these config contents. */
 export function protocolOfCopies(copies: readonly Pick<ConfigCopy, "binary">[]): number {
   return Math.max(oldestProtocol, ...copies.map(({ binary }) => newestIn({ binary }, fileSince)));
 }
 
 /**
- * Returns the version that a node must support to run one replica, including its guarantee and job settings.
+ * Returns the protocol version that a node must support to run one replica, including the replica's guarantee
+ * and job settings.
  */
 export function protocolOfReplica({ template, guarantee, job }: DeploymentSpec): number {
   return Math.max(protocolOf(template), newestIn({ guarantee, job }, deploymentSince));
@@ -115,7 +119,7 @@ function protocolOfContainer(container: ContainerTemplate): number {
   );
 }
 
-/** Returns the version that a node must support to lead a deployment with this spec. */
+/** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
   return Math.max(protocolOf(spec.template), newestIn(spec, deploymentSince));
 }

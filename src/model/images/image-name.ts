@@ -16,7 +16,7 @@ export function splitRegistry(name: string): { readonly registry: string; readon
   };
 }
 
-/** `name[:tag][@digest]` */
+/** Splits an image reference of the form `name[:tag][@digest]`. */
 export function splitVersion(text: string): {
   readonly name: string;
   readonly tag: string | undefined;
