@@ -24,8 +24,8 @@ export interface Image {
   /** Absolute directories of the unpacked layers, lowest first. */
   readonly layers: readonly string[];
   /**
-   * Host paths that are mounted read-only on top of the layers. Only the node's own image (own-image.ts) has
-   * any.
+   * Host paths that are mounted read-only on top of the layers. Only the image that a node builds from its
+   * Muster executable (own-image.ts) has any.
    */
   readonly machineFiles?: readonly { readonly source: string; readonly target: string }[];
   readonly config: ImageConfig;
@@ -33,12 +33,12 @@ export interface Image {
   readonly sizeBytes: number;
 }
 
-/** An image as the store keeps it. */
+/** An image as the node's image store keeps it. */
 export interface StoredImage extends Image {
   /** Wall-clock time in milliseconds since the Unix epoch, or 0 if unknown. */
   readonly pulledAtMs: number;
   readonly isInUse: boolean;
-  /** Whether its name has moved to another image, so that it can only be found by digest. */
+  /** Whether the image's name now refers to another image, so that this image can only be found by digest. */
   readonly isReplaced: boolean;
 }
 

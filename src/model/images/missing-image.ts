@@ -16,8 +16,8 @@ export function loadImageAdvice(image: string): Advised {
 }
 
 /**
- * Appends the hint for loading a local image to `next`. Skips it for a digest, because `docker save` writes
- * such an image without its name.
+ * Appends the hint for loading a local image to `next`. Omits the hint if `reference` has a digest, because
+ * `docker save` writes such an image without its name.
  */
 export function withLoadHint(next: string, reference: string): Advised {
   return reference.includes("@") ? { next } : advise`${next}; ${loadImageAdvice(reference)}`;

@@ -1,7 +1,7 @@
 /**
- * The image that each node builds from its own Muster executable. A manifest calls it `muster`, and a stored
- * spec `muster@node`. No registry image can have that name, so `muster` in a stored spec still means Docker
- * Hub's image. The name is not a tag, so it is never pinned or resolved.
+ * The image that each node builds from its own Muster executable. The image is named `muster` in a manifest,
+ * and `muster@node` in a stored spec. `muster@node` cannot be the name of a registry image, and is not a tag,
+ * so it is never pinned or resolved. Plain `muster` in a stored spec means Docker Hub's image.
  */
 export const ownImage = "muster@node";
 

@@ -3,9 +3,9 @@ import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
 import { needsImages } from "../deployment/template.ts";
 
 /**
- * `registry`: every node can pull the image by digest. `node`: it came from an archive, or no registry may be
- * queried, so other nodes may have a different image under that name. `unknown`: the image was stored by a
- * release that did not record its origin.
+ * The origin of a pinned image. `registry`: every node can pull the image by digest. `node`: the image came
+ * from an archive, or no registry may be queried, so other nodes may have a different image under that name.
+ * `unknown`: the image was stored by a release that did not record origins.
  */
 export const pinOrigins = ["registry", "node", "unknown"] as const;
 
@@ -13,8 +13,8 @@ export interface Pin {
   /** The image name as it appears in the template. */
   readonly image: string;
   /**
-   * The digest that the tag resolved to. It is the index's digest if there is one, so that all CPU
-   * architectures share it.
+   * The digest that the tag resolved to. For a multi-platform image, this is the digest of the OCI index,
+   * which all CPU architectures share.
    */
   readonly digest: string;
   readonly origin: (typeof pinOrigins)[number];

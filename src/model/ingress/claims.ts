@@ -32,8 +32,8 @@ export function claimsOfSpec(spec: DeploymentSpec): readonly Claim[] {
 }
 
 /**
- * Returns the wildcard hosts that a spec declares. Includes those of invalid items, because a rollback can
- * change the deployment's ports and so make an item valid.
+ * Returns the wildcard hosts that a spec declares. Includes the hosts of invalid items, because a rollback
+ * can change the deployment's ports and so make an item valid.
  */
 export function wildcardsOf(spec: DeploymentSpec): readonly string[] {
   return hostItemsOf(spec).flatMap((item) => {

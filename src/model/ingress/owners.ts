@@ -1,7 +1,8 @@
 /**
  * Decides who owns each ingress host name. A deployment claims a host and path by declaring them. The first
- * claim wins: its namespace owns the host, and its deployment owns the path. A deployment that only an
- * operator can declare overrides earlier claims. docs/internals/protocols/ingress.md has the reasons.
+ * claim wins: the claimant's namespace owns the host, and the claiming deployment owns the path. A deployment
+ * that only an operator can declare overrides earlier claims. docs/internals/protocols/ingress.md has the
+ * reasons.
  */
 import type { DeploymentName } from "../ids.ts";
 import { httpsPort, type Site } from "./site.ts";
@@ -10,7 +11,7 @@ import { ingressKey, hostReleaseMs, type NameStatus } from "./status.ts";
 export interface Claim {
   readonly deployment: DeploymentName;
   readonly site: Site;
-  /** The deployment has the field `api`, so only an operator can declare it. */
+  /** Set if the deployment has the field `api`. Only an operator can declare such a deployment. */
   readonly hasApi?: true | undefined;
 }
 
@@ -30,12 +31,14 @@ export type Owners = ReadonlyMap<string, Owner>;
 export interface Settling {
   readonly stored: Owners;
   /**
-   * The owners that this ingress controller computed last time. Those claims take precedence over newer ones,
-   * even if they are not stored yet.
+   * The owners that this ingress controller computed last time. Their claims take precedence over newer
+   * claims, even if these owners have not been stored yet.
    */
   readonly before: Owners;
   readonly claims: readonly Claim[];
-  /** Deployments whose current claims are unknown. They keep what they own. */
+  /**
+   * Deployments whose current claims are unknown. Such a deployment keeps the hosts and paths that it owns.
+   */
   readonly unheard: ReadonlySet<DeploymentName>;
   readonly nowMs: number;
 }
@@ -49,8 +52,9 @@ export function placeOf(site: Site): string {
 }
 
 /**
- * Returns a claim's priority. Only claims with the highest priority may share a host. This isolates
- * operators' deployments, because requests to them may carry an operator's token.
+ * Returns a claim's priority. Only the claims with the highest priority on a host may share that host.
+ * Operators' deployments rank higher, and so never share a host with ordinary ones, because requests to that
+ * host may carry an operator's token.
  */
 function priorityOf({ deployment, hasApi }: Pick<Claim, "deployment" | "hasApi">): number {
   if (hasApi === true) return 2;
@@ -121,7 +125,10 @@ export function rivalOf(owners: Owners, claim: Claim): string | undefined {
 
 export type Blocked = Pick<NameStatus, "takenBy" | "reserved" | "isExclusive">;
 
-/** Returns why the claim gets no requests, or an empty object. */
+/**
+ * Returns why the ingress routes no requests for the claim. Returns an empty object if nothing blocks the
+ * claim.
+ */
 export function blockOf(owners: Owners, claim: Claim): Blocked {
   const takenBy = rivalOf(owners, claim);
   if (takenBy === undefined) return {};

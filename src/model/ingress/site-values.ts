@@ -1,6 +1,6 @@
 /**
  * Parsers for the fields of an ingress host. The values end up in the proxy's configuration, maps and
- * commands, so each allows only a small set of characters.
+ * commands, so each parser allows only a small set of characters.
  */
 import { parseIpv4 } from "../network/ipv4-range.ts";
 import { ok, refused, type Outcome } from "../outcome.ts";
@@ -65,7 +65,8 @@ export function itemOfText(text: string): Readonly<Record<string, string>> {
 
 /**
  * Builds the parser of a scalar field. Errors from `parse` are phrases without a subject. Numbers and
- * booleans are accepted too, because manifests convert text that looks like them.
+ * booleans are accepted besides strings, because the manifest parser converts text such as `80` or `true` to
+ * those types.
  */
 function scalar<Value>(what: string, parse: (text: string) => Read<Value> | undefined) {
   return (given: Json): Read<Value> => {
@@ -180,12 +181,15 @@ const network = scalar("an address or a network such as 192.0.2.0/24", (text): R
   return ok(bits === undefined ? written : `${written}/${bits}`);
 });
 
-/** Rejects an empty list, which would allow everybody although its author may have meant nobody. */
+/**
+ * Collects the values of an allow list. Rejects an empty list, which would allow everybody although its
+ * author may have meant nobody.
+ */
 function guards<Value>(values: readonly Read<Value>[]): Read<readonly Value[]> {
   return values.length === 0 ? refused("is empty: omit the field to allow all clients") : all(values, 64);
 }
 
-/** Headers that frame the message. A wrong value would allow request smuggling. */
+/** Headers that frame an HTTP message. A wrong value would allow request smuggling. */
 const framing = /^(?:content-length|transfer-encoding|connection|upgrade|te|trailer|keep-alive)$/i;
 
 function headers(given: Json): Read<readonly Header[]> {
@@ -205,7 +209,10 @@ function headers(given: Json): Read<readonly Header[]> {
   return all(read, 32);
 }
 
-/** Limits on hash cost. The proxy verifies the password on every request, and blocks while it does. */
+/**
+ * Limits on the cost of a password hash. The proxy verifies the password on every request, and is blocked
+ * during the verification.
+ */
 const bcryptCostMax = 10;
 const shaRoundsMax = 50_000;
 

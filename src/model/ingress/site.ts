@@ -1,7 +1,7 @@
 /**
- * Parses the items of `programs.entrance` into sites with defaults. This is the only validation of that JSON,
- * because the API accepts any value there. site-values.ts defines the allowed characters. Only header values
- * can contain spaces, quotes, `#`, `$` or `%`, and need quoting.
+ * Parses the items of `programs.entrance` into sites with defaults. Nothing else validates that JSON, because
+ * the API accepts any value in `programs`. site-values.ts defines the allowed characters. Only header values
+ * can contain spaces, quotes, `#`, `$` or `%`, so only they need quoting in the proxy's configuration.
  */
 import { ok, refused, type Outcome } from "../outcome.ts";
 import type { Json } from "../deployment/programs.ts";
@@ -30,11 +30,11 @@ interface AddressFilter {
 }
 
 interface HttpSettings extends Named, SitePath, AddressFilter {
-  /** Whether plain HTTP is redirected to HTTPS. If false, the site is served on both. */
+  /** Whether plain HTTP is redirected to HTTPS. If false, the site is served over both protocols. */
   readonly redirect: boolean;
   /** Headers to set in each response. An empty value removes the header. */
   readonly headers: readonly Header[];
-  /** Users for basic authentication. An empty list disables it. */
+  /** Users for basic authentication. An empty list disables authentication. */
   readonly users: readonly User[];
   /** Applies per client address and per node. */
   readonly rateLimit?: RateLimit;
@@ -43,7 +43,7 @@ interface HttpSettings extends Named, SitePath, AddressFilter {
 interface BackendSettings {
   /** The replicas' port. */
   readonly port: number;
-  /** How long the replica may send nothing. */
+  /** How long the proxy waits for data from a replica before it times out. */
   readonly timeoutMs: number;
   /** The PROXY protocol version with which the client's address is sent to the replica. */
   readonly proxyProtocol?: "v1" | "v2";
@@ -81,8 +81,8 @@ export interface TlsSite extends Named, AddressFilter, BackendSettings {
 }
 
 /**
- * A placeholder for an invalid item. Its requests must get an error. Otherwise a site with a shorter prefix
- * could serve a path that was meant to be password-protected.
+ * A placeholder for an invalid item. Requests for the item's host and path must get an error. Otherwise a
+ * site with a shorter prefix could serve a path that was meant to be password-protected.
  */
 export interface ClosedSite extends Named, SitePath {
   readonly kind: "closed";
@@ -150,7 +150,8 @@ export function readSites(settings: Json, ports: readonly PortSpec[]): Sites {
     const [host, path] = [siteValues.host(item["host"] ?? null), siteValues.path(item["path"] ?? "/")];
     if (!host.ok) continue;
     const closed = { kind: "closed", host: host.value, why: formatSiteError(fault) } as const;
-    // If the path is invalid, it is unknown what the item should protect, so block the whole host.
+    // With an invalid path, there is no way to tell which requests the item should protect, so block the
+    // whole host.
     if (path.ok) sites.set(placeOfSite({ ...closed, ...path.value }), { ...closed, ...path.value });
     else closedHosts.set(host.value, { ...closed, ...root });
   }
@@ -173,8 +174,8 @@ function clashesOf(site: Site, earlier: ReadonlyMap<string, Site>): readonly Sit
   if (earlier.has(placeOfSite(site)))
     return [{ at: [], message: `${placeOfSite(site)} is named a second time` }];
   const isPassed = (one: Site): boolean => one.kind === "tls" && one.listen === httpsPort;
-  // An item with `redirect: false` does not conflict with TLS passthrough for the same host, because it can
-  // serve plain HTTP only, such as the replica's own ACME challenges.
+  // An item with `redirect: false` does not conflict with TLS passthrough for the same host. Such an item can
+  // serve only plain HTTP, for example the replica's own ACME challenges.
   const needsHttps = (one: Site): boolean => one.kind === "closed" || (one.kind !== "tls" && one.redirect);
   const isRival = (other: Site): boolean =>
     other.host === site.host && (isPassed(site) ? needsHttps(other) : needsHttps(site) && isPassed(other));

@@ -1,6 +1,6 @@
 /**
- * The status that one node's ingress controller reports. It contains no passwords or keys. A client of
- * another release may read it, so new fields must be optional. Times are milliseconds since the Unix epoch,
+ * The status that one node's ingress controller reports, without passwords or keys. A client of another
+ * release may read the status, so new fields must be optional. Times are milliseconds since the Unix epoch,
  * on the controller's clock.
  */
 import type { DeploymentName } from "../ids.ts";
@@ -9,8 +9,8 @@ export const ingressKey = { namespace: "muster", name: "entrance" } as const;
 export const ingressName: DeploymentName = `${ingressKey.namespace}/${ingressKey.name}`;
 
 /**
- * The controller's status port. It is not published: clients use the API's `forward`, which cannot reach a
- * loopback address.
+ * The controller's status port. The port is not published. Clients reach it through the API's port forwarding
+ * (`forward`), which cannot connect to a loopback address.
  */
 export const statusPort = 8404;
 
@@ -22,19 +22,23 @@ export interface IngressControllerStatus {
   /** One entry for each host whose TLS the ingress terminates. */
   readonly certificates: readonly CertificateStatus[];
   /**
-   * Whether this controller holds the lock for requesting certificates, and so has the most recent errors.
+   * Whether this controller holds the lock for requesting certificates. The lock holder has the most recent
+   * certificate errors.
    */
   readonly isOrdering: boolean;
   /**
    * Set if the ingress's store is unavailable. The controller can then neither request certificates nor find
-   * out which controller does.
+   * out which controller is requesting them.
    */
   readonly storeFault?: StoreFault;
   /**
    * Set if the proxy does not respond, or rejected the latest configuration and still uses the previous one.
    */
   readonly proxyFault?: { readonly kind: "silent" | "reload"; readonly message: string };
-  /** The period that the counters cover, which a reload resets. Absent if the counters could not be read. */
+  /**
+   * The period that the counters cover. A proxy reload restarts the period. Absent if the counters could not
+   * be read.
+   */
   readonly countedMs?: number;
 }
 
@@ -50,9 +54,12 @@ export interface NameStatus {
   readonly port?: number;
   /** The number of replicas that get new requests from this node. */
   readonly ready: number;
-  /** How many of the ready replicas fail the proxy's health check. Absent without replicas, and in 0.2.0. */
+  /**
+   * How many of the ready replicas fail the proxy's health check. Absent if there are no replicas, or if the
+   * controller runs release 0.2.0.
+   */
   readonly down?: number;
-  /** The ready replicas as the proxy sees them: up to 64, those that are down first. */
+  /** Up to 64 ready replicas, as the proxy sees them. Replicas that are down come first. */
   readonly backends?: readonly BackendStatus[];
   /**
    * Set if the item is not routed, because a namespace (`shop`) owns the host or a deployment (`shop/web`)
@@ -60,11 +67,14 @@ export interface NameStatus {
    */
   readonly takenBy?: string;
   /**
-   * With `takenBy`: the host or wildcard that the owning namespace no longer declares, but that stays
-   * reserved for it for `hostReleaseMs`.
+   * With `takenBy`: the host or wildcard that the owning namespace no longer declares. The name stays
+   * reserved for that namespace for `hostReleaseMs`.
    */
   readonly reserved?: string;
-  /** With `takenBy`: an operator's deployment owns the host, so its paths cannot be shared. */
+  /**
+   * With `takenBy`: an operator's deployment owns the host, so ordinary deployments cannot use other paths of
+   * that host.
+   */
   readonly isExclusive?: true;
   readonly counters?: Counters;
 }
@@ -77,13 +87,13 @@ export interface BackendStatus {
   readonly address: string;
   /** `unchecked` for a few seconds after a reload or the replica's start. */
   readonly state: "up" | "down" | "unchecked";
-  /** Why it is down. */
+  /** Why the replica is down. */
   readonly reason?: string;
 }
 
 /**
- * How long a namespace keeps a host that it no longer declares. This is enough to delete and recreate a
- * deployment.
+ * How long a namespace keeps a host name after it stops declaring the name. Long enough to delete and
+ * recreate a deployment.
  */
 export const hostReleaseMs = 600_000;
 
@@ -95,18 +105,18 @@ export interface InvalidItem {
 export interface CertificateStatus {
   readonly host: string;
   /**
-   * The certificate that clients get. If absent, they get the fallback certificate, which browsers warn
+   * The certificate that clients get. If absent, clients get the fallback certificate, which browsers warn
    * about.
    */
   readonly served?: {
     readonly notBeforeMs: number;
     readonly notAfterMs: number;
-    /** Whether a user uploaded it, in which case it is not renewed automatically. */
+    /** Whether a user uploaded the certificate. An uploaded certificate is not renewed automatically. */
     readonly isOwn: boolean;
   };
   /**
-   * Why the certificate is missing or not renewed. If `served` is absent too, issuance is in progress or
-   * queued.
+   * Why the certificate is missing or not renewed. If both `obstacle` and `served` are absent, issuance is in
+   * progress or queued.
    */
   readonly obstacle?: CertificateObstacle;
 }

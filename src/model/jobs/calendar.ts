@@ -18,12 +18,15 @@ export interface Timetable {
 
 const minuteMs = 60_000;
 const dayMs = 86_400_000;
-/** 29 February falls on a given day of the week once in 40 years at worst. */
+/**
+ * The limit of the search for a matching day. In the worst case, 29 February falls on a given day of the week
+ * once in 40 years.
+ */
 const daysMax = 41 * 366;
 
 /**
- * Returns the first due time after `afterMs`. Undefined if there is no schedule, or this release cannot parse
- * it or its zone.
+ * Returns the first due time after `afterMs`. Returns undefined if there is no schedule, or if this release
+ * cannot parse the schedule or its time zone.
  */
 export function nextDue(timetable: Timetable, afterMs: number): number | undefined {
   for (const times of daysFrom(timetable, afterMs, 1)) {
@@ -77,7 +80,8 @@ function timesOf(schedule: Schedule, clock: Intl.DateTimeFormat, midnight: numbe
   const shown = schedule.hours.flatMap((hour) =>
     schedule.minutes.map((minute) => midnight + (hour * 60 + minute) * minuteMs),
   );
-  // No zone is a day away from UTC, and none changes its clocks twice in three days.
+  // The window from `from` to `to` covers the local day, because no zone is a full day away from UTC. The
+  // window contains at most one clock change, because no zone changes its clocks twice in three days.
   const [from, to] = [midnight - dayMs, midnight + 2 * dayMs];
   const [before, after] = [offsetAt(clock, from), offsetAt(clock, to)];
   if (before === after) return shown.map((time) => time - before);
@@ -111,8 +115,8 @@ function offsetAt(clock: Intl.DateTimeFormat, atMs: number): number {
 }
 
 /**
- * Cache of formatters, which are expensive to create. Keys are lower-cased, so the number of zones bounds its
- * size.
+ * Cache of formatters, which are expensive to create. Keys are lower-cased, so the cache has at most one
+ * entry per time zone name.
  */
 const clocks = new Map<string, Intl.DateTimeFormat>();
 

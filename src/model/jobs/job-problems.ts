@@ -11,7 +11,7 @@ export type RunAtWork = Pick<Run, "number" | "begunMs" | "completed" | "completi
 
 export type RunSymptom =
   | (Pick<Run, "number" | "result" | "reason" | "exitCode"> & { readonly kind: "run-failed" })
-  /** A due time was missed, or its run was ended early. */
+  /** A scheduled time was missed, or the scheduled run was stopped early. */
   | (Pick<Run, "number" | "result" | "reason" | "dueMs"> & { readonly kind: "run-missed" })
   | { readonly kind: "try-failed"; readonly number: number; readonly reason: string }
   /** `nowMs` is the time of the observation. */
@@ -23,8 +23,8 @@ export function hasFailed({ result }: Pick<Run, "result">): boolean {
 
 /**
  * Returns the newest run that failed, or scheduled run that was missed or stopped, unless a run has succeeded
- * since. A time that was skipped because another run was active does not count, because that run's result
- * does. Neither does an unscheduled run that a user stopped.
+ * since. A due time that was skipped because another run was active is ignored: the result of the active run
+ * counts instead. An unscheduled run that a user stopped is ignored too.
  */
 export function unmetRun<R extends Run>(runs: readonly R[]): R | undefined {
   const isCut = ({ cause, result }: Run): boolean =>
@@ -39,8 +39,9 @@ export function unmetRun<R extends Run>(runs: readonly R[]): R | undefined {
 }
 
 /**
- * Returns whether a successful run clears the unsuccessful `run`. Runs are compared by number, or by time if
- * the success happened on the other side of a network partition, where runs were numbered independently.
+ * Returns whether a successful run clears the unsuccessful `run`. Runs are compared by run number. A success
+ * on the other side of a network partition is compared by time instead, because each side numbered its runs
+ * independently.
  */
 function makesUpFor({ number, dueMs, endedMs = dueMs, isOfOtherSide }: Run, run: Run): boolean {
   const atMs = run.untilMs ?? run.dueMs;
@@ -76,8 +77,8 @@ export function problemsOfRuns(
     const { number, reason } = working;
     found.push({ kind: "try-failed", number, reason, needs: "attention", helps: [logs] });
   }
-  // While a scheduled job runs again, its last failure is still reported. For a job without a schedule it is
-  // not, because the active run is the user's retry.
+  // While a scheduled job runs again, its last failure is still reported. For a job without a schedule, the
+  // failure is hidden during a new run, because that run is the user's retry.
   if (isStopped === true || (working !== undefined && nextDueMs === undefined)) return found;
   const failed = [last, unmet].find((run) => run !== undefined && hasFailed(run));
   if (failed !== undefined) {

@@ -1,6 +1,6 @@
 /**
- * The state that a cohort keeps for its job. It is plain data, which snapshots, directory records and lineage
- * merges carry unchanged.
+ * The state that a cohort keeps for its job. The state is plain data, which snapshots, directory records and
+ * lineage merges carry unchanged.
  */
 import type { PromiseId } from "../ids.ts";
 import type { JobSpec, Run } from "./job.ts";
@@ -10,7 +10,7 @@ export interface KeptRun extends Run {
   readonly sealedOutput?: string;
 }
 
-/** A task: one of the `completions` that a run needs, and that has not succeeded yet. */
+/** One of the `completions` that a run needs. A task exists until its completion has succeeded. */
 export interface Task {
   readonly slot: number;
   readonly completion: number;
@@ -18,13 +18,13 @@ export interface Task {
   readonly failed: number;
   /** The promise of the current try. */
   readonly promise?: PromiseId;
-  /** Whether the current try is already counted in its run. */
+  /** Whether the current try has started and has been added to `Run.tries`. */
   readonly isBegun?: true;
   /** The delay before the next try. */
   readonly pauseMs?: number;
 }
 
-/** The active run. It keeps the settings and the template with which it started. */
+/** The active run. A run keeps the settings and the template with which it started. */
 export interface ActiveRun {
   readonly number: number;
   readonly settings: JobSpec;
@@ -41,13 +41,13 @@ export interface JobState {
   readonly runs: readonly KeptRun[];
   readonly work?: ActiveRun;
   /**
-   * The template hash for which a run has already been triggered, so that declaring it again starts no new
-   * run.
+   * The template hash for which a run has already been triggered, so that declaring the same template again
+   * starts no new run.
    */
   readonly servedHash?: string;
   /**
-   * The next due time, as a leader computed it for `schedule`. Absent until then. Without `nextMs`, the
-   * schedule is never due.
+   * The next due time of `schedule`. `plan` is absent until a leader has computed it. If `nextMs` is absent,
+   * the schedule never fires.
    */
   readonly plan?: { readonly schedule: string; readonly nextMs?: number };
   /**
@@ -55,12 +55,12 @@ export interface JobState {
    */
   readonly lastDueMs?: number;
   /**
-   * Set after a recovery: the previous cohort may already have started the run that is due. The first `due`
-   * log entry clears this flag, because it carries the voters' current time (invariant J3 in
-   * docs/internals/protocols/jobs.md).
+   * Set after recovery from quorum loss, when the previous lineage may already have started the due run. The
+   * first `due` log entry clears the flag: that entry's timestamp shows which due times may already have been
+   * handled (invariant J3 in docs/internals/protocols/jobs.md).
    */
   readonly isInDoubt?: true;
-  /** For a recovered cohort: runs with lower numbers are shared with the previous cohort. */
+  /** For a recovered cohort: runs with a number below this value were inherited from the previous lineage. */
   readonly sharedBelow?: number;
 }
 

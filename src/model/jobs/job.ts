@@ -6,8 +6,8 @@ import type { NodeId } from "../ids.ts";
 import type { OpenEnum } from "../open-enum.ts";
 
 /**
- * The policy for a run that is due while another is active: it is skipped, waits (one at most), or replaces
- * the active run.
+ * The policy for a run that is due while another run is active. The new run is skipped, waits (at most one
+ * run can wait), or replaces the active run.
  */
 export const overlaps = ["skip", "wait", "replace"] as const;
 export type Overlap = (typeof overlaps)[number];
@@ -24,7 +24,7 @@ export interface JobSpec {
   readonly schedule?: string;
   /** The IANA name of the schedule's time zone. */
   readonly timeZone: string;
-  /** Maximum tries per completion. A lost node uses up one try. */
+  /** Maximum tries per completion. A try whose node dies counts towards the limit. */
   readonly tries: number;
   /** Time limit per try. Unlimited if undefined. */
   readonly timeLimitMs?: number;
@@ -110,7 +110,10 @@ export interface DueTimes {
   readonly nextMs: number | undefined;
 }
 
-/** Never throws. Only the leader calls it, because releases may have different time zone rules. */
+/**
+ * Computes a schedule's due times around `atMs`, and never throws. Only the leader calls it, because nodes on
+ * different releases may have different time zone rules, and could disagree.
+ */
 export type Calendar = (schedule: Schedule, atMs: number) => DueTimes;
 
 export const noCalendar: Calendar = () => ({ lastMs: undefined, nextMs: undefined });
@@ -144,12 +147,12 @@ export type RunCause = (typeof runCauses)[number];
 
 /**
  * The results of a run.
- * - Unfinished: `waiting` behind another run; `working`, also while it is being scheduled or in backoff
- *   between tries.
- * - Finished: `ok`; `failed`; `lost` with its node, possibly halfway through; `ended` by a user, a stop or a
- *   newer run.
- * - Due times without a run: `skipped` because of another run or a stop; `missed` because it could not start
- *   in time.
+ * - Unfinished: `waiting` behind another run; `working`, also while the run is being scheduled or is in
+ *   backoff between tries.
+ * - Finished: `ok`; `failed`; `lost` because its node died, possibly halfway through; `ended` by a user, by
+ *   stopping the job, or by a newer run.
+ * - Due times without a run: `skipped` because another run was active or the job was stopped; `missed`
+ *   because the run could not start in time.
  */
 export const runResults = [
   "waiting",
@@ -170,11 +173,11 @@ export interface Run {
   /** Counted from 1. */
   readonly number: number;
   readonly cause: OpenEnum<RunCause>;
-  /** The user who started the run, unless that was root. */
+  /** The user who started the run. Absent for root. */
   readonly by?: string;
   /** The due time or, for an unscheduled run, the time of the request. */
   readonly dueMs: number;
-  /** For a record of several due times: none from `dueMs` up to this time had a run. */
+  /** Set if this entry stands for several due times. No due time from `dueMs` up to `untilMs` had a run. */
   readonly untilMs?: number;
   /** When the first try started. */
   readonly begunMs?: number;
@@ -199,8 +202,8 @@ export interface Run {
   /** The number of due times skipped while this run was active. Absent if none. */
   readonly skipped?: number;
   /**
-   * The run happened on the other side of a network partition, which numbered its runs independently. Another
-   * run may have the same number.
+   * Set if the run happened on the other side of a network partition. That side numbered its runs
+   * independently, so another run may have the same number.
    */
   readonly isOfOtherSide?: true;
 }
@@ -242,7 +245,7 @@ export interface RunsView {
 }
 
 /**
- * `begin-run` starts an unscheduled run, and is refused while another is active. `end-run` stops the active
- * run, or the run with the given number.
+ * `begin-run` starts an unscheduled run, and is refused while another run is active. `end-run` stops the
+ * active run, or the run with the given number.
  */
 export type RunChange = { readonly kind: "begin-run" } | { readonly kind: "end-run"; readonly run?: number };

@@ -8,7 +8,7 @@ export interface OpenRun {
   readonly kind: "run-open";
   readonly replica: number;
   readonly nodeName: string;
-  /** The container that has exited. A failed one takes precedence. */
+  /** The container that has exited. If several have exited, a failed container is preferred. */
   readonly container: string;
   readonly exitCode?: number;
   /** The names of the containers that still run. */
@@ -16,8 +16,8 @@ export interface OpenRun {
 }
 
 /**
- * Returns the symptom of a job's replica, or undefined. A try whose sidecars are stopping is about to finish,
- * and has none.
+ * Returns an `OpenRun` if one container of a job's replica has exited while others still run. Returns
+ * undefined while sidecars are stopping, because the try is about to finish.
  */
 export function openRunOf({ replica, nodeName, phase, containers }: ReplicaView): OpenRun | undefined {
   const own = containers.filter(({ isInit }) => !isInit);

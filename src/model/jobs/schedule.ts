@@ -16,7 +16,8 @@ export interface Schedule {
   /** Sunday is 0. */
   readonly weekdays: readonly number[];
   /**
-   * True if neither `days` nor `weekdays` starts with `*`. Cron then matches a day that is in either list.
+   * True if neither `days` nor `weekdays` starts with `*`. In that case, as in cron, a day matches if it is
+   * in either list.
    */
   readonly isEitherDay: boolean;
   /**
@@ -64,7 +65,7 @@ const shorthands = new Map([
   ["@annually", "0 0 1 1 *"],
 ]);
 
-/** The error is a phrase without a subject. */
+/** Parses a schedule. The error is a phrase without a subject. */
 export function parseSchedule(text: string): Outcome<Schedule, string> {
   if (text.length > scheduleLengthMax) return refused(`is longer than ${scheduleLengthMax} characters`);
   const given = text.trim().toLowerCase();
@@ -121,7 +122,7 @@ function valuesOf(field: string, column: Column): Outcome<readonly number[], str
   return ok([...values].toSorted((a, b) => a - b));
 }
 
-/** `5/15` is `5-59/15`, as most schedulers read it. */
+/** Parses one item of a cron field into its values. `5/15` means `5-59/15`, as in most schedulers. */
 function rangeOf(item: string, column: Column): Outcome<readonly number[], string> {
   const { min, max, names } = column;
   const [, from = "", to, step] = /^(\*|\w+)(?:-(\w+))?(?:\/(\d+))?$/.exec(item) ?? [];

@@ -1,22 +1,25 @@
 /**
  * IPv6 addresses, which are computed and never allocated. A fleet has a /32 inside fd00::/8. A deployment has
- * the /96 formed by that prefix and the first 64 bits of its id, and a replica's address ends in its slot
- * number. An address is therefore known before the replica runs, and is the same on every node.
+ * the /96 formed by that prefix and the first 64 bits of its id. A replica's address ends in its slot number
+ * plus one. An address is therefore known before the replica runs, and is the same on every node.
  *
  * A deployment's highest address is its service address, which routes to any of its replicas. A node's
- * address is the fleet prefix, 16 fixed bits, and 80 bits of the node's id. Ids are hashes, so a collision
- * with a deployment's /96 is negligibly unlikely.
+ * address is the fleet prefix, 16 fixed bits, and 80 bits of the node's id. Ids are hashes, so a node's
+ * address is extremely unlikely to fall into a deployment's /96.
  */
 import { assert } from "../assert.ts";
 import { idPattern, type DeploymentId, type NodeId } from "../ids.ts";
 
-/** The fleet's /32 as eight hex digits that begin with fd, from the first bytes of its fingerprint (hex). */
+/**
+ * Returns the fleet's /32 as eight hex digits: `fd`, then the first six hex digits of the fleet's
+ * fingerprint.
+ */
 export function fleetPrefix(fingerprint: string): string {
   assert(/^[0-9a-f]{6,}$/.test(fingerprint), "a fleet fingerprint is at least six hex digits");
   return `fd${fingerprint.slice(0, 6)}`;
 }
 
-/** Such as `fd12:3456::/32`. */
+/** Returns the fleet's network in CIDR notation, such as `fd12:3456::/32`. */
 export function fleetNetwork(prefix: string): string {
   return `${grouped(prefix)}::/32`;
 }
@@ -38,7 +41,10 @@ export function serviceAddress(prefix: string, deployment: DeploymentId): string
   return grouped(`${prefix}${deployment.slice(0, 16)}ffffffff`);
 }
 
-/** A node's three addresses: its fabric, the host as its replicas see it, and the encrypted tunnel. */
+/**
+ * The 16 fixed bits of each of a node's three addresses: the fabric's, the host's as seen from replicas, and
+ * the encrypted tunnel's.
+ */
 const nodeParts = { fabric: "0000", machine: "0001", tunnel: "0002" } as const;
 
 /** The address of a node inside its fleet's /32. */

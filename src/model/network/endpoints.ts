@@ -13,7 +13,7 @@ export type AddressFamily = (typeof addressFamilies)[number];
 export interface ReplicaNetwork {
   /** An address from the node's block, reachable from other nodes. */
   readonly ipv4: string;
-  /** The address families on which the replica listens. Undefined until they have been checked. */
+  /** The address families on which the replica listens. Undefined until the node has checked. */
   readonly families?: readonly AddressFamily[];
 }
 
@@ -37,15 +37,18 @@ export interface DeploymentEndpoints extends Reach {
   readonly name: string;
   readonly group: GroupId;
   readonly epoch: number;
-  /** The log index that this list reflects. Within a group, a higher index is newer. */
+  /**
+   * The log index that this endpoint list reflects. Within one Raft group, the list with the higher index is
+   * newer.
+   */
   readonly index: number;
   /** Wall-clock time at which the deployment was created. */
   readonly declaredMs: number;
   /** The ports of all containers in the desired template. */
   readonly ports: readonly PortSpec[];
   /**
-   * When each of `ports` was first published. If two deployments publish the same port, the earlier one gets
-   * it. Defaults to `declaredMs` for all.
+   * When each of `ports` was first published. If two deployments publish the same port, the deployment that
+   * published first gets the port. If absent, `declaredMs` applies to all ports.
    */
   readonly portsClaimedMs?: readonly number[];
   /** Startup progress, set only while `replicas` is empty. Absent if no replica has been started. */
@@ -53,8 +56,8 @@ export interface DeploymentEndpoints extends Reach {
   /** Version status for deployments that wait for this one. Absent if the leader runs an earlier release. */
   readonly version?: ListedVersion;
   /**
-   * The spec's `programs` field: the programs, such as the ingress, that receive this deployment's route.
-   * Their names also appear in `allow`.
+   * The spec's `programs` field: the programs, such as the ingress, that receive this deployment's route. The
+   * programs' names also appear in `allow`.
    */
   readonly programs?: Programs;
   /** Whether the template has the field `api`. Set only if the deployment has `programs`. */

@@ -19,7 +19,7 @@ export function placeOf({ published = 0, protocol, address, local }: PortSpec): 
   };
 }
 
-/** Returns whether the two conflict, so that no node can publish both. */
+/** Returns whether two host ports conflict, so that no node can publish both. */
 export function portsConflict(a: HostPort, b: HostPort): boolean {
   if (a.port !== b.port || a.protocol !== b.protocol) return false;
   if ((a.local === true && b.address !== undefined) || (b.local === true && a.address !== undefined))
@@ -28,8 +28,8 @@ export function portsConflict(a: HostPort, b: HostPort): boolean {
 }
 
 /**
- * Returns the ports whose address none of these nodes has. A node that does not report its addresses may have
- * any.
+ * Returns the ports whose address none of `machines` has. Returns none if a machine does not report its
+ * addresses, because that machine might have any address.
  */
 export function absentPlaces<Place extends HostPort>(
   places: readonly Place[],

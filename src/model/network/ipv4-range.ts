@@ -29,7 +29,7 @@ export function formatIpv4(value: number): string {
   return [24, 16, 8, 0].map((shift) => (value >>> shift) & 255).join(".");
 }
 
-/** Such as `10.210.0.0/16`. */
+/** Formats a range in CIDR notation, such as `10.210.0.0/16`. */
 export function formatIpv4Range({ base, size }: Ipv4Range): string {
   return `${formatIpv4(base)}/${32 - Math.log2(size)}`;
 }

@@ -33,9 +33,9 @@ export interface UnresponsivePeerView {
 export interface BlockingChain {
   /** Family, table and chain, such as `ip filter FORWARD`. */
   readonly chain: string;
-  /** Whether it blocks inbound traffic to published ports. */
+  /** Whether the chain blocks inbound traffic to published ports. */
   readonly stopsIn: boolean;
-  /** Whether it blocks outbound traffic from replicas, or the replies. */
+  /** Whether the chain blocks outbound traffic from replicas, or the replies to that traffic. */
   readonly stopsOut: boolean;
 }
 
@@ -49,15 +49,15 @@ export interface NodeNetworkView {
    * overlay network.
    */
   readonly block?: string;
-  /** Whether traffic to peers is encrypted. `partly` means to some of them. */
+  /** Whether traffic to peers is encrypted. `partly` means that only traffic to some peers is encrypted. */
   readonly encryption: OpenEnum<"none" | "partly" | "wireguard">;
-  /** The peers with unencrypted traffic, and why. An entry without `peer` applies to all of them. */
+  /** The peers with unencrypted traffic, and why. An entry without `peer` applies to all peers. */
   readonly plain?: readonly { readonly peer?: string; readonly reason: string }[];
   /** The largest packet that a replica can send to a replica on another node. */
   readonly mtuBytes: number;
   /**
-   * Round-trip time through the tunnel from the responding node. Absent if there is no reply, and for the
-   * responding node itself.
+   * Round-trip time through the tunnel, from the node that serves the API request to this node. Absent if
+   * this node does not reply, or if it serves the request itself.
    */
   readonly roundTripMs?: number;
   /** Peers that do not respond to this node through the tunnel. */
@@ -78,7 +78,7 @@ export interface NodeNetworkView {
 /** A namespace of the fleet. */
 export interface NamespaceView {
   readonly name: string;
-  /** Whether its replicas and those of all other open namespaces can reach each other. */
+  /** Whether the namespace is open. Replicas in open namespaces can reach each other. */
   readonly isOpen: boolean;
   readonly deployments: number;
   /** `quota` and `use` are absent if the namespace has no quota. */
@@ -96,7 +96,9 @@ export interface NamespaceChange extends Pick<NamespaceView, "quota" | "use"> {
    * Namespaces that still have access, because their packets cannot be distinguished from this namespace's.
    */
   readonly alike?: readonly string[];
-  /** For a quota: the nodes that have not confirmed it. All others already enforce it. */
+  /**
+   * For a quota change: the nodes that have not confirmed the new quota. All other nodes already enforce it.
+   */
   readonly unreachable?: readonly string[];
   /** The time within which every reachable node applies the change. */
   readonly withinMs: number;
@@ -153,7 +155,7 @@ export interface NameView {
 
 /**
  * The checkpoints of a packet trace. `way` is an end-to-end test with a real packet. `rules` means that
- * namespace isolation blocked that packet.
+ * namespace isolation blocked the test packet.
  */
 export const packetPlaces = [
   "interface",
@@ -167,7 +169,7 @@ export const packetPlaces = [
 ] as const;
 export type PacketPlace = (typeof packetPlaces)[number];
 
-/** One step of a packet's path, as reported by the node that it is on. */
+/** One step of a packet's path, as reported by the node on which the step happens. */
 export interface TraceStepView {
   readonly nodeName: string;
   /** `agent` means that the node gave no report. */

@@ -1,4 +1,7 @@
-/** Claims on published ports. A fixed port is open on every machine, so it belongs to one deployment: the one that claimed it first. */
+/**
+ * Claims on published ports. A fixed port is open on every machine, so only one deployment can have it: the
+ * first to claim the port.
+ */
 import { advise } from "../problems/advice-text.ts";
 import type { Problem } from "../problems/problem.ts";
 import { anyPort, deploymentName, type PortSpec } from "../deployment/spec.ts";

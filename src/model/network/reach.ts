@@ -1,6 +1,6 @@
 /**
- * A deployment's DNS aliases and network access rules. They are not part of the template, so changing them
- * replaces no replica.
+ * A deployment's DNS aliases and network access rules. These settings are not part of the template, so
+ * changing them replaces no replica.
  */
 import type { DeploymentName } from "../ids.ts";
 import { omitUndefined } from "../omit-undefined.ts";
@@ -18,7 +18,7 @@ export interface Reach {
   readonly private?: true;
   /**
    * Sorted, lower-case additional host names within the namespace. An alias that several deployments share
-   * resolves to all of them.
+   * resolves to all of those deployments.
    */
   readonly aliases?: readonly string[];
 }
