@@ -55,7 +55,7 @@ export function policyRefusal(
 }
 
 function isNamedBy(pattern: string, image: string): boolean {
-  // The agent's built-in image (`ownImage`) belongs to no registry, so the pattern is not qualified with one.
+  // The node's own Muster image (`ownImage`) belongs to no registry, so the pattern is not qualified with one.
   const wanted = (image === ownImage ? pattern : anchoredPattern(pattern))
     .split("*")
     .map((part) => part.replaceAll(/[.\\[\]()+?^$|{}]/g, "\\$&"))
