@@ -6,7 +6,7 @@ import type { KeptToken } from "./token.ts";
 export interface Grant extends Omit<Caller, "program" | "through"> {
   /** Wall-clock time on the node that created the grant. */
   readonly sinceMs: number;
-  /** The caller who granted it. */
+  /** The caller who created the grant. */
   readonly by: string;
   /** If set, the grant belongs to the token's holder instead of an account. */
   readonly token?: KeptToken;
@@ -35,17 +35,17 @@ export interface AccessChange {
   /** Absent if the user had no access before. */
   readonly before?: Grant;
   readonly changed: boolean;
-  /** The new token. This is the only time that it is revealed. */
+  /** The new token. The token is revealed only in this response. */
   readonly token?: string;
-  /** Names of the nodes that have not confirmed the change. All others already enforce it. */
+  /** Names of the nodes that have not confirmed the change. All other nodes already enforce it. */
   readonly unreachable: readonly string[];
   /** The nodes in `unreachable` enforce the change within this time after they become reachable again. */
   readonly withinMs: number;
 }
 
-/** The number is limited because each user has a socket on every node. */
+/** Maximum number of users. There is a limit because each user has a socket on every node. */
 export const usersMax = 500;
-/** Limit on the names in the access record. A name stays in the record when its access is revoked. */
+/** Maximum number of names in the fleet's access data. Revoked names count too, because they are kept. */
 export const accessNamesMax = 4_000;
 export const grantNamespacesMax = 32;
 
@@ -63,7 +63,7 @@ export function accountNameError(name: string): string | undefined {
     : "the name of an account has 1 to 32 letters, digits and _ . @ -, and begins with a letter or _";
 }
 
-/** Returns whether both have the same permissions. Namespaces must be sorted. */
+/** Returns whether two callers have the same permissions. Their namespaces must be sorted. */
 export function isSamePermission(a: Caller, b: Caller): boolean {
   return a.role === b.role && a.namespaces?.join() === b.namespaces?.join();
 }
@@ -75,13 +75,13 @@ export function covers(now: Caller, before: Caller): boolean {
   return hasAll && hasRole(now, before.role);
 }
 
-/** Such as "the viewer role in blog, shop". */
+/** Formats a permission, such as "the viewer role in blog, shop". */
 export function formatPermission({ role, namespaces }: Omit<Caller, "name">): string {
   if (role === "operator") return "the operator role";
   return `the ${role} role in ${namespaces?.join(", ") ?? "all namespaces"}`;
 }
 
-/** Such as `ann has the viewer role in shop`, or `shop/web/0 has api: self`. */
+/** Describes a caller, such as `ann has the viewer role in shop` or `shop/web/0 has api: self`. */
 export function formatCaller(caller: Caller): string {
   if (caller.program !== undefined) return `${caller.name} has api: ${caller.program.api}`;
   return `${caller.name} has ${formatPermission(caller)}`;

@@ -1,6 +1,6 @@
 /**
  * API callers and their roles. The node that receives a request authorizes it, and other nodes trust that
- * node.
+ * node's decision.
  */
 import type { ProgramReplica } from "./program.ts";
 
@@ -46,8 +46,8 @@ export function hasNamespace({ namespaces }: Caller, namespace: string): boolean
 }
 
 /**
- * The namespace of the fleet's add-ons. They trust everything in their namespace, so a grant for all
- * namespaces can only read it.
+ * The namespace of the fleet's add-ons. Add-ons trust everything in this namespace, so an editor grant for
+ * all namespaces allows only reading here.
  */
 export const systemNamespace = "muster";
 

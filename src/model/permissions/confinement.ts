@@ -1,9 +1,10 @@
 /**
  * Restrictions on callers who are not operators, which prevent privilege escalation.
  *
- * Only operators may change or enter a deployment with host access, because whoever controls its image, its
- * command or a shell in it gets that access. Other privileges, such as a high priority or a low port, affect
- * other users but allow no escalation: an editor may keep those that a deployment has, but not add any.
+ * Only operators may change or enter a deployment with host access, because whoever controls its image or
+ * command, or opens a shell in it, gets that access. Other privileges, such as a high priority or a low port,
+ * affect other users but allow no escalation. An editor may keep such privileges in a deployment, but may not
+ * add any.
  */
 import type { DeploymentName } from "../ids.ts";
 import { machineAccesses, machineAccessOf, type MachineAccess } from "./machine-access.ts";
@@ -22,8 +23,8 @@ export interface Confinement {
 }
 
 /**
- * On Unix, only root can bind lower ports, and clients rely on that. Ports 80 and 443 are exempt, because
- * deployments commonly need them.
+ * The lowest unprivileged port. On Unix, only root can bind lower ports, and clients trust those ports for
+ * that reason. Ports 80 and 443 are exempt, because deployments commonly need them.
  */
 const freePortMin = 1_024;
 const webPorts = [80, 443];
@@ -53,8 +54,8 @@ export function specProblem(spec: DeploymentSpec): Problem | undefined {
 }
 
 /**
- * Returns an error if only operators may change the deployment. A held update with host access counts too,
- * because it will mount the volumes that the current version writes.
+ * Returns an error if only operators may change the deployment. That includes a deployment whose held update
+ * has host access, because the update will mount the volumes that the current version writes.
  */
 export function viewProblem({
   spec,
@@ -106,8 +107,8 @@ export function isPrivilegedPort({ port }: HostPort): boolean {
 }
 
 /**
- * Returns a spec's privileges as human-readable text. A raised priority also lists the raised priorities
- * below it, so that lowering it does not count as adding a privilege.
+ * Returns a spec's privileges as human-readable text. For a priority above `normal`, all lower priorities
+ * above `normal` are listed too, so that lowering the priority does not count as adding a privilege.
  */
 function privilegesOf({ place, template }: DeploymentSpec): readonly string[] {
   const ranks = priorities.slice(rankOf(undefined) + 1, rankOf(place) + 1);

@@ -19,7 +19,10 @@ export type MachineAccess = (typeof machineAccesses)[number];
 
 /** The runtime that runs host executables. Every other runtime runs images. */
 export const processRuntime = "process";
-/** Runtimes that are known to isolate. Any other name is a host executable that the agent runs as root. */
+/**
+ * Runtimes that are known to isolate containers. Any other runtime name could be an arbitrary host
+ * executable, which the agent runs as root.
+ */
 const confiningRuntimes = ["runc", "crun", "runsc"];
 
 export function machineAccessOf(template: ReplicaTemplate): readonly MachineAccess[] {
@@ -29,7 +32,7 @@ export function machineAccessOf(template: ReplicaTemplate): readonly MachineAcce
     program: runtime === processRuntime,
     runtime: runtime !== undefined && ![processRuntime, ...confiningRuntimes].includes(runtime),
     privileged: all.some(({ privileged }) => privileged === true),
-    // Adding back default capabilities, as after dropping all, grants nothing extra.
+    // Adding a capability from the default set, as after dropping `ALL`, grants no extra access.
     capabilities: all.some(({ capabilities }) =>
       capabilities.add.some((name) => !defaultCapabilities.includes(name)),
     ),

@@ -1,6 +1,6 @@
 /**
- * Limits how much an editor may grow a deployment that has a raised priority, because each replica or CPU
- * core that it gains can evict other teams' replicas.
+ * Limits how much an editor may grow a deployment whose priority is above `normal`. Each replica or CPU core
+ * that such a deployment gains can evict other teams' replicas.
  */
 import { rankOf, type Place } from "../scheduling/constraints.ts";
 import type { Problem } from "../problems/problem.ts";
@@ -28,7 +28,10 @@ export function hasRaisedPriority(place: Place | undefined): boolean {
   return rankOf(place) > rankOf(undefined);
 }
 
-/** Returns why an editor may not make this change; undefined when it does not grow, or when the quota bounds the growth. */
+/**
+ * Returns why an editor may not make this change. Returns undefined if the deployment does not grow, or if
+ * the quota bounds the growth.
+ */
 export function growthProblem(growth: Growth, quota: Quota = {}): Problem | undefined {
   const { namespace, name, place, before, after } = growth;
   if (!hasRaisedPriority(place)) return undefined;

@@ -16,8 +16,8 @@ export interface ProgramReplica {
 }
 
 /**
- * Returns the caller for a replica. The role applies outside its own deployment and store. The name cannot
- * collide with an account, because it contains a slash.
+ * Returns the caller for a replica. The caller's role applies outside the replica's own deployment and store.
+ * The caller's name contains a slash, so it cannot collide with an account name.
  */
 export function programCaller(program: ProgramReplica): Caller {
   const { deployment, replica, api } = program;

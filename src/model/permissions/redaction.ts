@@ -6,8 +6,8 @@ import { withoutHashes } from "./password-hash.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 
 /**
- * The placeholder for a redacted value. Specs must not contain it, so a spec that a viewer has read cannot be
- * applied.
+ * The placeholder for a redacted value. A spec that contains the placeholder is rejected, so a redacted spec
+ * cannot be applied.
  */
 export const withheld = "muster-withheld";
 
@@ -39,8 +39,8 @@ export function hasWithheld({ template, programs = {} }: DeploymentSpec): boolea
 }
 
 /**
- * Redacts quoted probe output, and runtime errors that quote a command. Histories store these as plain text,
- * so the message is truncated where the quote begins.
+ * Redacts quoted probe output, and runtime errors that quote a command. Histories store such messages as
+ * plain text, so everything from the start of the quote is removed.
  */
 export function withheldQuotes(text: string): string {
   return text
@@ -100,7 +100,10 @@ function mapHookTexts(hook: StopHook, change: Change): StopHook {
   return { ...hook, path: `/${change(hook.path.slice(1))}`, headers: mapValues(hook.headers, change) };
 }
 
-/** Equal arguments are merged, so that a redacted command does not reveal its length. */
+/**
+ * Applies `change` to each argument and removes duplicates, so that a redacted command does not reveal its
+ * number of arguments.
+ */
 function mapArguments(args: readonly string[], change: Change): readonly string[] {
   return [...new Set(args.map(change))];
 }

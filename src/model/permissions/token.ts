@@ -3,7 +3,10 @@ import type { Problem } from "../problems/problem.ts";
 
 /** Makes tokens recognizable to users and to secret scanners. */
 export const tokenPrefix = "muster_";
-/** With this much entropy, the digest needs neither a slow hash nor a salt. */
+/**
+ * The number of random bytes in a token. With this much entropy, the digest needs neither a slow hash nor a
+ * salt.
+ */
 export const tokenBytes = 32;
 /** Tokens use hex digits, so that a double click selects the whole token. */
 export const tokenPattern = /^muster_[0-9a-f]{64}$/;
@@ -31,7 +34,9 @@ export function isExpired(token: KeptToken | undefined, wallMs: number): boolean
   return token?.expiresMs !== undefined && token.expiresMs <= wallMs;
 }
 
-/** All invalid tokens get the same error, so that it reveals nothing about current or former tokens. */
+/**
+ * All invalid tokens get the same error, so that the error reveals nothing about current or former tokens.
+ */
 export const unknownTokenProblem: Problem = {
   code: "unauthorized",
   message: "the token is not accepted: it is unknown here, has expired, or was replaced or revoked",

@@ -2,8 +2,9 @@
  * Renders suggested commands as CLI text. Outside the CLI and the API server, only this file knows command
  * names.
  *
- * The file is in the model because hints are also sent to peers and stored in histories, where some clients
- * read only the text. `advise` builds the text and the structured form together, so that they cannot differ.
+ * The file is in the model because hints are also sent to peers and stored in histories, and some clients
+ * read only a hint's text. `advise` builds the text and the structured form together, so that the two cannot
+ * differ.
  */
 import { helpsField, type Advice, type Advised } from "./advice.ts";
 import type { DeploymentName } from "../ids.ts";
@@ -109,7 +110,10 @@ export function brieflyForEach(kind: "forget-node" | "uncordon", nodeNames: read
   return { next: commandName(kind), ...helpsField(nodeNames.map((nodeName) => ({ kind, nodeName }))) };
 }
 
-/** Some of these arguments are stored in replicated state, so every release must produce the same text. */
+/**
+ * Returns the arguments of a suggested command. Some commands are stored in replicated state, so every
+ * release must produce the same text.
+ */
 function argumentsOf(advice: Advice): readonly string[] {
   switch (advice.kind) {
     case "inspect":

@@ -1,6 +1,6 @@
 /**
- * Suggested commands in structured form: one command and its target. Responses carry them as `helps`, next to
- * the human-readable hint. advice-text.ts renders them as text.
+ * Suggested commands in structured form: one command and its target. Responses carry the commands as `helps`,
+ * next to the human-readable hint. advice-text.ts renders them as text.
  */
 import type { Role } from "../permissions/caller.ts";
 import type { DeploymentName } from "../ids.ts";
@@ -60,7 +60,7 @@ export type Advice =
   /** The deployment was not found, but may exist in another namespace. */
   | { readonly kind: "find-deployment"; readonly name: string }
   | { readonly kind: "open-namespace" | "show-quota"; readonly namespace: string }
-  /** A command for an operator. Without `namespaces`, it grants access to all of them. */
+  /** A command for an operator to run. Without `namespaces`, the command grants access to all namespaces. */
   | {
       readonly kind: "grant-access";
       readonly name: string;

@@ -32,7 +32,7 @@ export type Need = (typeof needs)[number];
 export type ManualStep =
   | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
   | { readonly kind: "apply-again" }
-  /** The `next` of a problem that a program reports. */
+  /** The fix (`next`) that a program suggests for a problem that it reports. */
   | { readonly kind: "follow-program"; readonly text: string }
   | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
   | { readonly kind: "mend-awaited"; readonly names: readonly DeploymentName[] };
@@ -59,9 +59,9 @@ interface OfPort {
 interface FirewallBlock {
   readonly nodeName: string;
   readonly chains: readonly string[];
-  /** Whether inbound traffic to its published ports is blocked. */
+  /** Whether inbound traffic to the deployment's published ports is blocked. */
   readonly stopsIn: boolean;
-  /** Whether outbound traffic from its replicas is blocked. */
+  /** Whether outbound traffic from the deployment's replicas is blocked. */
   readonly stopsOut: boolean;
 }
 
@@ -115,11 +115,14 @@ export interface Circumstances {
   /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly nowMs: number;
   readonly network?: NetworkView | undefined;
-  /** Other deployments that this one may wait for. */
+  /** Other deployments that the diagnosed deployment may wait for. */
   readonly others?: readonly Pick<Diagnosed, "namespace" | "name" | "awaits">[];
 }
 
-/** A transitional state needs only time for this long, and attention afterwards. */
+/**
+ * How long a transitional state, such as starting, is rated `time`. After that, the state is rated
+ * `attention`.
+ */
 export const transitionGraceMs = 15_000;
 /**
  * A restarted container is healthy again once it has run this long per restart, counting at most
@@ -128,8 +131,8 @@ export const transitionGraceMs = 15_000;
 export const healthyAgainMs = 60_000;
 const restartsCountedMax = 10;
 /**
- * How long a scheduled job may wait for other deployments before it needs attention. Its schedule is inactive
- * meanwhile, so no missed run would reveal the wait.
+ * How long a scheduled job may wait for other deployments before it needs attention. The schedule is inactive
+ * during the wait, so no missed run would alert the user.
  */
 const scheduleWaitMs = 15 * 60_000;
 
@@ -189,7 +192,8 @@ export function problemsOfWatched(
       : []),
     ...(around.network === undefined ? [] : networkProblems(view, around.network)),
   ];
-  // Problems of a one-off run never need attention: its caller sees the error, and the leader cleans up.
+  // Problems of a one-off run never need attention: the run's caller sees the error, and the leader cleans
+  // up.
   if (view.outline.isOneOff === true) return [...leaderless, ...all.map((one) => problem(one, "time"))];
   return [...leaderless, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
 }
@@ -204,8 +208,8 @@ function isBeingRemoved({ phase }: ReplicaView): boolean {
 }
 
 /**
- * Returns whether the replica's reported problems still count. Other replicas have exited permanently or are
- * unreachable.
+ * Returns whether the replica's reported problems still count. They do not count once the replica is being
+ * removed, has exited permanently or is on a dead node.
  */
 function mayReport(replica: ReplicaView): boolean {
   return !isBeingRemoved(replica) && replica.phase !== "broken" && replica.phase !== "completed";
@@ -256,8 +260,8 @@ function obstacleProblem(view: Diagnosed, obstacle: Obstacle): DeploymentProblem
 }
 
 /**
- * Suggests loading the image, except with `pull: always` or for a digest. `docker save` writes the latter
- * without its name.
+ * Suggests loading the image from an archive. Suggests nothing with `pull: always`, or for an image given by
+ * digest, because `docker save` writes such an image without its name.
  */
 function loadImageHelp({ outline: { images } }: Diagnosed, image: string | undefined): readonly Help[] {
   if (image === undefined || image.includes("@") || images.length === 0) return [];
@@ -299,7 +303,10 @@ function rolloutProblems(view: Diagnosed): readonly DeploymentProblem[] {
   return found;
 }
 
-/** `isSurplus` means that the deployment has more replicas than desired. */
+/**
+ * Returns the problem of one replica, if any. `isSurplus` means that the deployment has more replicas than
+ * desired.
+ */
 function ofReplica(
   view: Diagnosed,
   replica: ReplicaView,
@@ -382,8 +389,8 @@ function limitProblems(replica: ReplicaView, nowMs: number): readonly Deployment
 }
 
 /**
- * Reports a replica whose node no longer matches its placement rules. It moves automatically only if it may
- * briefly run twice. Otherwise the user must act.
+ * Reports a replica whose node no longer matches the placement rules. The replica moves automatically only if
+ * two of its instances may briefly run at once. Otherwise the user must act.
  */
 function misplacementProblem(view: Diagnosed, replica: ReplicaView): DeploymentProblem | undefined {
   const { outline, homes = [] } = view;
@@ -400,8 +407,8 @@ function misplacementProblem(view: Diagnosed, replica: ReplicaView): DeploymentP
 }
 
 /**
- * Returns whether the container exited on its own and is being restarted. An unobserved exit is the node's
- * fault, and does not count.
+ * Returns whether the container exited on its own and is being restarted. An exit without a known code does
+ * not count, because the node, not the container, caused it.
  */
 function hasEndedByItself({ phase, isInit, exitCode, lastEnd }: ContainerView): boolean {
   return (
@@ -470,8 +477,8 @@ function networkProblems(
 }
 
 /**
- * Reports firewalls that block the deployment's traffic. `hosts` are the names of the nodes that run its
- * replicas.
+ * Reports firewalls that block the deployment's traffic. `hosts` are the names of the nodes that run the
+ * deployment's replicas.
  */
 export function firewallProblems(
   ports: readonly PortSpec[],
@@ -481,7 +488,8 @@ export function firewallProblems(
 ): readonly DeploymentProblem[] {
   return nodes.flatMap(({ nodeName, firewall = [], addresses = [] }) => {
     const isHost = hosts.has(nodeName);
-    // Traffic to or from the host's own processes is not forwarded, so these chains do not affect it.
+    // With host networking, traffic reaches a local replica without being forwarded, so the firewall's
+    // forward chains do not affect that traffic.
     const isRequested =
       !(isHost && networkMode === "host") &&
       ports.some(

@@ -64,8 +64,8 @@ export class ProblemError extends Error {
 }
 
 /**
- * The error for a request whose caller has disconnected. No client receives it, so it only shows up in
- * response metrics.
+ * The error for a request whose caller has disconnected. No client receives this error, so it only shows up
+ * in response metrics.
  */
 export const givenUpProblem: Problem = {
   code: "invalid-request",

@@ -4,7 +4,10 @@ import type { DeploymentName } from "../ids.ts";
 import type { ReplicaView } from "../views.ts";
 
 export interface ProgramProblem {
-  /** Stable while the problem lasts. Replicas that report the same id report one problem. */
+  /**
+   * The id is stable while the problem lasts. If several replicas report the same id, they count as one
+   * problem.
+   */
   readonly id: string;
   readonly message: string;
   /** The action that a user can take to fix the problem. */
@@ -24,7 +27,10 @@ export interface ProblemReport {
 }
 
 export interface ProblemReceipt {
-  /** False while a machine of the fleet runs a release that lacks reported problems. */
+  /**
+   * Whether the reported problems are shown to users. False while any node runs a release that does not
+   * support reported problems.
+   */
   readonly isShown: boolean;
 }
 
@@ -53,7 +59,8 @@ export function areSameProblems(
 }
 
 /**
- * Returns one problem for each id, oldest first, with the text from the replica that has reported it longest.
+ * Returns one problem for each id, oldest first. The text comes from the replica that reported the problem
+ * first.
  */
 export function problemsOfReports(
   deployment: DeploymentName,

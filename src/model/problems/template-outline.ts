@@ -1,6 +1,6 @@
 /**
- * The parts of a template that are needed to diagnose a deployment's problems. None of them can contain a
- * password.
+ * The parts of a template that are needed to diagnose a deployment's problems. None of these parts can
+ * contain a password.
  */
 import type { ReplicaTemplate } from "../deployment/spec.ts";
 import { canOverlap, dataVolumesOf, needsImages } from "../deployment/template.ts";

@@ -1,6 +1,6 @@
 /**
  * Namespace quotas, and how deployments count towards them. Quotas count limits rather than reservations,
- * because a container may use its whole limit however little it reserves.
+ * because a container may use its whole limit even if it reserves less.
  */
 import { replicasAtOnce } from "../jobs/job.ts";
 import type { Place } from "../scheduling/constraints.ts";
@@ -16,7 +16,7 @@ export type LimitedResource = (typeof limitedResources)[number];
 export const quotaResources = [...limitedResources, "replicas"] as const;
 export type QuotaResource = (typeof quotaResources)[number];
 
-/** An absent resource is unlimited. 0 allows none of it. */
+/** A resource that is absent from the quota is unlimited. A value of 0 forbids any use of the resource. */
 export type Quota = { readonly [Resource in QuotaResource]?: number } & {
   /** The wildcard hosts, such as `*.shop.example.org`, that editors may add to deployments. Absent: none. */
   readonly wildcards?: readonly string[];
@@ -35,8 +35,8 @@ export type Amounts = Readonly<Record<QuotaResource, number>>;
 /** The resources that one replica counts towards a quota. */
 export interface ReplicaLimits extends Resources {
   /**
-   * Resources for which some container has no limit, and counts its reservation instead. Absent if all have
-   * both limits.
+   * Resources for which some container has no limit. That container's reservation is counted instead. Absent
+   * if all containers have both CPU and memory limits.
    */
   readonly unlimited?: readonly LimitedResource[];
 }
@@ -62,7 +62,7 @@ export interface NamespaceUse extends Amounts {
   /** The deployments that have replicas, sorted by name. */
   readonly deployments: readonly DeploymentUse[];
   /**
-   * Unresponsive nodes that know of further deployments, so the sum may be too low. Absent if the sum is
+   * Unresponsive nodes that may know of further deployments, so the sum may be too low. Absent if the sum is
    * complete.
    */
   readonly unreachable?: readonly string[];
@@ -76,7 +76,10 @@ export interface Intent {
   readonly deleted: readonly string[];
 }
 
-/** Limit on the namespaces in the quota record. A namespace stays in the record when its quota is removed. */
+/**
+ * Maximum number of namespaces in the fleet's quota data. A namespace still counts after its quota is
+ * removed.
+ */
 export const quotaNamesMax = 4_000;
 
 export function isBounding(quota: Quota): boolean {
@@ -113,8 +116,8 @@ export function limitsOf({ containers, initContainers }: ReplicaTemplate): Repli
 }
 
 /**
- * An autoscaled deployment counts its `max`, because its leader scales without a quota check. A job counts
- * its maximum parallelism.
+ * Returns a spec's demand on the quota. An autoscaled deployment counts `scale.max` replicas, because its
+ * leader scales without a quota check. A job counts its maximum parallelism.
  */
 export function demandOf(spec: DeploymentSpec): Demand {
   const { name, template, place } = spec;
@@ -141,7 +144,10 @@ function total(amounts: readonly number[]): number {
   return bounded(amounts.reduce((sum, amount) => sum + amount, 0));
 }
 
-/** Clamps a sum, because a limit may be any safe integer and responses cannot contain larger numbers. */
+/**
+ * Clamps a sum to a safe integer. A single limit may already be the largest safe integer, and responses
+ * cannot contain larger numbers.
+ */
 function bounded(amount: number): number {
   return Math.min(amount, Number.MAX_SAFE_INTEGER);
 }

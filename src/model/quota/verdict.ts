@@ -52,8 +52,8 @@ function unlimitedReplicas(use: DeploymentUse | undefined, resource: LimitedReso
 }
 
 /**
- * Returns the violations if `wanted` replaced the entries of `held` with the same names. Empty if the quota
- * allows it.
+ * Returns the quota violations that would result if `wanted` replaced the entries of `held` with the same
+ * names. The list is empty if the quota allows the change.
  */
 export function breachesOf(
   quota: Quota,
@@ -83,17 +83,17 @@ export function breachesOf(
  * are applied in their given order, after `first` and before the deletions.
  */
 export interface QuotaOrder {
-  /** Deployments that free capacity for the others. */
+  /** Deployments that free quota for the remaining changes. */
   readonly first: readonly string[];
-  /** Deployments that need the capacity that the deletions free. */
+  /** Deployments that need the quota that the deletions free. */
   readonly afterDeletions: readonly string[];
 }
 
 export const anyOrder: QuotaOrder = { first: [], afterDeletions: [] };
 
 /**
- * Returns an order in which `wanted` can be applied, with `deleted` as late as possible, or the violations if
- * there is none.
+ * Returns an order in which `wanted` can be applied, with the deletions as late as possible. Returns the
+ * quota violations if no such order exists.
  */
 export function orderOf(
   quota: Quota,
@@ -126,8 +126,8 @@ export function orderOf(
 }
 
 /**
- * Tracks a namespace's usage as deployments change one by one. It keeps a running sum, because a request may
- * name thousands.
+ * Tracks a namespace's usage as deployments change one by one. A running sum avoids recounting, because a
+ * request may name thousands of deployments.
  */
 class Tally {
   readonly #byName: Map<string, DeploymentUse>;

@@ -1,6 +1,6 @@
 /**
- * Placement rules for a deployment's replicas. They are not part of the template: a change moves only the
- * replicas that violate them.
+ * Placement rules for a deployment's replicas. The rules are not part of the template, so changing them moves
+ * only the replicas that violate the new rules.
  */
 import type { DeploymentName } from "../ids.ts";
 import { isSameName } from "../fleet/member.ts";
@@ -23,7 +23,7 @@ export interface Place {
   readonly prefer?: readonly Constraint[];
   /** Sorted list of tolerated taints. */
   readonly tolerate?: readonly string[];
-  /** Maximum replicas per node. If undefined, only capacity limits them. */
+  /** Maximum replicas per node. If undefined, only the node's capacity limits the count. */
   readonly perNode?: number;
   /**
    * Runs one replica on every matching node, including nodes that join later. The replica count then follows
@@ -47,7 +47,7 @@ export interface Site {
   readonly labelsAndTaints?: LabelsAndTaints;
   /**
    * Returns whether the node runs a replica of the deployment. Available only when a node evaluates itself,
-   * because other nodes do not know this.
+   * because no other node knows which replicas it runs.
    */
   readonly runs?: (deployment: DeploymentName) => boolean;
 }
@@ -65,10 +65,10 @@ export function constraintParts(text: Constraint): Parts | undefined {
   return { name, value, isWanted: not !== "!" && mark !== "!" };
 }
 
-/** Returns undefined if the result is unknown. */
+/** Returns whether the node meets the constraint, or undefined if that is unknown. */
 function holds(constraint: Constraint, site: Site): boolean | undefined {
   const parts = constraintParts(constraint);
-  // The constraint may use syntax from a newer release.
+  // A constraint that cannot be parsed, such as one with syntax from a newer release, never holds.
   if (parts === undefined) return false;
   const has = hasLabel(site, parts);
   return has === undefined ? undefined : has === parts.isWanted;
@@ -95,7 +95,10 @@ function hasLabel(
   }
 }
 
-/** Returns the human-readable reason why the node does not match, or undefined if none is known. */
+/**
+ * Returns the human-readable reason why the node does not match the placement rules, or undefined if no
+ * reason is known.
+ */
 export function misfit(place: Place | undefined, site: Site): string | undefined {
   const taint = site.labelsAndTaints?.taints.find((word) => place?.tolerate?.includes(word) !== true);
   if (taint !== undefined) return `tainted ${taint}`;

@@ -11,7 +11,10 @@ export interface PlacementRequest extends PortNeeds {
   readonly count: number;
   readonly resources: Resources;
   readonly images: readonly string[];
-  /** Shared volumes. All replicas that mount one must run on the same node. Undefined if there are none. */
+  /**
+   * Shared volumes. All replicas that mount the same shared volume must run on the same node. Undefined if
+   * there are none.
+   */
   readonly volumes?: readonly SharedVolume[];
   /** Host paths that must exist on the node. Undefined if there are none. */
   readonly paths?: readonly string[];
@@ -22,7 +25,7 @@ export interface PlacementRequest extends PortNeeds {
   readonly place?: Place;
 }
 
-/** A node's offer. It reserves nothing. */
+/** A node's offer. An offer reserves nothing. */
 export interface Offer {
   readonly node: NodeId;
   /** How many of the requested replicas fit on the node, from 1 to `count`. */
@@ -45,10 +48,11 @@ export interface Offer {
 /** The evictions that a node needs to fit one more replica. */
 export interface Displacement {
   /**
-   * The number of lower-priority replicas to evict. 0 if the replicas that are already stopping free enough.
+   * The number of lower-priority replicas to evict. 0 if the replicas that are already stopping free enough
+   * capacity.
    */
   readonly count: number;
-  /** The highest `rankOf` among them. */
+  /** The highest priority (`rankOf`) among the replicas to evict. */
   readonly rank: number;
 }
 
@@ -81,13 +85,16 @@ export interface Refusal {
   readonly hasMoved?: true;
   /** The evictions that the node would make if it were awarded the replica. */
   readonly displaces?: Displacement;
-  /** The higher-priority deployment for which a replica of this one was evicted here. */
+  /**
+   * The higher-priority deployment for which the refusing node evicted a replica of the requesting
+   * deployment.
+   */
   readonly madeRoomFor?: DeploymentName;
-  /** The node is still evicting. The award remains valid, and the leader should retry it. */
+  /** The node is still evicting replicas. The award remains valid, and the leader should retry it. */
   readonly isMakingRoom?: true;
   /**
-   * The node is draining or cordoned. Such a node still accepts awards, so this appears only in responses to
-   * requests for offers, and never in the log.
+   * The node is draining or cordoned. Such a node still accepts awards, so this flag appears only in
+   * responses to requests for offers, and never in the Raft log.
    */
   readonly isClosed?: true;
 }

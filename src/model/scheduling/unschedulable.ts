@@ -1,6 +1,7 @@
 /**
- * Reasons why replicas cannot be scheduled, as the leader determined them. The text in this file is stored
- * in the cohort's state, and `formatSchedulingReasons` matches it to reword it for display.
+ * Reasons why replicas cannot be scheduled, as the leader determined them. The messages in this file are
+ * stored in the cohort's state. `formatSchedulingReasons` matches their exact wording to reword them for
+ * display.
  */
 import { advise } from "../problems/advice-text.ts";
 import type { Advised } from "../problems/advice.ts";
@@ -21,7 +22,10 @@ export interface CommonRefusal {
   readonly detail: string;
 }
 
-/** The list is limited because the names are written to the log of every unschedulable deployment. */
+/**
+ * Maximum number of node names per refusal. There is a limit because the names are written to the Raft log of
+ * every unschedulable deployment.
+ */
 export const refusersMax = 100;
 
 export type Obstacle =
@@ -37,8 +41,8 @@ export type Obstacle =
       readonly isLasting: boolean;
     }
   /**
-   * An update is waiting because an image cannot be pulled. `image` is the one that the registry lacks or
-   * denies.
+   * An update is waiting because an image cannot be pulled. `image` names the image that the registry lacks
+   * or denies.
    */
   | { readonly kind: "no-image"; readonly nodeName: string; readonly image?: string; readonly detail: string }
   /** No node made an offer. `isLasting` means that labels and taints rule out every node. */
@@ -46,23 +50,26 @@ export type Obstacle =
       readonly kind: "no-place";
       readonly reasons: readonly string[];
       readonly isLasting: boolean;
-      /** Absent if no node refused, because an update is waiting or no node could be asked. */
+      /** Absent if no node refused, which happens when an update is waiting or no node could be asked. */
       readonly refusals?: readonly CommonRefusal[];
     };
 
-/** Reasons for an empty slot, in addition to the nodes' refusal reasons. */
+/** Reasons why a replica is not scheduled, in addition to the nodes' refusal reasons. */
 export const obstacleKinds = ["data-away", "data-refused", "no-image", "no-place"] as const;
 
 /** A reason why replicas are not scheduled, in a uniform shape for display. */
 export interface Why extends Omit<CommonRefusal, "reason"> {
-  /** The number of replicas that it affects. 0 if an update is waiting while all replicas run. */
+  /** The number of replicas that this reason affects. 0 if an update is waiting while all replicas run. */
   readonly replicas: number;
   readonly reason: OpenEnum<Refusal["reason"] | Obstacle["kind"]>;
   /** The suggested fix. */
   readonly next?: string;
 }
 
-/** Such as `replica 0 has its data on n2, which is without disk=big`. */
+/**
+ * Returns the stored text for a node that has a replica's data but refuses the replica, such as `replica 0
+ * has its data on n2, which is without disk=big`.
+ */
 export function storedRefusedDataText({
   replicas,
   nodeName,

@@ -1,6 +1,6 @@
 /**
  * Configs and secrets: named, versioned contents in a namespace. A secret is an encrypted ("sealed") config,
- * so the code says "config" for both. A template refers to them with `from` and embeds a copy of each, so
+ * so the code says "config" for both. A template refers to a config with `from` and embeds a copy of it, so
  * that the template alone is enough to start a replica.
  */
 import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
@@ -12,12 +12,15 @@ export type ConfigKind = (typeof configKinds)[number];
 export const configNamePattern = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
 export const configNameRule = "a name of at most 63 letters, digits, dots, hyphens and underscores";
 
-/** Small enough that the sealed content and its version metadata fit into one store value. */
+/**
+ * Maximum size of a config. Small enough that the sealed content and its version metadata fit into one store
+ * value.
+ */
 export const configBytesMax = 95 * 1024;
 export const configVersionsMax = 10;
 /**
  * Limits on the number and total length of the config copies in one template, because each award carries all
- * of them.
+ * of the template's copies.
  */
 export const copiesMax = 64;
 export const copiesLengthMax = 512 * 1024;
@@ -31,8 +34,8 @@ export interface ConfigCopy {
   readonly name: string;
   readonly version: number;
   /**
-   * Wall-clock time, always greater than the previous version's. Versions are ordered by this, because their
-   * numbers restart after a removal.
+   * The wall-clock time at which the version was set, always greater than the previous version's. Versions
+   * are ordered by `setMs`, because version numbers restart after a config is removed.
    */
   readonly setMs: number;
   /** Sealed if this is a secret. */
@@ -40,7 +43,7 @@ export interface ConfigCopy {
   /** The content is binary: base64, unless it is sealed. */
   readonly binary?: true;
   readonly secret?: true;
-  /** A newer version that the deployment rolled back from and will not adopt again. */
+  /** A newer version of the config that the deployment rolled back from and will not adopt again. */
   readonly declined?: DeclinedVersion;
 }
 
@@ -69,7 +72,10 @@ export function configNamesOf(template: ReplicaTemplate): readonly string[] {
   return [...new Set(containersOf(template).flatMap(namesIn))].sort();
 }
 
-/** Returns whether only files with `reload` use the config, so that a new version replaces no replica. */
+/**
+ * Returns whether only files with `reload` use the config, so that a new version of the config replaces no
+ * replica.
+ */
 export function isReloaded(template: ReplicaTemplate, name: string): boolean {
   return containersOf(template).every(
     ({ env, files }) =>
@@ -87,7 +93,10 @@ export function copyOf(copies: readonly ConfigCopy[] | undefined, name: string):
 
 type CopyContent = Pick<ConfigCopy, "content" | "binary">;
 
-/** Also compares `binary`, because a text may equal the base64 of other bytes. */
+/**
+ * Returns whether two contents are equal. Also compares `binary`, because a text may equal the base64 of
+ * other bytes.
+ */
 export function isSameContent(a: CopyContent | undefined, b: CopyContent): boolean {
   return a?.content === b.content && a.binary === b.binary;
 }
@@ -101,12 +110,15 @@ export function variableFrom(template: ReplicaTemplate, name: string): string | 
     .find(([, value]) => typeof value !== "string" && value.from === name)?.[0];
 }
 
-/** Returns whether the version is newer than both the adopted and the declined version. */
+/**
+ * Returns whether the given config version is newer than both the version in `held` and the version that
+ * `held` declined.
+ */
 export function isNewerVersion(held: ConfigCopy, { setMs }: Pick<ConfigCopy, "setMs">): boolean {
   return setMs > Math.max(held.setMs, held.declined?.setMs ?? 0);
 }
 
-/** Returns the copies in `offered` that the template uses and has not adopted yet. */
+/** Returns the copies in `offered` that are newer versions of configs that the template uses. */
 export function newerCopiesFor(
   { configs = [] }: ReplicaTemplate,
   offered: readonly ConfigCopy[],
@@ -133,7 +145,7 @@ export function withoutCopies({ configs: _configs, ...template }: ReplicaTemplat
   return template;
 }
 
-/** `secret db-password version 3`. */
+/** Formats a config copy, such as `secret db-password version 3`. */
 export function formatCopy(copy: Pick<ConfigCopy, "name" | "version" | "secret">): string {
   return `${kindOf(copy)} ${copy.name} version ${copy.version}`;
 }
@@ -157,19 +169,19 @@ export function bareLine(text: string): string {
   return /^\ufeff?([^\r\n]*)(?:\r?\n)?$/.exec(text)?.[1] ?? text;
 }
 
-/** The API's metadata for one version. It never includes the content. */
+/** The API's metadata for one version of a config, without the content. */
 export interface ConfigVersion {
   readonly version: number;
   readonly setMs: number;
   readonly by?: string;
-  /** The earlier version whose content this one restored. */
+  /** The earlier version whose content this version restored. */
   readonly restores?: number;
 }
 
 export interface ConfigUser {
   /** The name of a deployment in the same namespace. */
   readonly name: string;
-  /** The version of the deployment's copy. */
+  /** The version of the config that the deployment's template embeds. */
   readonly version: number;
   readonly declined?: DeclinedVersion;
 }
@@ -183,8 +195,8 @@ export interface ConfigView extends ConfigVersion {
 }
 
 /**
- * The effect of a new version on a deployment. `untold` means that its leader did not respond, and will pick
- * up the version later.
+ * The effect of a new config version on a deployment. `untold` means that the deployment's leader did not
+ * respond, and will pick up the config version later.
  */
 export const configEffects = ["update", "reload", "next-run", "none", "untold"] as const;
 
@@ -197,7 +209,10 @@ export interface ConfigWriteResponse {
 export interface NotifiedUser {
   readonly name: string;
   readonly effect: (typeof configEffects)[number];
-  /** The log entry that adopted the version, and the resulting template hash. Absent for `untold`. */
+  /**
+   * The log entry with which the deployment adopted the config version, and the resulting template hash.
+   * Absent for `untold`.
+   */
   readonly taken?: { readonly templateHash: string; readonly epoch: number; readonly index: number };
 }
 
