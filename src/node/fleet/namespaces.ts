@@ -1,11 +1,11 @@
 /**
  * The fleet's namespaces, and whether each is open (reachable from other namespaces) or closed.
  *
- * Each namespace is an entry in a single directory record. Publishing a deployment's record also adds its
- * namespace, without changing an existing entry. A node keeps every entry that it has received, also on disk,
- * and never removes one, because a directory node that lacks an entry may just be partitioned from the
- * others. The record is not a `FleetRecord`, because its RPC and stored format predate that class and must
- * stay compatible.
+ * Each namespace is an entry in a single directory record. Publishing a deployment's record also adds an
+ * entry for its namespace, unless one exists. A node keeps every entry that it has received, also on disk. An
+ * entry that a directory node lacks is not treated as removed, because that directory node may just be
+ * partitioned from the others. The namespace record is not a `FleetRecord`, because its RPC and stored format
+ * predate that class and must stay compatible.
  */
 import type { NamespacesApi } from "../../api/namespaces.ts";
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
@@ -33,13 +33,13 @@ import { isStore } from "../../model/storage/store.ts";
 export const propagationMs = 10_000;
 const pollIntervalMs = 8_000;
 /**
- * Negative cache lifetime. Most names that replicas look up are not namespaces, and a new namespace is found
- * after at most this time.
+ * How long the result "no such namespace" is cached. The cache is needed because most names that replicas
+ * look up in DNS are not namespaces. A new namespace is found after at most this time.
  */
 const negativeCacheMs = 2_000;
 /**
- * Cache lifetime of an "in use" result. It can be long, because a namespace stays in use for a day after its
- * last deployment.
+ * How long a true result of `isInUse` is cached. The time can be long, because a namespace stays in use for a
+ * day after its last deployment is deleted.
  */
 const inUseMs = 600_000;
 /** Poll interval until the first response. */
@@ -60,7 +60,9 @@ type Known = KnownEntries<NamespaceEntry>;
 export class Namespaces implements NamespacesApi {
   readonly #ports: NamespacesPorts;
   readonly #record: PersistedRecord<KnownNamespaces>;
-  /** Undefined until this or an earlier agent run has received the record. */
+  /**
+   * The namespace entries. Undefined until this or an earlier agent run has received the directory record.
+   */
   #known: Known | undefined;
   #open = "";
   #readAt = -Infinity;
@@ -125,8 +127,8 @@ export class Namespaces implements NamespacesApi {
   }
 
   /**
-   * Returns whether the namespace has a deployment or a tombstone. Assumes true if its directory nodes do not
-   * respond. Rejects like `has`.
+   * Returns whether the namespace has a deployment, or the tombstone of a deleted one. Assumes true if the
+   * directory nodes of the namespace's index do not respond. Rejects like `has`.
    */
   async isInUse(namespace: string): Promise<boolean> {
     const { clock, directory } = this.#ports;
@@ -165,8 +167,8 @@ export class Namespaces implements NamespacesApi {
         message: `the namespace ${namespace} cannot be created: its name hashes to the same network ID as ${collision}, so their traffic could not be isolated (there are 65,535 IDs)`,
         next: "choose another name for the namespace",
       };
-    // There is no need to wait: the entry is sent to the directory nodes before the deployment record, and is
-    // stored on this node's disk.
+    // Do not await the publication: the entry is sent to the directory nodes before the deployment's record
+    // anyway, and is stored on this node's disk.
     this.#publish(toggled(firstEntryOf(namespace))).catch((error: unknown) => {
       this.#ports.logger.warn("failed to record a namespace in the fleet's directory", {
         namespace,
@@ -183,8 +185,9 @@ export class Namespaces implements NamespacesApi {
     const views = await Promise.all(
       (this.#known?.all ?? []).map(async ({ name, isOpen }) => {
         const { entries } = await directory.get(indexRefOf(name));
-        // Merge both sources, because either may lag: a new deployment reaches the directory later, and a
-        // member keeps its record for a while after a deletion.
+        // Merge the directory's index with the records of this node's cohorts, because either may lag: a new
+        // deployment reaches the directory late, and a cohort member keeps its record for a while after a
+        // deletion.
         const here = own.filter(({ namespace }) => namespace === name).map(indexEntryOf);
         return { name, isOpen, deployments: presentIn([...entries, ...here]) };
       }),
@@ -218,8 +221,8 @@ export class Namespaces implements NamespacesApi {
   }
 
   /**
-   * Returns the other namespaces whose names hash to the same 16-bit network number. `admit` prevents new
-   * collisions, but namespaces from an older release may have them.
+   * Returns the other namespaces whose names hash to the same 16-bit network ID (`namespaceNumberOf`).
+   * `admit` prevents new collisions, but namespaces that an older release created may collide.
    */
   #colliding(namespace: string): readonly string[] {
     const number = namespaceNumberOf(namespace);
@@ -287,8 +290,9 @@ export class Namespaces implements NamespacesApi {
   }
 
   /**
-   * Polls once, and resolves with the delay until the next poll. To scale to a thousand nodes, each queries a
-   * single directory node, the same one while it lives. The response is a few bytes if nothing has changed.
+   * Polls once, and resolves with the delay until the next poll. To scale to a thousand nodes, each node
+   * queries a single directory node, and keeps to that one while it is alive. The response is a few bytes if
+   * nothing has changed.
    */
   async #poll(): Promise<number> {
     const { directory, membership, peers } = this.#ports;
@@ -311,8 +315,8 @@ export class Namespaces implements NamespacesApi {
   }
 
   /**
-   * Merges a directory node's entries (`held`), and publishes the local entries that are missing from them.
-   * The node that first wrote such an entry may have reached no directory node, or died too early.
+   * Merges a directory node's entries (`held`), and publishes the local entries that `held` lacks. The node
+   * that first wrote such an entry may have reached no directory node, or may have died before it could.
    */
   async #compare(held: readonly NamespaceEntry[]): Promise<void> {
     const missing = this.#known?.missingFrom(held) ?? [];

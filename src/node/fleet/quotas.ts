@@ -48,7 +48,8 @@ export class Quotas {
   }
 
   /**
-   * Returns undefined if the namespace has no limits. Only a node that has just started queries other nodes.
+   * Returns the namespace's quota, or undefined if it sets no limits. The read is local, except on a node
+   * that has just started.
    */
   async of(namespace: string): Promise<Quota | undefined> {
     if (!this.#record.hasCaughtUp) await this.#record.read();
@@ -56,7 +57,7 @@ export class Quotas {
     return quota !== undefined && isBounding(quota) ? quota : undefined;
   }
 
-  /** Returns the wildcard hosts that the namespace's editors may add. */
+  /** Returns the wildcard host names that users with the `editor` role may add in the namespace. */
   async wildcards(namespace: string): Promise<readonly string[]> {
     if (!this.#record.hasCaughtUp) await this.#record.read();
     return this.#record.get(namespace)?.quota.wildcards ?? [];
@@ -96,9 +97,9 @@ export class Quotas {
   }
 
   /**
-   * Restores quotas from a backup, except for namespaces that already have one. Registers each missing
-   * namespace as closed, unless it is in `createdNamespaces`: for those, the restored deployments determine
-   * whether the namespace is open, and their records may still be in flight.
+   * Restores quotas from a backup, except for namespaces that already have a quota. Registers each missing
+   * namespace as closed, unless it is in `createdNamespaces`. Whether such a namespace is open is determined
+   * by its restored deployments, whose directory records may still be in flight.
    */
   async restore(saved: readonly NamedQuota[], createdNamespaces: ReadonlySet<string>): Promise<void> {
     const atMs = Math.floor(this.#ports.clock.wallMs());

@@ -16,8 +16,9 @@ import { bytesOf } from "../node-settings/own-labels.ts";
 const memoryStepBytes = 16 * 1024 * 1024;
 
 /**
- * Returns the member with its effective status. A member whose disk refuses writes still responds to probes,
- * so its gossiped condition overrides them: `stalled` counts as suspect, and `lost` as dead.
+ * Returns the fleet member with its effective status. A node whose disk refuses writes still responds to
+ * probes, so its gossiped condition overrides the probe result: `stalled` counts as suspect, and `lost` as
+ * dead.
  */
 export function withEffectiveStatus<Found extends MemberRecord | undefined>(
   member: Found,
@@ -33,14 +34,17 @@ export interface OwnState {
   readonly self: NodeId;
   readonly condition: MemberCondition | undefined;
   readonly labelsAndTaints: LabelsAndTaints;
-  /** Forgotten nodes. Membership may have no record of them, while a cohort still counts them as voters. */
+  /**
+   * Forgotten nodes. They are listed separately, because a cohort may still count one as a voter after the
+   * membership protocol has dropped it.
+   */
   readonly forgotten: readonly Pick<NamedNode, "id" | "name">[];
   readonly lastSeenMs?: (id: NodeId) => number | undefined;
 }
 
 /**
- * Builds the fleet state for cohorts. Members that left count as dead, so that their replicas are
- * rescheduled. This node's condition comes from `own`, because it may be unable to gossip it.
+ * Builds the fleet state for cohorts. Nodes that left count as dead, so that their replicas are rescheduled.
+ * This node's condition comes from `own`, because the node may be unable to gossip its condition.
  */
 export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): Members {
   const alive: Candidate[] = [];
@@ -49,8 +53,8 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
   for (const { id, name, status, meta } of members.map((member) => withEffectiveStatus(member, own.self))) {
     const zone = meta.zone === undefined ? {} : { zone: meta.zone };
     const [, protocol] = meta.protocolVersions;
-    // Omit the protocol version of a node whose release is too old to take part, so that it does not block
-    // features that all nodes must support.
+    // Omit the protocol version of a node whose release is too old for this fleet. That version would
+    // otherwise block features that all nodes must support.
     const node = { id, name, ...(isOutdated(protocol) ? {} : { protocol }), ...zone };
     const free = { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes };
     const condition = id === own.self ? own.condition : meta.condition;
@@ -96,8 +100,8 @@ function capacityOf({ capacityCpuMillis, capacityMemoryBytes }: MemberMeta): Pic
 }
 
 /**
- * Returns the names of the members that do not support a protocol version. Ignores members that left, because
- * they would return as new members, and members whose release is too old to take part in the fleet.
+ * Returns the names of the fleet members that do not support the protocol `version`. Ignores nodes that left,
+ * because they would return as new members. Also ignores nodes whose release is too old for this fleet.
  */
 export function membersBehind(members: readonly MemberRecord[], version: number): readonly string[] {
   return members

@@ -1,7 +1,8 @@
 /**
  * The addresses that machines had before the fleet was restored from a backup. An old machine that powers up
- * again knows only old addresses, and would run its replicas a second time. This node therefore probes each
- * address periodically, as it does for lost members, until a member is known there.
+ * again knows only old addresses, so it would not find the restored fleet and would run duplicates of its
+ * replicas. This node therefore probes each address periodically, as it does for dead nodes, until a fleet
+ * member is known at that address.
  */
 import * as v from "valibot";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
@@ -23,7 +24,7 @@ const probedMax = 32;
 export class FormerAddresses {
   readonly #ports: FormerAddressesPorts;
   readonly #record: PersistedRecord<readonly Address[]>;
-  /** In the order in which they are probed. */
+  /** The addresses, in the order in which they are probed. */
   #addresses: readonly Address[] = [];
   #cancel = (): void => {};
   #isClosed = false;
@@ -65,7 +66,7 @@ export class FormerAddresses {
 
   async #probe(): Promise<void> {
     const { transport, members, join } = this.#ports;
-    // Drop addresses that belong to a member, because the member cache tracks those.
+    // Drop addresses that belong to a fleet member, because `MemberCache` stores those.
     const known = new Set(members().flatMap(({ addresses }) => addresses));
     const open = this.#addresses.filter((address) => !known.has(address));
     const isFewer = open.length < this.#addresses.length;

@@ -1,6 +1,6 @@
 /**
- * The on-disk cache of members. With it a restarted node finds its fleet again and knows which members are
- * missing.
+ * The on-disk cache of fleet members. A restarted node uses the cache to find its fleet again and to tell
+ * which members are missing.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
@@ -19,11 +19,14 @@ const retryMs = 1_000;
 
 export class MemberCache {
   readonly #ports: MemberCachePorts;
-  /** The stored form of each member, to skip writes that change nothing. */
+  /**
+   * The JSON of each member's `durableFields` at its last write, to skip writes in which none of those fields
+   * changed.
+   */
   readonly #written = new Map<NodeId, string>();
   /**
-   * Failed writes to retry, such as on a full disk. Undefined means a deletion. A retry is needed because a
-   * lost member may never be gossiped again.
+   * Writes that failed (for example on a full disk) and await a retry. Undefined means a deletion. Gossip may
+   * never mention a dead member again, so without a retry no later write would repair the cache.
    */
   readonly #unwritten = new Map<NodeId, MemberRecord | undefined>();
   #cancel = (): void => {};
@@ -38,9 +41,10 @@ export class MemberCache {
 
   write(member: MemberRecord): void {
     const { id, name, addresses, meta } = member;
-    // Only these fields trigger a write; free resources change constantly and are stale after a restart. The
-    // fields matter even while the member is off: an old protocol version blocks newer features, labels
-    // decide which replicas may wait for the member, and the metrics address keeps it a Prometheus target.
+    // Only a change of `durableFields` triggers a write. Free resources are left out, because they change
+    // constantly and are stale after a restart. The durable fields matter even while the member is off: an
+    // old protocol version blocks newer features, labels decide whether an unscheduled replica could run on
+    // the member once it returns, and the metrics address keeps the member a Prometheus target.
     const { protocolVersions, isNew, labels, taints, zone, metricsListen } = meta;
     const durableFields = JSON.stringify([
       name,

@@ -1,6 +1,7 @@
 /**
- * The driver of the membership state machine. It sends datagrams, full-state exchanges and stream probes over
- * the transport, and keeps a small cache on disk so that a restarted node finds its fleet again.
+ * The driver of the membership state machine. The driver sends datagrams, full-state exchanges and stream
+ * probes over the transport, and keeps a small cache on disk so that a restarted node finds its fleet again.
+ * In this file, a member is a node of the fleet.
  *
  * Membership has its own turn, so that a slow disk cannot make this node look dead.
  */
@@ -41,7 +42,10 @@ const pushPullTimeoutMs = 1_000;
  * moved.
  */
 const addressesPauseMs = 5_000;
-/** Limit on remembered nodes. A full-state exchange and a key rotation can list no more than this. */
+/**
+ * Maximum number of remembered nodes. It equals the most nodes that a full-state exchange or a key rotation
+ * can list.
+ */
 const knownNodesMax = 8_192;
 /** A node that reaches no member within this time after its start assumes that all others are down. */
 const searchMs = 10_000;
@@ -61,15 +65,15 @@ export interface MemberOptions {
   readonly seed: number;
   readonly membership: MembershipOptions;
   /**
-   * Multiplier for the failure detector's timeouts on slow machines. It also extends RPC timeouts, because
-   * such machines respond slowly to those too.
+   * Multiplier for the failure detector's timeouts on slow machines. The factor also extends RPC timeouts,
+   * because such machines are slow to respond to RPCs too.
    */
   readonly failureTimeoutFactor?: number | undefined;
 }
 
 /**
- * Extra RPC timeout for each unit by which `failureTimeoutFactor` exceeds 1. The shortest RPC timeouts have
- * this value, so a factor of 2 doubles them.
+ * Extra RPC timeout for each unit by which `failureTimeoutFactor` exceeds 1. The shortest RPC timeouts are
+ * also 400 ms, so a factor of 2 doubles them.
  */
 const leewayPerFactorMs = 400;
 
@@ -92,8 +96,8 @@ export class Membership {
   /** Members known from an earlier agent run. */
   readonly #remembered = new Map<NodeId, MemberRecord>();
   /**
-   * Names, by ID, of the members that may come back: those on disk, and those that have left since this node
-   * started.
+   * Names, by ID, of the members that may come back: the members in the on-disk cache, and those that have
+   * left since this node started.
    */
   readonly #met = new Map<NodeId, string>();
   readonly #lastDatagramAt = new Map<NodeId, Instant>();
@@ -187,7 +191,7 @@ export class Membership {
     this.#lane.feed({ kind: "remember", members });
   }
 
-  /** Loads the members that an earlier agent run stored, and joins through them. */
+  /** Loads the members that an earlier agent run cached (`written`), and joins the fleet through them. */
   async resume(
     written: readonly MemberRecord[],
     seeds: readonly PeerAddress[],
@@ -218,7 +222,9 @@ export class Membership {
     });
   }
 
-  /** Announces that this node leaves. Resolves once that has been gossiped often enough. */
+  /**
+   * Announces that this node leaves the fleet. Resolves once the announcement has been gossiped often enough.
+   */
   async leave(): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#leftWaiters.push(resolve);
@@ -227,7 +233,8 @@ export class Membership {
   }
 
   /**
-   * True if this node belongs to a fleet but has reached no member since it started, for at most `searchMs`.
+   * True if this node belongs to a fleet but has reached no member since it started. Becomes false after
+   * `searchMs` at the latest.
    */
   get isSearching(): boolean {
     return this.#isJoining && !this.#hasMet && this.#ports.clock.now() - this.#startedAt < searchMs;
@@ -238,7 +245,9 @@ export class Membership {
     return this.#newcomer.isNew;
   }
 
-  /** The reason why a member refuses this node. Undefined once a member accepts it. */
+  /**
+   * The reason that another member gave for refusing this node. Undefined once any member accepts this node.
+   */
   get refusal(): string | undefined {
     return this.#refusal;
   }
@@ -249,8 +258,8 @@ export class Membership {
   }
 
   /**
-   * Returns all members, plus those from an earlier agent run that gossip has not mentioned since. After a
-   * fleet-wide power failure, only the cache shows which machines did not come back.
+   * Returns all members, plus the cached members from an earlier agent run that gossip has not mentioned
+   * since. After a fleet-wide power failure, only the cache shows which machines did not come back.
    */
   allKnownMembers(): readonly MemberRecord[] {
     const waitedMs = this.#ports.clock.now() - this.#startedAt;
@@ -265,8 +274,8 @@ export class Membership {
   }
 
   /**
-   * The time at which cached members that gossip has not mentioned start to count as dead. No event signals
-   * this.
+   * The time at which cached members that gossip has not mentioned start to count as dead. No membership
+   * event is emitted at that time.
    */
   get cachedMembersDeadAt(): Instant {
     const at = this.#startedAt + searchMs;
@@ -318,7 +327,10 @@ export class Membership {
     return this.members().find((member) => member.id === id);
   }
 
-  /** Returns one member cheaply. Unlike `member`, it does not disambiguate duplicate names. */
+  /**
+   * Returns one member's gossip record. Cheaper than `member`, because it does not disambiguate duplicate
+   * names.
+   */
   record(id: NodeId): MemberRecord | undefined {
     return this.outdated.counted(this.#machine.member(id));
   }
@@ -353,7 +365,7 @@ export class Membership {
     return this.#machine.isCutOff(id);
   }
 
-  /** Calls `done` once this node's own record has the new metadata. */
+  /** Calls `done` once this node's own gossip record has the new metadata. */
   updateMeta(meta: MemberMeta, done: () => void): void {
     this.#lane.feed({ kind: "update-meta", meta });
     this.#turn.enqueue(done);
@@ -435,8 +447,8 @@ export class Membership {
   }
 
   /**
-   * Logs why a member refuses this node. A forgotten machine would otherwise get no responses and no
-   * explanation.
+   * Logs why a member refuses this node. Without the log message, a forgotten machine would get no responses
+   * and its user no explanation.
    */
   #noteRefusal(error: unknown): void {
     const reason =

@@ -1,6 +1,6 @@
 /**
  * Gossip of this node's metadata. Changes of free resources are debounced and deduplicated. A change of
- * condition, such as leaving or a stall, is sent immediately.
+ * condition, such as leaving the fleet or a stalled disk, is sent immediately.
  */
 import type { Resources } from "../../../model/deployment/spec.ts";
 import {
@@ -51,7 +51,10 @@ export class MetaGossip {
     this.#bootId = new DataView(ports.entropy.bytes(4).slice().buffer).getUint32(0);
   }
 
-  /** Schedules a debounced update after reservations or members have changed. */
+  /**
+   * Schedules a debounced update. Called when this node's reserved resources or the fleet's members have
+   * changed.
+   */
   changed(): void {
     if (this.#cancel !== undefined || this.#isClosed) return;
     const { clock } = this.#ports;
@@ -95,8 +98,8 @@ export class MetaGossip {
   }
 
   /**
-   * Sets the fingerprint of the current fleet keys, from which other nodes detect a missed key rotation. It
-   * is undefined before the first rotation.
+   * Sets the fingerprint of the current fleet keys, from which other nodes detect a missed key rotation.
+   * `mark` is undefined before the first rotation.
    */
   setKeysMark(mark: string | undefined): void {
     if (mark === this.#keys || this.#isClosed) return;

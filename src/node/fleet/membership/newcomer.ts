@@ -1,7 +1,8 @@
 /**
- * Tracks whether this machine is new to the fleet. A new machine may not have received all directory records
- * yet, so its response that a deployment does not exist proves nothing. It stops being new once a majority of
- * the older members has been healthy for `catchUpMs`, or all of them have left.
+ * Tracking of whether this machine is new to the fleet. A new machine may not have received all directory
+ * records yet, so its response that a deployment does not exist proves nothing. A machine stops being new
+ * once a majority of the older fleet members has been healthy for `catchUpMs`, or all older members have
+ * left.
  */
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";

@@ -1,9 +1,9 @@
 /**
- * Handling of outdated machines, whose release is too old to share a fleet with this one.
+ * Handling of outdated machines, whose release is too old to share a fleet with this release.
  *
- * Membership keeps probing such a machine. All members therefore know its name and notice when it is
- * upgraded, and its status agrees with the gossip of 0.2.0 members, which still work with it. All layers
- * above membership see it as dead and receive none of its messages.
+ * The membership protocol keeps probing an outdated machine. All fleet members therefore know its name and
+ * notice when it is upgraded. Its gossiped status also agrees with that from nodes on Muster 0.2.0, which
+ * still work with it. All layers above membership see the machine as dead and receive none of its messages.
  */
 import type { FullState, Message } from "../../../core/membership/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -55,8 +55,8 @@ export class Outdated {
   }
 
   /**
-   * Removes the records of other members from an outdated sender's message. They are incomplete, because the
-   * sender has dropped the fields that it does not know.
+   * Removes the gossip records of other members from an outdated sender's message. Those records are
+   * incomplete, because the sender has dropped the fields that it does not know.
    */
   message(message: Message): Message {
     const { id } = message.from;
@@ -69,8 +69,8 @@ export class Outdated {
   state(state: FullState): FullState {
     const own = state.members.find(({ record }) => record.id === state.from.id);
     if (own === undefined || !this.#is(own.record)) return state;
-    // An outdated agent does not log why it is refused, but it logs any message that it cannot decode. Send
-    // the upgrade notice as such a message.
+    // An outdated agent does not log why it is refused, but it logs any message that it cannot decode. So
+    // send the upgrade notice as an undecodable directory message.
     this.#ports.transport.post(own.record, directoryChannel, encode(formatOutdated("this machine")));
     return { ...state, members: [own] };
   }

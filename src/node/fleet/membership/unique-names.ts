@@ -3,8 +3,8 @@ import { shortId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 
 /**
- * Makes duplicate names unique. The plain name goes to the only live member that has it or, if none is live,
- * to the only member that had it. The others get their short ID as a suffix.
+ * Makes duplicate names unique. If exactly one live node has the name, that node keeps it. All other nodes
+ * with the name get their short ID as a suffix.
  */
 export function withUniqueNames(members: readonly MemberRecord[]): readonly MemberRecord[] {
   const sharers = Map.groupBy(members, ({ name }) => name);

@@ -1,6 +1,6 @@
 /**
- * Forwards a change of availability (open, cordoned or draining) to the node concerned. Each node stores and
- * gossips its own availability.
+ * Forwarding of a change of availability (open, cordoned or draining) to the node concerned. Each node stores
+ * and gossips its own availability.
  */
 import type { NodeAvailability } from "../../../api/fleet.ts";
 import type { Availability } from "../../../model/fleet/member.ts";

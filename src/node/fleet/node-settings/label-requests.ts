@@ -1,5 +1,6 @@
 /**
- * Forwards a change of labels and taints to the node concerned. Each node stores its own labels and taints.
+ * Forwarding of a change of labels and taints to the node concerned. Each node stores its own labels and
+ * taints.
  */
 import type { MarkedNode } from "../../../api/fleet.ts";
 import type { LabelsAndTaintsChange } from "../../../model/fleet/labels-and-taints.ts";

@@ -1,5 +1,6 @@
 /**
- * Sends a user's change of a node setting to the node concerned, because each node stores its own settings.
+ * Forwarding of a user's change of a node setting to the node concerned, because each node stores its own
+ * settings.
  */
 import { advise } from "../../../model/problems/advice-text.ts";
 import { errorMessage } from "../../../model/error-message.ts";

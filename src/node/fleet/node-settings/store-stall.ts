@@ -1,13 +1,14 @@
 /**
  * The condition to gossip while this node's local database refuses writes: first `stalled`, then `lost`.
- * Probes do not detect this: the node responds, but cannot commit, start or stop anything.
+ * Membership probes do not detect such a failure, because the node still responds to them, although it cannot
+ * commit, start or stop anything.
  */
 import type { MemberCondition } from "../../../model/fleet/member.ts";
 import type { Clock } from "../../../ports/clock.ts";
 
 /**
- * Time until a stalled node reports itself as lost. A briefly full disk should not cause rescheduling, but a
- * permanently full one must not block a deployment.
+ * Time until a stalled node gossips the condition `lost`, which other nodes treat as dead. A briefly full
+ * disk should not cause rescheduling, but a permanently full one must not block a deployment.
  */
 export const stallGraceMs = 30_000;
 

@@ -1,6 +1,6 @@
 /**
- * Access control. The grants are one record that is replicated to every node, so each node authorizes
- * requests locally.
+ * Access control. All grants are in one directory record that is replicated to every node, so each node
+ * authorizes requests locally.
  */
 import type { AccessApi } from "../../../api/access.ts";
 import {
@@ -34,7 +34,7 @@ export interface AccessPorts extends FleetRecordPorts {
   readonly entropy: Entropy;
 }
 
-/** Maximum delay before an expiry is rechecked, because the wall clock may be adjusted in the meantime. */
+/** Maximum delay before token expiry is rechecked, because the wall clock may be adjusted in the meantime. */
 const expiryRecheckMs = 60_000;
 
 export class Access implements AccessApi {
@@ -76,9 +76,9 @@ export class Access implements AccessApi {
   }
 
   /**
-   * Returns true if some user is an editor of `namespace`, or of any namespace if it is omitted. Unlike
-   * `current`, this uses the grants on disk before they are synchronized, because replicas start earlier than
-   * that.
+   * Returns true if some user is an editor of `namespace`, or of any namespace if the argument is omitted.
+   * Unlike `current`, this method uses the grants on disk even before they are synchronized with the fleet,
+   * because replicas start before that synchronization.
    */
   hasEditor(namespace?: string): boolean {
     return this.#grants.some(
@@ -101,9 +101,9 @@ export class Access implements AccessApi {
   }
 
   /**
-   * Restores grants from a backup, only for names that are unknown here. If a machine of the old fleet later
-   * appears with a different grant for a user, the lesser permission wins. Resolves once the record is on
-   * this node's disk.
+   * Restores grants from a backup, only for user names that this node does not know. If a machine of the old
+   * fleet later appears with a different grant for a user, the lesser permission wins. Resolves once the
+   * grants are on this node's disk.
    */
   async restore({ access, takenBack }: AccessView): Promise<void> {
     const saved = [
@@ -150,7 +150,8 @@ export class Access implements AccessApi {
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
     if (this.#record.get(name) === undefined) {
-      // An unresponsive machine may have a grant that is unknown here.
+      // An unresponsive machine may have a grant for this name that is unknown here. In that case, record the
+      // revocation anyway.
       const silent = await this.#record.broadcast([]);
       const mayHave = silent.length > 0;
       if (this.#record.get(name) === undefined && !(mayHave && this.#record.entries.length < accessNamesMax))
@@ -231,7 +232,8 @@ function nameProblem(name: string): Problem | undefined {
 
 /**
  * Validates the token options. A name cannot switch between a Unix account and a token until its access is
- * revoked, so omitting the token flag by mistake cannot let a user in or lock one out.
+ * revoked. Omitting the token flag by mistake therefore cannot admit a Unix account or lock out a token's
+ * holder.
  */
 function tokenProblem(
   { name, token, ttlMs }: GrantRequest,

@@ -1,7 +1,8 @@
 /**
  * Permanent removal of machines by key rotation. To forget a machine, a node generates new fleet keys,
- * distributes them to all other members, and activates them itself last. A member that was away sees unknown
- * keys in gossip and fetches them. docs/internals/protocols/trust.md has the invariants.
+ * distributes them to the other fleet members, and activates them itself once another member has them. A
+ * member that was away sees an unknown key fingerprint in gossip and fetches the keys.
+ * docs/internals/protocols/trust.md has the invariants.
  */
 import type { ForgetOptions, ForgottenView } from "../../../api/fleet.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
@@ -27,18 +28,21 @@ export interface ForgottenNodesPorts {
   readonly logger: Logger;
   readonly keyring: Keyring;
   /**
-   * Abandons the node's data, so that no deployment waits for it. Resolves with the names of the deployments
-   * that could not be notified.
+   * Abandons the node's volume data, so that no deployment waits for that data. Resolves with the names of
+   * the deployments that could not be notified.
    */
   readonly giveUp: (node: NodeId, options: ForgetOptions) => Promise<readonly string[]>;
 }
 
-/** A member writes the keys to its disk before it responds. */
+/**
+ * Timeout for sending the keys. It is long, because the receiver writes the keys to its disk before it
+ * responds.
+ */
 const distributeTimeoutMs = 5_000;
 const requestTimeoutMs = 1_000;
 /**
- * How long a member that has agreed to a key rotation refuses to agree to another. This is enough to generate
- * and distribute the keys.
+ * How long a fleet member that has agreed to a key rotation refuses to agree to another. The time is enough
+ * to generate and distribute the keys.
  */
 const agreementTtlMs = 10_000;
 const agreementTimeoutMs = 8_000;
@@ -73,8 +77,8 @@ export class ForgottenNodes {
   }
 
   /**
-   * Forgets a machine. `wanted` is its name or a prefix of its ID. If it is already forgotten, its data is
-   * abandoned again.
+   * Forgets a machine. `wanted` is the machine's name or a prefix of its ID. If the machine is already
+   * forgotten, only the abandoning of its volume data is repeated.
    */
   async forget(wanted: string, options: ForgetOptions): Promise<Outcome<ForgottenView, Problem>> {
     const { membership, keyring, peers, clock, giveUp } = this.#ports;
@@ -115,8 +119,8 @@ export class ForgottenNodes {
   }
 
   /**
-   * Retries until `wanted` members agree. This serializes concurrent rotations, because a fleet must have a
-   * single newest key.
+   * Retries until `wanted` fleet members agree that this node rotates the keys. The agreement serializes
+   * concurrent rotations, because a fleet must have a single newest key.
    */
   async #untilAgreed(queried: readonly NodeId[], wanted: number): Promise<boolean> {
     const { clock, peers } = this.#ports;

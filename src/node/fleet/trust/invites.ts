@@ -1,7 +1,7 @@
 /**
- * Fleet-wide listing and revocation of invites. Any member accepts any invite, so all of them must know about
- * revocations. Reachable members are notified immediately. A member that missed the revocation, or joined
- * later, queries a few others before it admits a machine.
+ * Fleet-wide listing and revocation of invites. Any fleet member accepts any invite, so every member must
+ * know about revocations. Reachable members are notified immediately. A member may have missed the revocation
+ * or joined later, so it queries a few others before it admits a machine.
  */
 import { advise } from "../../../model/problems/advice-text.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
@@ -88,7 +88,8 @@ export class FleetInvites {
     const others = membership
       .allKnownMembers()
       .filter((one) => one.id !== peers.self && one.status === "alive")
-      // The invite ID selects the members to query, so every member queries the same ones for a given invite.
+      // Sort by node ID, starting after the invite's ID, so that every member queries the same nodes for a
+      // given invite.
       .toSorted((a, b) => Number(b.id > id) - Number(a.id > id) || (a.id < b.id ? -1 : 1));
     const { responses } = await queryMembers(others.slice(0, queriedMax), (one) => this.#knownTo(one.id));
     const found = responses.flatMap(({ takenBack }) => takenBack).find((one) => one.id === id);
