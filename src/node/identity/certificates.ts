@@ -1,6 +1,6 @@
 /**
- * X.509 certificate generation. Uses a library, because a mistake here would be a security hole and
- * certificates are not Muster's core subject. The runtime parses and verifies them.
+ * X.509 certificate generation. Generation uses a library, because a mistake here would be a security hole.
+ * Parsing and verification use the JavaScript runtime's built-in API.
  */
 import type { NodeId } from "../../model/ids.ts";
 

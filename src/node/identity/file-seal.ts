@@ -1,11 +1,12 @@
 /**
- * Encryption of secret files, with a key that only the nodes of the fleet have. The format, in base64url:
- * `salt 16 · AES-256-GCM(length u32 · content · zero padding to a multiple of 64 bytes) · tag 16`
+ * Encryption of secret files, with a key that only the nodes of the fleet have. The format is the base64url
+ * encoding of a 16-byte salt, the AES-256-GCM ciphertext and a 16-byte tag. The plaintext is the content's
+ * length (u32), the content, and zero padding to a multiple of 64 bytes.
  *
- * The salt is a keyed hash of location and content. The same content at the same location therefore gives the
- * same ciphertext, so applying it again changes nothing. At another location the ciphertext differs, which
- * hides that two deployments share a password. Each salt derives its own key, which encrypts a single
- * message, so a zero nonce is safe.
+ * The salt is an HMAC of the content and of `place`, a string that says where the content belongs. An
+ * unchanged file therefore has the same ciphertext, and a repeated `muster apply` changes nothing. With
+ * another `place` the ciphertext differs, which hides that two deployments share a password. Each salt
+ * derives its own key, which encrypts a single message, so a zero nonce is safe.
  */
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync } from "node:crypto";
 import { sealedPrefix } from "../../model/container/secret-file.ts";
@@ -25,7 +26,10 @@ export class FileSeal {
     this.#fleetKey = fleetKey;
   }
 
-  /** Encrypts `content` and returns it as text. `place` identifies the file's owner and path. */
+  /**
+   * Encrypts `content` and returns the ciphertext as text. `place` says where the content belongs: for a
+   * file, its deployment, container and path.
+   */
   seal(content: string | Uint8Array, place: string): string {
     return `${sealedPrefix}${Buffer.from(this.sealBytes(Buffer.from(content), place)).toString("base64url")}`;
   }

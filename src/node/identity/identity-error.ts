@@ -25,8 +25,8 @@ export class IdentityError extends Error {
   override readonly name = "IdentityError";
   readonly code: IdentityErrorCode;
   /**
-   * True if the refusal concerns the invite or the joining machine, so that every member should refuse. Such
-   * an objection fails the join even if another member has admitted the machine.
+   * True if the refusal concerns the invite or the joining machine, so that every fleet member should refuse.
+   * Such an objection fails the join even if another member has admitted the machine.
    */
   readonly isObjection: boolean;
   constructor(code: IdentityErrorCode, message: string, options?: { cause?: unknown; isObjection?: true }) {

@@ -1,6 +1,6 @@
 /**
- * The node's identity and fleet membership, stored in `identity/` in the data directory. That directory has
- * mode 0700 and is written atomically.
+ * The node's identity and fleet membership, stored in `identity/` in the data directory. `identity/` has mode
+ * 0700 and is written atomically.
  */
 import { X509Certificate } from "node:crypto";
 import {
@@ -36,20 +36,21 @@ export interface Identity {
   readonly certificatePem: string;
   readonly rootPem: string;
   /**
-   * Private key of the root certificate. Every node has it and can invite and admit machines
+   * Private key of the root certificate. Every node has this key, so every node can invite and admit machines
    * (docs/internals/decisions/0011-every-node-holds-the-issuing-key.md).
    */
   readonly issuingKeyPem: string;
   /** The shared 32-byte key that protects gossip datagrams. */
   readonly datagramKey: Uint8Array;
   /**
-   * All keys that the fleet has had, including rotations. The fields above keep the keys from when this node
-   * joined.
+   * The fleet's original keys and all later key rotations. `rootPem`, `issuingKeyPem` and `datagramKey`
+   * remain the keys from when this node joined.
    */
   readonly chain: KeyChain;
   /**
-   * A second certificate for this node, issued by the newest root after a key rotation. The node presents it
-   * to joining machines, whose invite pins that root. Undefined if that root issued `certificatePem`.
+   * A second certificate for this node, issued by the newest root after a key rotation. The node presents
+   * this certificate to joining machines, whose invite pins the newest root. Undefined if the newest root
+   * issued `certificatePem`.
    */
   readonly proofPem?: string;
 }
@@ -82,8 +83,8 @@ export function deleteIdentity(dataDirectory: string): void {
 }
 
 /**
- * Returns the message that a cloned machine logs and reports at its next start. `original` is the address of
- * the other machine.
+ * Returns the message that a cloned machine logs, and reports again at its next start. `original` is the
+ * address of the machine that was cloned.
  */
 export function copyMessage(dataDirectory: string, original: string): string {
   const directory = join(dataDirectory, identityDirectory);
@@ -197,8 +198,8 @@ export function saveIdentity(
   const directory = join(dataDirectory, identityDirectory);
   mkdirSync(dataDirectory, { recursive: true });
   if (existsSync(directory)) throw new IdentityError("exists", `${directory} already holds an identity`);
-  // Delete staging directories with keys that a killed process left behind. If one belongs to a concurrent
-  // writer, that writer fails without having changed anything.
+  // Delete the staging directories that a killed process left behind, because they contain keys. If one
+  // belongs to a concurrent writer, that writer fails without having changed anything.
   for (const name of readdirSync(dataDirectory).filter((one) => stagingName.test(one)))
     rmSync(join(dataDirectory, name), { recursive: true, force: true });
   const staging = `${directory}.${hexOf(crypto.getRandomValues(new Uint8Array(6)))}`;
@@ -214,7 +215,7 @@ export function saveIdentity(
     const { chain, certificatePem } = identity;
     if (chain.changes.length > 0) write(fileNames.changes, JSON.stringify({ chain, certificatePem }));
     for (const [name, text] of Object.entries(others)) write(name, text);
-    // Syncing after all writes lets the files share one journal commit.
+    // Calling fsync only after all writes lets the files share one file system journal commit.
     for (const name of readdirSync(staging)) sync(join(staging, name));
     sync(staging);
     // Fails if another process won the race, because rename cannot replace a non-empty directory.

@@ -1,6 +1,6 @@
 /**
- * A member's invite records: the invites that it created, the machines that used its single-use invites, and
- * the invites that any member has revoked.
+ * The invites that a node keeps on disk: those that it created, its single-use invites with the machines that
+ * used them, and those that any fleet member has revoked.
  */
 import * as v from "valibot";
 import type { MadeInvite } from "../../model/views.ts";
@@ -37,16 +37,16 @@ export class InviteStore {
     return { token, expiresAtMs: created.expiresAtMs };
   }
 
-  /** Returns the invites that this member created and that are still valid. */
+  /** Returns the invites that this node created and that are still valid. */
   async listValid(nowMs: number): Promise<readonly MadeInvite[]> {
     const over = new Set([...(await this.#spent.all()), ...(await this.#revoked.all())].map(({ id }) => id));
     return (await this.#created.all()).filter(({ id, expiresAtMs }) => expiresAtMs >= nowMs && !over.has(id));
   }
 
   /**
-   * Marks a single-use invite as used, durably, before the machine is admitted. Returns false if another
-   * machine has used it. The same machine may repeat its request: it does so for each join address, and after
-   * a lost response.
+   * Durably marks a single-use invite as used. Call this before the machine is admitted. Returns false if
+   * another machine has used the invite. The same machine may use it again, because a machine repeats its
+   * request for each join address, and after a lost response.
    */
   async spend({ id, expiresAtMs }: Invite, publicKey: string, nowMs: number): Promise<boolean> {
     return (await this.#spent.add({ id, expiresAtMs, publicKey }, nowMs)).publicKey === publicKey;

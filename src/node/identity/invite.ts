@@ -1,10 +1,10 @@
 /**
- * Invite tokens: `muster1.<body>.<signature>`, with both parts in base64url. The body is JSON with the join
- * addresses, the fleet's fingerprint, the expiry and a random id. The fleet's key signs it. A token is a
- * secret, because anyone who has it can join until it expires.
+ * Invite tokens: `muster1.<body>.<signature>`, with body and signature in base64url. The body is JSON with
+ * the join addresses, the fleet's fingerprint, the expiry and a random id. The fleet's issuing key signs the
+ * body. A token is a secret, because anyone who has it can join until it expires.
  *
- * A single-use token begins with `muster2.` and names the member that created it. Only that member accepts
- * it, so no other member needs to know whether it was used. Releases without single-use invites reject the
+ * A single-use token begins with `muster2.` and names the node that created it. Only that node accepts the
+ * token, so no other node needs to know whether it was used. Releases without single-use invites reject the
  * prefix.
  */
 import type { KeyObject } from "node:crypto";
@@ -85,8 +85,8 @@ export function createInvite(
 }
 
 /**
- * Parses a token without verifying its signature, for which only members have the key. Throws IdentityError
- * `bad-token`.
+ * Parses a token without verifying its signature, because a joining machine does not have the fleet's key.
+ * Throws IdentityError `bad-token`.
  */
 export function parseInvite(token: string): Invite {
   const [head = "", body, signature, ...rest] = token.trim().split(".");

@@ -1,5 +1,6 @@
 /**
- * Both sides of the join protocol: the joining machine, and the member that admits it. Any member can do so.
+ * Both sides of the join protocol: the joining machine, and the fleet member that admits it. Any member can
+ * admit a machine.
  */
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
@@ -40,7 +41,7 @@ export type JoinDial = (
     readonly fingerprint: string;
     /**
      * Fingerprint of an earlier root certificate that must also be in the fleet's key chain. A former member
-     * sets it when it rejoins, to make sure that this is its own fleet.
+     * sets `kin` when it rejoins, to make sure that it has reached its own fleet.
      */
     readonly kin?: string;
     readonly request: Uint8Array;
@@ -53,8 +54,8 @@ const dialTimeoutMs = 5_000;
 /** How long to retry members that time out. When machines boot together, a member may still be starting. */
 const retryWindowMs = 20_000;
 /**
- * After the first member has admitted the machine, time for the others to refuse it, for example because they
- * know that the invite is revoked.
+ * How long other members may still refuse the machine after the first member has admitted it. They may know,
+ * for example, that the invite is revoked.
  */
 const objectionMs = 1_000;
 const purpose = "muster join 1";
@@ -70,8 +71,9 @@ const requestSchema = v.object({
    */
   proof: base64url,
   /**
-   * Only builds before 0.1.0 omit this field. 0.1.0 and 0.2.0 send identical requests, so a 0.1.0 machine
-   * cannot be refused here: it gets a certificate, and membership then treats it as outdated.
+   * Only builds before Muster 0.1.0 omit this field. Releases 0.1.0 and 0.2.0 send identical requests, so a
+   * 0.1.0 machine cannot be refused here: it gets a certificate, and the membership protocol then treats it
+   * as outdated.
    */
   knowsKeyChanges: v.exactOptional(v.boolean()),
 });
@@ -144,7 +146,10 @@ interface Failure {
   readonly text: string;
 }
 
-/** Retries all addresses for up to `retryWindowMs` while one of them times out. Rejects with IdentityError. */
+/**
+ * Sends the request to all addresses, and repeats that for up to `retryWindowMs` while any address times out.
+ * Rejects with IdentityError.
+ */
 async function requestWithRetries(
   addresses: readonly Address[],
   send: (address: Address) => Promise<Uint8Array>,
@@ -162,9 +167,10 @@ async function requestWithRetries(
 
 /**
  * Contacts all addresses in parallel, and returns the first admission unless another member objects. One
- * response is not enough: a machine that was removed from the fleet would still admit with its old keys, and
- * only the other members know that those are revoked. If two members admit, the key is certified twice, which
- * is harmless. Rejects with IdentityError if a member objects or all requests fail.
+ * response is not enough: a node that was removed from the fleet would still admit the machine with its old
+ * keys, and only the remaining members know that those keys are revoked. If two members admit the machine,
+ * its key is certified twice, which is harmless. Rejects with IdentityError if a member objects or all
+ * requests fail.
  */
 async function firstUnopposedResponse(
   addresses: readonly Address[],
@@ -244,7 +250,8 @@ async function completeJoin(
           ...omitUndefined({ chain: response.chain }),
         })
       : await rejoin(dataDirectory, joined.known, response);
-  // The first member is the one that responded, so the dialled address is known to reach it.
+  // The first entry of `members` is the node that responded, so add the dialled address, which is known to
+  // reach that node.
   const [first, ...others] = response.members;
   const admittedBy = { address: joined.address, ...omitUndefined({ name: response.name }) };
   if (first === undefined) return { identity, members: [], admittedBy };
@@ -277,7 +284,10 @@ export interface JoinServicePorts {
   /** Returns the seed members for a new node, starting with this node. */
   readonly members: () => readonly PeerAddress[];
   readonly inviteStore: Pick<InviteStore, "spend">;
-  /** Returns whether this member, or one of the few that it queries, knows the invite as revoked. */
+  /**
+   * Returns true if this node, or one of the few other members that it queries, knows that the invite is
+   * revoked.
+   */
   readonly isTakenBack: (inviteId: string) => Promise<boolean>;
   /** Returns the fleet's current key chain. */
   readonly chain: () => KeyChain;

@@ -1,7 +1,7 @@
 /**
- * This node's copy of the fleet's key chain. Keys are rotated when a machine is forgotten, which removes it
- * from the fleet permanently and revokes its credentials (docs/internals/protocols/trust.md). A new chain
- * replaces the current one only if it extends it, and is saved to disk before it takes effect.
+ * This node's copy of the fleet's key chain. Keys are rotated when a machine is forgotten, which removes the
+ * machine from the fleet permanently and revokes its credentials (docs/internals/protocols/trust.md). A new
+ * chain is adopted only if it extends the current chain, and is saved to disk before it takes effect.
  */
 import type { NodeId } from "../../model/ids.ts";
 import {
@@ -53,14 +53,17 @@ export class Keyring {
   }
 
   /**
-   * Registers a listener for key changes. Listeners are called in registration order, so the transport has
-   * the new keys before later listeners run.
+   * Registers a listener for key changes. Listeners are called in registration order. The transport registers
+   * first, so it has the new keys before other listeners run.
    */
   listen(listener: (chain: KeyChain) => void): void {
     this.#listeners.push(listener);
   }
 
-  /** Returns the chain extended by a rotation that excludes one machine. Does not adopt it. */
+  /**
+   * Returns the chain extended by a rotation that excludes the machine `forgotten`. Does not adopt the new
+   * chain.
+   */
   async without(forgotten: ForgottenNode, members: readonly NodeId[]): Promise<KeyChain> {
     const authority = await this.#ports.createAuthority();
     const { founding, changes } = this.#chain;

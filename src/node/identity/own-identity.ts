@@ -1,4 +1,7 @@
-/** Determines a node's identity at startup: it is an existing member, joins a fleet, or creates one. */
+/**
+ * Determination of a node's identity at startup: the node is already a fleet member, joins a fleet, or
+ * creates one.
+ */
 import { advise } from "../../model/problems/advice-text.ts";
 import { defined } from "../../model/assert.ts";
 import { rootsOf } from "../../model/fleet/key-chain.ts";
@@ -89,8 +92,8 @@ function isInviteForOwnFleet({ chain }: Identity, token: string): boolean {
 }
 
 /**
- * Returns the error for an invite to another fleet. An identity belongs to one fleet, and an invite only lets
- * it rejoin that fleet after a key rotation.
+ * Returns the error for an invite to another fleet. An identity belongs to one fleet. A node that has an
+ * identity can use an invite only to rejoin that fleet after a key rotation.
  */
 function otherFleetError(dataDirectory: string, cause: IdentityError): ProblemError {
   const problem = {

@@ -29,8 +29,8 @@ export function openKeyring(identity: Identity, dataDirectory: string): OwnKeyri
 }
 
 /**
- * Issues the certificate with which this node proves to joining machines that it belongs to the fleet that
- * their invite pins.
+ * Issues this node a certificate from the newest root. With that certificate, the node proves to a joining
+ * machine that it belongs to the fleet that the machine's invite pins.
  */
 async function proofOf({ id, keyPem }: Identity, { changes }: KeyChain): Promise<string> {
   const newest = changes.at(-1);

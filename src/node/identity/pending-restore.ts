@@ -1,6 +1,7 @@
 /**
- * The pending work of a fleet restore. The file is written atomically with the node's identity and deleted
- * once everything in it has been created, so an agent that is killed in between resumes the restore.
+ * The file that lists the pending work of a fleet restore. It is written atomically with the node's identity,
+ * and deleted once everything that it lists has been created. An agent that is killed in between therefore
+ * resumes the restore.
  */
 import type { Run } from "../../model/jobs/job.ts";
 import { readFileSync, rmSync } from "node:fs";
@@ -43,7 +44,10 @@ export interface Restored {
 
 const fileName = "restored.json";
 
-/** Unknown fields are rejected instead of dropped, because they might restrict a grant. */
+/**
+ * Schema of the saved grants. Unknown fields are rejected instead of dropped, because a dropped field might
+ * have restricted a grant.
+ */
 export const usersSchema = v.strictObject({
   access: v.array(v.strictObject({ name: accountSchema, ...grantFieldsSchema.entries })),
   takenBack: v.array(accountSchema),

@@ -1,7 +1,8 @@
 /**
  * Typed RPC between nodes. A call to the local node uses the same interface but skips the network and
  * serialization, so callers need no special case.
- * Callers pass timeouts for a local network. Extra time for a distant node is added here.
+ *
+ * Callers pass timeouts that suit a local network. `Peers` adds time for a node on a high-latency link.
  */
 import type * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
@@ -37,7 +38,7 @@ type Frozen<T> = T extends Uint8Array
       ? { readonly [Key in keyof T]: Frozen<T[Key]> }
       : T;
 
-/** A method's name and the schemas of its bodies. */
+/** An RPC method's name, and the schemas of its request and response. */
 export interface Method<Request extends v.GenericSchema, Response extends v.GenericSchema> {
   readonly name: string;
   readonly request: Request;
@@ -58,8 +59,8 @@ export class Peers {
   }
 
   /**
-   * Extra timeout for the most distant node. Use it when waiting for several nodes, or for a node that calls
-   * others.
+   * Extra timeout for the node with the highest latency. Add it when waiting for several nodes, or for a node
+   * that itself calls other nodes.
    */
   get leewayMs(): number {
     return this.#ports.fleet.leewayMs();

@@ -1,6 +1,6 @@
 /**
- * Fans a request out to every member, for fleet-wide views that users request. The cost grows with the number
- * of machines.
+ * Fan-out of a request to every fleet member, for fleet-wide views that users request. The cost grows with
+ * the number of machines.
  */
 import type { MemberRecord } from "../../model/fleet/member.ts";
 

@@ -1,9 +1,10 @@
 /**
- * A transport that relays around broken links: traffic for a node that only other nodes can reach is sent
- * through one of them.
+ * A transport that relays around broken links. If this node cannot reach a node directly, it sends the
+ * traffic through a third node that can.
  *
- * Membership knows the relay from its indirect probes. There is at most one hop, because a relay always sends
- * directly. The receiver trusts the relay about who the sender is, since fleet members trust each other.
+ * The membership protocol learns of such a relay from its indirect probes. There is at most one relay on a
+ * path, because a relay always sends directly. The receiver believes the sender ID that the relay states,
+ * since fleet members trust each other.
  */
 import type { NodeId } from "../../model/ids.ts";
 import {
@@ -127,8 +128,8 @@ export class RelayTransport implements Transport {
   }
 
   /**
-   * Returns true if the sender of a relayed message was removed from the fleet. The receiver checks this
-   * itself, because the relay may not know it yet.
+   * Returns true if the sender of a relayed message was removed from the fleet. The receiver makes this check
+   * itself, because the relay may not know of the removal yet.
    */
   #isForgotten(sender: NodeId): boolean {
     return this.#ports.keyring.isForgotten(sender);

@@ -1,6 +1,6 @@
 /**
- * Resolves the machine that a user wants to forget (remove from the fleet permanently), and checks that this
- * is allowed. Pure.
+ * Lookup of the machine that a user wants to forget (remove from the fleet permanently), with the check that
+ * forgetting it is allowed. Pure.
  */
 import { advise } from "../../../model/problems/advice-text.ts";
 import { idPattern, shortId, type NodeId } from "../../../model/ids.ts";
@@ -16,7 +16,7 @@ interface Named {
 export interface KnownNodes {
   readonly self: NodeId;
   readonly members: readonly MemberRecord[];
-  /** Includes nodes that membership has dropped. */
+  /** All nodes that may come back, including those that the membership protocol has dropped. */
   readonly acquaintances: readonly Named[];
   readonly forgotten: readonly Named[];
 }

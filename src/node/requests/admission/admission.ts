@@ -1,7 +1,8 @@
 /**
- * Admission checks that involve other deployments: published ports, and growth at a raised priority. No Raft
- * log spans deployments, so the node that receives the request runs the checks. If two claims on a port pass
- * concurrently, `port-table.ts` gives the port to the older one.
+ * Admission checks that involve other deployments: conflicts of published ports, and growth of a deployment
+ * with a raised priority, which may preempt other replicas. No Raft log spans deployments, so the node that
+ * receives the request runs the checks. If two claims on a port pass concurrently, `port-table.ts` gives the
+ * port to the older claim.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
@@ -25,7 +26,10 @@ export interface AdmissionPorts extends TakenPortsPorts {
   readonly quotas: Pick<Quotas, "of">;
 }
 
-/** `run` is a job run that a user starts, including by restarting a job without a schedule. */
+/**
+ * A change to check. `run` is a job run that a user starts, either directly or by restarting a job that has
+ * no schedule.
+ */
 export type AdmittedChange = GatedChange | { readonly kind: "run" };
 
 interface AdmissionOptions extends Confinement {
@@ -72,8 +76,8 @@ export class Admission {
   }
 
   /**
-   * Returns the error that an editor's declaration would get. An operator's plan needs no check here, because
-   * it sees all deployments.
+   * For a dry run, returns the error that declaring `spec` would give a user with the `editor` role. An
+   * operator's dry run needs no check here, because an operator's client sees all deployments.
    */
   async plan(spec: DeploymentSpec, { isConfined }: Confinement): Promise<Problem | undefined> {
     const change = { kind: "declare", spec, createOnly: false } as const;
@@ -91,8 +95,8 @@ export class Admission {
     // Let the write itself report that the deployment already exists, or does not exist.
     if (change.kind === "declare" ? change.createOnly && held !== undefined : finding.kind === "absent")
       return undefined;
-    // A declaration states its own ports, so it can be checked without the current spec, unless it has a
-    // raised priority: growth is measured against that spec.
+    // A declaration states its own ports, so it can be checked without the current spec. The exception is a
+    // declaration with a raised priority, whose growth is measured against the current spec.
     const needsHeld = change.kind !== "declare" || hasRaisedPriority(change.spec.place);
     if (finding.kind === "unknown" && (needsHeld || options.isConfined !== true))
       return options.isConfined === true ? unknownProblem(key) : undefined;
@@ -101,8 +105,8 @@ export class Admission {
   }
 
   /**
-   * Returns whether the change may affect other deployments' ports or preempt their replicas. Most changes do
-   * not, and need no request to another node.
+   * Returns whether the change may affect other deployments' ports or preempt their replicas. Most changes
+   * can do neither, and so need no request to another node.
    */
   #mayConcernOthers(key: DeploymentKey, change: AdmittedChange, { isConfined }: Confinement): boolean {
     if (change.kind === "run") return isConfined === true;
@@ -117,7 +121,7 @@ export class Admission {
   async #growthProblem(held: Declared, change: AdmittedChange): Promise<Problem | undefined> {
     const { namespace, name, place } = change.kind === "declare" ? change.spec : held.spec;
     // Only growth at an already raised priority is checked here. If an editor tries to raise the priority,
-    // the cohort refuses that itself.
+    // the deployment's cohort refuses the change.
     if (!hasRaisedPriority(place) || !hasRaisedPriority(held.spec.place)) return undefined;
     const now = this.#sizeOf(held.spec);
     const before = change.kind === "run" ? { ...now, replicas: 0 } : now;
@@ -150,8 +154,8 @@ export class Admission {
     const isAdded = (port: PortSpec): boolean =>
       claimedPlaces([port]).some((one) => !isCovered(claimedPlaces(currentPorts), one));
     const added = ports.filter(isAdded);
-    // An editor must not expose a privileged port that an operator published only locally. The cohort does
-    // not catch this, because it ignores `local` when it compares privileged ports.
+    // An editor must not expose a privileged port that an operator published only locally. The cohort's own
+    // check misses this case, because it ignores `local` when it compares privileged ports.
     const widened = isConfined === true ? claimedPlaces(added).find(isPrivilegedPort) : undefined;
     if (widened !== undefined && claimedPlaces(currentPorts).some((one) => portsConflict(one, widened)))
       return {
@@ -159,8 +163,8 @@ export class Admission {
         message: `${deploymentName(key)} would publish host port ${formatHostPort(widened)} on more addresses, which only an operator may do`,
       };
     const started = held?.spec.replicas === 0 && replicas > 0 ? ports.filter((port) => !isAdded(port)) : [];
-    // When a service is renamed, the new deployment is first declared with zero replicas while the old one
-    // still has the port. Allow that.
+    // When a service is renamed, the new deployment is first declared with zero replicas while the old
+    // deployment still has the port. That overlap is allowed.
     const mayBeSuccessor = held === undefined && replicas === 0;
     const rivals = [
       ...this.#taken.rivalsFor(key, added),

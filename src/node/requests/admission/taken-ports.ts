@@ -1,4 +1,6 @@
-/** Checks that a change claims no published port that another deployment or a host process already uses. */
+/**
+ * The check that a change claims no published port that another deployment or a host process already uses.
+ */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { portsConflict, formatHostPort, type HostPort } from "../../../model/network/host-port.ts";
@@ -38,8 +40,8 @@ export class TakenPorts {
   }
 
   /**
-   * Returns other deployments' claims on these ports, as far as this node knows them. Returns none if the
-   * machines share no network.
+   * Returns other deployments' claims on `ports`, as far as this node knows them. Returns none if this node
+   * has no block, and so shares no network with other nodes.
    */
   rivalsFor(key: DeploymentKey, ports: readonly PortSpec[]): readonly RivalClaim[] {
     const { network } = this.#ports;
@@ -72,8 +74,8 @@ export class TakenPorts {
   }
 
   /**
-   * Checks each claim with its deployment's leader, and drops those that were just released. This node's port
-   * table learns of a release slightly later than the leader.
+   * Checks each rival claim with the rival deployment's leader, and drops the claims on ports that were just
+   * given up. This node's port table learns of such a change slightly later than the leader.
    */
   async confirmed(rivals: readonly RivalClaim[]): Promise<readonly PortHolder[]> {
     const confirm = async ({ namespace, name, ...place }: RivalClaim): Promise<readonly PortHolder[]> => {
@@ -113,8 +115,8 @@ export class TakenPorts {
     const { promiseTable, fabric, network } = this.#ports;
     const addresses = network?.machineAddresses() ?? [];
     const summary = promiseTable.summary();
-    // Leave out replicas on the host network, so that their ports are reported like those of any other host
-    // process.
+    // Leave out the promises of replicas on the host network, so that their ports are reported like those of
+    // any other host process.
     const lines = summary.lines.filter(({ holdsPorts }) => holdsPorts !== true);
     const here = ports.filter(({ address }) => address === undefined || addresses.includes(address));
     const taken = await takenPorts(fabric, { ...summary, lines }, here);
