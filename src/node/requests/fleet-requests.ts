@@ -144,7 +144,7 @@ export class FleetRequests implements FleetApi {
     ];
   }
 
-  /** Adds addresses at which machines of the fleet may appear. Resolves once they are on disk. */
+  /** Adds addresses at which machines of the fleet may appear. Resolves once the addresses are on disk. */
   addFormerAddresses(addresses: readonly string[]): Promise<void> {
     return this.#ports.membership.former.add(addresses);
   }
@@ -166,7 +166,10 @@ export class FleetRequests implements FleetApi {
       .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : a.id < b.id ? -1 : 1));
   }
 
-  /** Returns the members without forgotten ones, which membership lists as `left` for a while. */
+  /**
+   * Returns the fleet's members without the forgotten ones, which the membership protocol lists as `left` for
+   * a while.
+   */
   #members(): readonly MemberRecord[] {
     const { membership, keyring } = this.#ports;
     return membership.allKnownMembers().filter(({ id }) => !keyring.isForgotten(id));

@@ -1,4 +1,4 @@
-/** Wires up the modules that serve requests from users and from other nodes. */
+/** Composition of the modules that serve requests from users and from other nodes. */
 import type { PromiseView } from "../../model/views.ts";
 import { unnamedDataOf } from "../promises/instances/unnamed-data.ts";
 import type { HeartbeatBatcherPorts } from "../cohorts/liveness/heartbeat-batcher.ts";

@@ -1,6 +1,6 @@
 /**
- * Reads a deployment's state from its leader, or else from the local member. Without either, the state is
- * unknown.
+ * Reading of a deployment's state from its leader, or else from this node's cohort member. If neither is
+ * available, the state is unknown.
  */
 import type { Charter } from "../../../model/cohort/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -63,8 +63,8 @@ export class DeploymentReads {
 
   /**
    * Reads a deployment whose directory record is marked as deleted (a tombstone). The tombstone is written
-   * before the containers stop, so they may still run even if no leader responds. Returns undefined once no
-   * live voter has the cohort.
+   * before the containers stop, so containers may still run even if no leader responds. Returns undefined
+   * once no live voter knows the Raft group.
    */
   async readDeleted(charter: Charter): Promise<ListedDeployment | undefined> {
     const { peers, view } = this.#ports;
@@ -77,7 +77,7 @@ export class DeploymentReads {
     return responses.find((response) => response.kind === "done")?.value ?? this.#withoutLeader(charter);
   }
 
-  /** Returns the leader's view of the cohort, or else the local member's. */
+  /** Returns the leader's view of the cohort, or else the view of this node's cohort member. */
   async readCohort(charter: Charter): Promise<Outcome<CohortView, Problem>> {
     const { groups, peers, view } = this.#ports;
     const fromLeader = await this.fromLeader(charter, "cohort");

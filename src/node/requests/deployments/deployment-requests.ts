@@ -1,6 +1,6 @@
 /**
- * Routes users' reads and writes of deployments from any node to the cohort's leader, and bootstraps a cohort
- * if none exists yet.
+ * Routing of users' reads and writes of deployments from any node to the cohort's leader. A declaration
+ * bootstraps a cohort if none exists yet.
  */
 import type {
   DeclareOptions,
@@ -81,8 +81,8 @@ export type DeploymentRequestsPorts = OwnPorts & Omit<AdmissionPorts, "viewOf">;
 const conflictPauseMs = 100;
 const conflictsMax = 15;
 /**
- * Maximum number of attempts when racing with other declarations. More conflicts in a row indicate a client
- * in a loop.
+ * Maximum number of attempts when racing with other declarations. More conflicts than this in a row suggest
+ * that a client is declaring in a loop.
  */
 const attemptsMax = 10;
 
@@ -135,7 +135,7 @@ export class DeploymentRequests implements DeploymentsApi {
         const lookup = lookUp(this.#ports, deployment);
         // Yield, so that the lookup is sent before this node works on the request for offers.
         await Promise.resolve();
-        // A create-only request usually is for a new deployment, so request offers in parallel with the
+        // A create-only request is usually for a new deployment, so request offers in parallel with the
         // directory lookup.
         const volunteers =
           createOnly && !this.#ports.isSearching() ? requestOffers(this.#ports, deployment, spec) : undefined;
@@ -210,8 +210,9 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   /**
-   * Declares a spec that omits some file contents, which are taken from the current spec. The write is
-   * conditional on that spec's version, so the contents come from exactly the version that it replaces.
+   * Declares a spec that omits some file contents, which are taken from the current spec. The write succeeds
+   * only if the current spec is still the one that was read, so the contents come from exactly the spec that
+   * the write replaces.
    */
   async #declareKeepingContent(
     charter: Charter,
@@ -265,8 +266,8 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   /**
-   * Like `#currentSpecOf`, for a write that depends on the current spec. Waits for the leader, and fails without
-   * one.
+   * Like `#currentSpecOf`, for a write that depends on the current spec. If this node has no state of the
+   * cohort, waits for the leader, and fails if none responds.
    */
   async #declaredIn(charter: Charter): Promise<Outcome<CurrentDeployment, Problem>> {
     const state = this.#ports.groups.get(charter.group)?.state;
@@ -277,7 +278,7 @@ export class DeploymentRequests implements DeploymentsApi {
       : refused(noSteward(charter, this.#ports.view, response.error.tried, response.error));
   }
 
-  /** Returns the current spec from the local member, or else from the leader. */
+  /** Returns the current spec from this node's cohort member, or else from the leader. */
   async #currentSpecOf(charter: Charter): Promise<CurrentDeployment | undefined> {
     return (
       this.#ports.groups.get(charter.group)?.state ?? (await this.#reads.fromLeader(charter, "deployment"))
@@ -300,9 +301,9 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   /**
-   * Recreates a deployment from a backup. Its epoch is one higher than the saved one, so that it takes
-   * precedence if machines with the old cohort come back. Returns undefined if the fleet already has a later
-   * epoch.
+   * Recreates a deployment from a backup. The new epoch is one higher than the saved one, so that the new
+   * lineage takes precedence if machines with the old cohort come back. Returns undefined if the fleet
+   * already has the deployment at an epoch later than the saved one.
    */
   async restore(saved: SavedDeployment): Promise<Outcome<WriteResponse, Problem> | undefined> {
     const { spec, epoch } = saved;

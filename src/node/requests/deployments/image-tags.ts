@@ -1,6 +1,6 @@
 /**
- * Resolves image tags to digests, using the registries and the images that a user has pulled or loaded on
- * this node.
+ * Resolution of image tags to digests, using the registries and the images that a user has pulled or loaded
+ * on this node.
  */
 import type { CohortState } from "../../../core/cohort/state.ts";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -22,7 +22,7 @@ export interface TagsPorts {
   readonly nodeImages: Pick<NodeImages, "broughtAtMs">;
 }
 
-/** The current deployment, from the local member or from the leader. */
+/** The deployment's current state, from this node's cohort member or from the leader. */
 export type CurrentDeployment = CohortState | DeploymentView;
 
 interface WithPins {

@@ -1,4 +1,4 @@
-/** Reads the runs of a job from its leader, or else from the local member. */
+/** Reading of a job's runs from its leader, or else from this node's cohort member. */
 import { noJobProblem } from "../../../core/cohort/jobs/apply-job.ts";
 import type { RunsView } from "../../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";

@@ -1,4 +1,4 @@
-/** Lists the deployments that exist. */
+/** Listing of the deployments that exist. */
 import type { Charter } from "../../../model/cohort/charter.ts";
 import type { Groups } from "../../cohorts/groups.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";

@@ -1,6 +1,7 @@
 /**
- * Finds the directory record for a user's request, and builds the error if there is none. Scripts interpret
- * "there is no deployment" as deleted, so a node reports it only when it is certain.
+ * Lookup of the directory record for a user's request, and the error if there is no record. Scripts take the
+ * error "there is no deployment" to mean that the deployment was deleted, so a node returns that error only
+ * when it is certain.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
@@ -23,18 +24,21 @@ export interface LookUpPorts {
 }
 
 /**
- * Returns a deployment's directory record. The local member's copy saves a directory lookup, unless it shows
- * a deletion: the deployment may have been created again since.
+ * Returns a deployment's directory record. If this node is in the cohort and knows a leader, uses its own
+ * copy of the record. If that copy is marked deleted, queries the directory nodes, because the deployment may
+ * have been created again.
  */
 export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
   const group = ports.groups.of(deployment);
-  // Check the applied state too, because a follower's copy of the record may not show a deletion yet.
+  // `isLiving` also checks the cohort's state, because a follower's copy of the record may not show a
+  // deletion yet.
   if (group?.steward !== undefined && isLiving(group)) return { charter: group.charter, respondents: [] };
   const published = await ports.directory.lookUp(deployment);
   const { charter, respondents } = published;
   if (charter !== undefined && !charter.deleted) return published;
-  // The directory nodes may be unreachable or not updated yet. A local member takes precedence over a missing
-  // record, and over the tombstone of an earlier deployment with the same name.
+  // The directory nodes may be unreachable or not updated yet. So if this node is in the cohort, prefer its
+  // own copy of the record when the directory has none, or has only the tombstone of an earlier deployment
+  // with the same name.
   const own = await ports.groups.createdOf(deployment);
   if (own?.state === undefined) return published;
   if (charter !== undefined && compareCharters(own.charter, charter) <= 0) return published;
@@ -57,9 +61,9 @@ export async function livingCharter(
 }
 
 /**
- * Returns the names of the unresponsive directory nodes if too few responded to prove that a record is
- * absent. Half of the nodes that would store the record with all machines up must respond. Requiring a
- * majority would make a two-node fleet unusable while one machine is off.
+ * Returns the names of the record's unresponsive witnesses, if too few responded to prove that the record is
+ * absent. At least half of the witnesses must respond. Requiring a majority would make a two-node fleet
+ * unusable while one machine is off.
  */
 export function missingDirectoryNodes(
   membership: LookUpPorts["membership"],
@@ -74,8 +78,8 @@ export function missingDirectoryNodes(
 }
 
 /**
- * Returns the error for a missing deployment. Without a tombstone, it is `not-found` only if enough directory
- * nodes responded.
+ * Returns the error for a missing deployment. Without a tombstone, the error is `not-found` only if enough
+ * witnesses responded.
  */
 export function absenceProblem(
   { membership }: LookUpPorts,

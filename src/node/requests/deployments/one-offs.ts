@@ -1,6 +1,6 @@
 /**
- * Validation of a one-off run, and the secret files that it inherits from the deployment on which it is based
- * (its source).
+ * Validation of a one-off run, and the secret files that the run inherits from its source: the deployment on
+ * which it is based.
  */
 import type { DeploymentsApi } from "../../../api/deployments.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -44,8 +44,8 @@ export async function withSource(
   if (!source.ok) return source;
   const barred = confinement.isConfined === true ? sourceProblem(source.value) : undefined;
   if (barred !== undefined) return refused(barred);
-  // The source replica must already have its volumes. If the one-off run created them, the replica might
-  // later be scheduled on another node, away from that data.
+  // The source replica must already have its volumes. If the one-off run created the volumes, the source
+  // replica might later be scheduled on another node, away from them.
   if (
     keepsOwnData(template) &&
     (await sourceDataNode(dataPlaces, { namespace, from, replica })) === undefined

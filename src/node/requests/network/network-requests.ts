@@ -61,8 +61,8 @@ export class NetworkRequests implements NetworkApi {
   }
 
   async view(scope: "fleet" | "node"): Promise<NetworkView> {
-    // Only this node measures round trips now. The other nodes report their last results, because all-to-all
-    // probing would be costly in a large fleet.
+    // Only this node measures round trips for this request. The other nodes report their last results,
+    // because all-to-all probing would be costly in a large fleet.
     await this.#ports.network?.measure();
     const { membership, peers, namespaces } = this.#ports;
     const open = namespaces.open === undefined ? {} : { openNamespaces: namespaces.open };
@@ -81,8 +81,8 @@ export class NetworkRequests implements NetworkApi {
     const nodes = responses.map((one) => {
       const roundTripMs = trips.get(one.node);
       if (roundTripMs === undefined) return one;
-      // This node has just reached the other one, so drop that node's older report that this one is
-      // unresponsive.
+      // This node has just measured a round trip to `one`. If `one` still lists this node as unresponsive,
+      // that entry is outdated, so drop it.
       const unresponsivePeers = one.silent?.filter(({ node }) => node !== this.#self.id) ?? [];
       return { ...one, roundTripMs, silent: unresponsivePeers };
     });

@@ -1,4 +1,4 @@
-/** Resolves a DNS name as a replica would, for `muster resolve`. */
+/** Resolution of a DNS name as a replica would see it, for `muster resolve`. */
 import { isIP } from "node:net";
 import { advise } from "../../../model/problems/advice-text.ts";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
@@ -28,7 +28,10 @@ export interface NameRequestsPorts {
 interface Resolution {
   /** True if no node could provide the answer. */
   readonly isUnavailable: boolean;
-  /** The namespace that shadows the name, so that the query is not forwarded upstream. */
+  /**
+   * Set if the name is not forwarded to the upstream resolvers because a Muster namespace shadows it. The
+   * value is that namespace.
+   */
   readonly hiddenBy: string | undefined;
   readonly records: readonly DnsRecord[];
 }
@@ -79,8 +82,8 @@ export async function resolveName(
 }
 
 /**
- * Returns the deployments in the namespace `from` that may connect, or nothing if all of them may. Uses the
- * same logic as the kernel's network policy rules.
+ * Returns the deployments in the namespace `from` that may connect to the resolved deployment, or no field if
+ * all of them may. Uses the same logic as the kernel's network policy rules.
  */
 function callersFrom(
   from: string,

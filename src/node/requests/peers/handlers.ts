@@ -74,8 +74,8 @@ function installTableHandlers(ports: HandlerPorts): void {
     const cohort = await withInheritablePredecessors(ports, sent);
     reporter.learnSteward(cohort.group, from);
     promiseTable.cohortChanged(cohort);
-    // If the config contents in the request could not be applied, mark the response as partial. The leader
-    // then repeats the request, with those contents.
+    // If the config contents in the request could not be applied, mark the response as partial. A partial
+    // response makes the leader repeat the request, with the config contents.
     const isBehind = copies !== undefined && !(await promiseTable.reloads.take(cohort.group, copies));
     const reports = await Promise.all(
       (await promiseTable.reportsOf(cohort.group, isAnew)).map(promiseTable.withOutput),
@@ -134,8 +134,8 @@ function installCohortHandlers(ports: HandlerPorts): void {
   peers.handle(methods.change, async (_from, request) => {
     const { group, requestId, change, by } = request;
     const member = await groups.joined(group);
-    // Refuse changes while this lineage is being merged into one that supersedes it, because they would be
-    // lost.
+    // Refuse changes while this lineage is being merged into one that supersedes it, because the merge would
+    // discard them.
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
     if (!member.isSteward) return relayed(ports, member, request);
@@ -184,7 +184,7 @@ function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }
     const member = await groups.joined(group);
     if (what === "deployment" && member !== undefined) await waitForReports(clock, member);
     const state = member?.state;
-    // A member that is still waiting for its first snapshot also reports the group as unknown.
+    // A cohort member that is still waiting for its first snapshot also reports the group as unknown.
     if (member === undefined || state === undefined) return { kind: "unknown-group" } as const;
     if (!member.isCurrentSteward) return notSteward(member);
     const freshness = { source: "steward", node: peers.self, index: state.index } as const;
@@ -239,7 +239,7 @@ type ChangeResponse = v.InferOutput<typeof methods.change.response>;
 
 /**
  * Forwards a change to the leader, for at most one hop. The caller may be partitioned from the leader while
- * this member is not.
+ * this node can still reach the leader.
  */
 async function relayed(
   { peers, logger }: HandlerPorts,
@@ -268,8 +268,9 @@ const unknownGroupPauseMs = 1_000;
 const endedGroupPauseMs = 10_000;
 
 /**
- * Receives Raft messages. A leader's message for an unknown group means that the group has added this node.
- * The node joins if the directory confirms that this group is the current one.
+ * The receiver of Raft messages. A leader's message for a group that is unknown here means that the group has
+ * added this node. The node joins if the directory confirms that the group is the deployment's current
+ * lineage.
  */
 export class ConsensusInbox {
   readonly #ports: HandlerPorts & { readonly now: () => number };
@@ -307,8 +308,9 @@ export class ConsensusInbox {
     const now = this.#ports.now();
     const known = this.#unknownGroups.get(group);
     const deployment = deploymentOf(group);
-    // Skip the pause if the local directory record names this group again. A group that was replaced in a
-    // recovery can still take precedence over its replacement.
+    // Look up the group without waiting for the interval if it seemed to have ended, but the local directory
+    // record names it again. A group that was replaced in a recovery can still take precedence over its
+    // replacement.
     const held = this.#ports.directory.held(deployment);
     const isBack = known?.isOver === true && held?.group === group && !held.deleted;
     if (known !== undefined && now < known.at && !isBack) return;
@@ -321,8 +323,8 @@ export class ConsensusInbox {
         this.#unknownGroups.set(group, { at: now + endedGroupPauseMs, isOver: true });
       return;
     }
-    // Ignore a leader that is not a current voter, because former voters may have elected a second leader
-    // among themselves (invariant L4 in docs/internals/protocols/bootstrap.md).
+    // Ignore a leader that the directory record does not list as a voter, because former voters may have
+    // elected a second leader among themselves (invariant L4 in docs/internals/protocols/bootstrap.md).
     if (!charter.voters.includes(leader)) return;
     await this.#ports.groups.addLearner(charter);
     this.#unknownGroups.delete(group);

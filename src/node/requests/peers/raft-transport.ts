@@ -43,7 +43,9 @@ export class RaftTransport {
     return true;
   }
 
-  /** Forwards a membership change, because quiescent groups depend on the health of their peers. */
+  /**
+   * Passes a change of the fleet's membership to the peer health checks, on which quiescent groups depend.
+   */
   fleetChanged(): void {
     this.#beats.fleetChanged();
   }

@@ -1,7 +1,7 @@
 /**
- * Computes how much of its quota a namespace uses. The namespace's index in the directory lists the
- * deployments, and their leaders provide the specs. A leader has every acknowledged change, while the
- * directory record may lag, so the record is used only for a cohort without a leader.
+ * Computation of how much of its quota a namespace uses. The namespace's index in the directory lists the
+ * deployments, and their leaders provide the specs. The spec in a directory record may lag behind the
+ * leader's, so it is used only for a cohort without a leader.
  */
 import type { Members } from "../../../core/cohort/messages.ts";
 import { spreadOver } from "../../../core/cohort/scheduling/everywhere.ts";
@@ -70,8 +70,8 @@ export async function findDemand(ports: NamespaceUsePorts, deployment: Deploymen
 }
 
 /**
- * Counts the larger of the current version and a held update, because the update may proceed or be cancelled
- * without another quota check.
+ * Returns the larger of the current version's demand and the held update's, because the update may proceed or
+ * be cancelled without another quota check.
  */
 function withHeld(demand: Demand, held: HeldUpdateView | undefined): Demand {
   if (held === undefined) return demand;

@@ -1,6 +1,7 @@
 /**
- * Enforces namespace quotas on the node that receives the request. Each node serializes the changes of a
- * namespace. No Raft log spans a namespace, so concurrent requests to different nodes do not see each other.
+ * Enforcement of namespace quotas on the node that receives the request. Each node serializes the changes
+ * that it receives for a namespace. No Raft log spans a namespace, so concurrent requests to different nodes
+ * are checked independently.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
@@ -96,8 +97,8 @@ export class QuotaGate {
 
   /**
    * Waits until the directory lists a new deployment, so that the next quota check counts it. The creation
-   * can be acknowledged before all directory nodes and voters know of it, and the next request may go to one
-   * of those.
+   * can be acknowledged before all directory nodes and voters know of the deployment, and the next request
+   * may go to a node that does not know of it yet.
    */
   async #confirmIndexed(key: DeploymentKey): Promise<void> {
     const { directory, logger } = this.#ports;

@@ -1,6 +1,6 @@
 /**
- * Preparation for a machine shutdown. The node stays a member and keeps its promises, and its containers are
- * stopped gracefully.
+ * Preparation for a machine shutdown. The node stays in the fleet and keeps its promises, and its containers
+ * are stopped gracefully.
  */
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import { supervisorDefaults } from "../../../core/supervisor/options.ts";
@@ -40,8 +40,8 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
 }
 
 /**
- * Returns an upper bound for stopping all replicas. A replica's containers stop sequentially, and the number
- * of concurrent hooks is limited.
+ * Returns an upper bound for the time to stop all replicas. A replica's containers stop sequentially, and the
+ * number of concurrent `preStop` hooks is limited.
  */
 function longestMs(entries: readonly PromiseEntryView[]): number {
   const { stopGraceMs, killGraceMs, stepsMax } = supervisorDefaults;

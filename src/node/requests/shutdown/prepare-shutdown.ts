@@ -1,6 +1,6 @@
 /**
- * Prepares the agent's exit. Depending on the request, it leaves the containers running, stops them for a
- * machine shutdown, or leaves the fleet.
+ * Preparation for the agent's exit. Depending on the request, the agent keeps the containers running, stops
+ * them for a machine shutdown, or leaves the fleet.
  */
 import type { FleetApi } from "../../../api/fleet.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
@@ -24,7 +24,10 @@ export interface LeavingPorts extends Omit<HandoverPorts, "fleet"> {
 
 export type ShutdownOptions = Parameters<FleetApi["down"]>[0];
 
-/** Rejects with ProblemError if the node should leave but is needed for a quorum. The node then stays. */
+/**
+ * Rejects with ProblemError if the node is asked to leave but is needed for a quorum. In that case the node
+ * stays in the fleet.
+ */
 export async function prepareShutdown(
   ports: LeavingPorts,
   name: string,
@@ -40,16 +43,16 @@ async function leaveFleet(
 ): Promise<void> {
   ports.logger.info("leaving the fleet");
   await handWorkOver(ports, who);
-  // Other nodes accept traffic from this node's published ports only while it is a member, so stop the
-  // replicas and the ports before leaving.
+  // Other nodes accept traffic from this node's published ports only while this node is in the fleet, so stop
+  // the replicas and the ports before leaving.
   await ports.promiseTable.stopAll("the node leaves the fleet");
   await ports.network?.leave();
   await ports.membership.leave();
 }
 
 /**
- * Moves replicas and votes to other nodes, if there are any. Rejects with ProblemError if the node is needed
- * for a quorum. The node then stays.
+ * Moves replicas and Raft voter roles to other nodes, if there are any. Rejects with ProblemError if this
+ * node is needed for a quorum, in which case it stays in the fleet.
  */
 async function handWorkOver(
   ports: LeavingPorts,

@@ -7,8 +7,8 @@ import { type Clock, pause } from "../../../ports/clock.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 
 /**
- * The wait ends if no replica has moved for this long. This allows for an image pull, and ends the wait if no
- * other node has capacity.
+ * The wait ends if no replica has moved for this long. The time is enough for an image pull, and bounds the
+ * wait if no other node has capacity.
  */
 const progressTimeoutMs = 10_000;
 const pollIntervalMs = 50;

@@ -1,5 +1,6 @@
 /**
- * Withdraws all of this node's replicas from routing before they stop, so that they get no new connections.
+ * Withdrawal of all of this node's replicas from routing before they stop, so that they get no new
+ * connections.
  */
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
@@ -16,8 +17,8 @@ export interface WithdrawPorts {
 const withdrawTimeoutMs = 2_000;
 const pollIntervalMs = 20;
 /**
- * Extra wait after this node has seen the new endpoints. It is short, because other nodes get the update at
- * the same time.
+ * Extra wait after this node has seen the new endpoints. The wait is short, because other nodes get the
+ * endpoints at the same time as this node.
  */
 const propagationMs = 100;
 

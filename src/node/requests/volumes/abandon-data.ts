@@ -1,6 +1,7 @@
 /**
- * Abandons volume data that is lost or removed. A replica waits for the node that has its data; this file
- * tells the cohort to stop waiting, so that the replica can start empty elsewhere.
+ * Abandonment of volume data that is lost or removed. A replica waits for the node that has its data. The
+ * requests in this file tell the cohort to stop waiting, so that the replica can start elsewhere with empty
+ * volumes.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteOptions } from "../../../api/writes.ts";
@@ -78,8 +79,8 @@ export class DataAbandonment {
   }
 
   /**
-   * Called after a volume was removed from this node. Each deployment that used it stops waiting for this
-   * node, unless it still has data in the remaining volumes (`left`).
+   * Called after a volume was removed from this node. Each deployment that used the volume stops waiting for
+   * this node, unless the deployment still has data in the node's remaining volumes (`left`).
    */
   async volumeRemoved(removed: NamedVolume, left: readonly NamedVolume[]): Promise<void> {
     const { namespace, name } = removed;
@@ -127,11 +128,12 @@ export class DataAbandonment {
 }
 
 /**
- * Returns the write options for one of several deployments that a request changes. They omit cancellation, so
- * the change completes even if the caller stops waiting.
+ * Returns the write options for one of several deployments that a request changes. The options omit
+ * `isGivenUp`, so the change completes even if the caller stops waiting.
  */
 function partOf({ requestId, by }: WriteOptions, { deployment }: Charter): WriteOptions {
   const id = `${requestId}/${shortId(deployment)}`;
-  // Keep the ID format of 0.2.0 if it fits, because a request may be retried at a machine of either release.
+  // Keep the request ID format of Muster 0.2.0 if the ID fits, because a request may be retried at a machine
+  // that runs 0.2.0.
   return { requestId: id.length <= requestIdLengthMax ? id : sha256Hex(id), ...byField(by) };
 }
