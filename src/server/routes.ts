@@ -1,6 +1,6 @@
 /**
- * The list of all endpoints, and the route table for the HTTP server. Handlers call only the local node,
- * which forwards requests to other nodes where necessary.
+ * The list of all endpoints, and the route table for the HTTP server. Handlers call only the local node's API
+ * (`NodeApi`), which forwards requests to other nodes where necessary.
  */
 import type { Route, RouteTable } from "../api/routes.ts";
 import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
@@ -97,7 +97,8 @@ export function createRoutes(
           request,
           server,
         );
-        // No response means that the request was upgraded to a session, which notifies the observer itself.
+        // `response` is undefined if the request was upgraded to a WebSocket session, which notifies the
+        // observer itself.
         if (response !== undefined) observer.ended();
         return response;
       } catch (error) {
@@ -111,8 +112,8 @@ export function createRoutes(
 }
 
 /**
- * Rejects an impersonation header from a caller that may not use it. Ignoring the header would run the
- * request with more permissions than the sender expects.
+ * Rejects an impersonation header from a caller that may not use it. If the header were ignored, the request
+ * would run with the caller's own permissions, which may be wider than the sender intends.
  */
 function rejectUnauthorizedImpersonation(caller: Caller, { headers }: Request): void {
   const header = [asHeader, tokenHeader].find((one) => headers.has(one));

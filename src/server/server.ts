@@ -1,6 +1,6 @@
 /**
- * The HTTP API server of one node. Listens on a Unix socket that only its owner can open, on the sockets of
- * users and programs, and optionally on loopback.
+ * The HTTP API server of one node. Listens on a Unix socket that only the agent's system account can open, on
+ * the sockets of users and programs, and optionally on loopback.
  */
 import type { Server } from "bun";
 import { chmodSync } from "node:fs";
@@ -128,7 +128,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
   };
 }
 
-/** The path exists but does not support this method (RFC 9110, 15.5.6). */
+/** The HTTP status for a path that exists but does not support the request's method (RFC 9110, 15.5.6). */
 const methodNotAllowed = 405;
 
 /** Returns the options for Bun.serve, except the listen address. */

@@ -1,4 +1,6 @@
-/** Unix socket files: checks whether a process is listening on one, and removes stale ones. */
+/**
+ * Helpers for Unix socket files: check whether a process is listening on a socket, and remove stale sockets.
+ */
 import { existsSync, lstatSync, unlinkSync } from "node:fs";
 import { ProblemError } from "../model/problems/problem.ts";
 
@@ -14,7 +16,9 @@ export function checkSocketPath(path: string): void {
     });
 }
 
-/** True when a process listens at `path`, even one too busy to accept. */
+/**
+ * Returns whether a process is listening at `path`, even if the process is too busy to accept connections.
+ */
 export async function isListening(path: string): Promise<boolean> {
   if (!existsSync(path)) return false;
   try {

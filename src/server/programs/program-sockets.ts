@@ -22,8 +22,8 @@ export interface ProgramsOptions {
 export class ProgramSockets implements SocketServer {
   readonly #directory: string;
   /**
-   * Descriptor of `.agent/`, used to build short paths: a socket path is limited to 107 bytes (unix(7)), and
-   * the data directory's path may be longer.
+   * File descriptor of `.agent/`, used to build short paths under /proc/self/fd. A socket path is limited to
+   * 107 bytes (unix(7)), and the data directory's path may be longer.
    */
   readonly #privateFd: number;
   readonly #parts: ReplicaSocketParts;
@@ -80,7 +80,9 @@ export class ProgramSockets implements SocketServer {
     for (const name of readdirSync(this.#directory)) if (!kept.has(name)) this.#remove(name);
   }
 
-  /** Closes the sockets but keeps their directories, because running containers have them mounted. */
+  /**
+   * Closes the sockets but keeps their directories, because running containers have the directories mounted.
+   */
   async close(graceMs: number): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;

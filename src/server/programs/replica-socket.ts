@@ -1,6 +1,6 @@
 /**
- * The API socket of one replica. Any client that connects is treated as that replica, or as the user that it
- * names with `Muster-As` or `Muster-Token`.
+ * The API socket of one replica. Any client that connects is treated as that replica, or as the user named in
+ * the request's `Muster-As` or `Muster-Token` header.
  */
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
@@ -13,11 +13,14 @@ import type { ApiServer } from "../http/requests.ts";
 import type { RequestObserverFactory } from "../http/request-observer.ts";
 import { Impersonation, type KnownAccess } from "./impersonation.ts";
 
-/** Connection limit for all replicas on a machine together. Each replica has the same limit as a user. */
+/**
+ * Connection limit for all replicas on a machine together. In addition, each replica has the same limit as
+ * one user (`connectionsMax`).
+ */
 const allConnectionsMax = 3_000;
 /**
- * Limits on watch streams per replica, per deployment and for all programs together. They are below the
- * node's limit, so that some streams remain for users.
+ * Limits on watch streams per replica, per deployment and for all programs together. These limits are below
+ * the node's overall limit, so that some streams remain for users.
  */
 export const watchesMax = { replica: 10, deployment: 40, all: 80 };
 
@@ -40,7 +43,7 @@ export class ReplicaSocket {
 
   /**
    * `target` is the path of the HTTP server's own socket, which only the agent can open. The replica's
-   * connections are relayed to it.
+   * connections are relayed to that socket.
    */
   constructor(parts: ReplicaSocketParts, caller: Caller, target: string) {
     this.caller = caller;
@@ -108,9 +111,10 @@ export class ReplicaSocket {
       },
       ended: (problem) => {
         if (problem !== undefined || request.signal.aborted) this.#watches.delete(request);
-        // A program may write its store many times a second, which would push all other lines out of the log.
+        // Store requests are not audited unless they are forbidden. A program may write to its store many
+        // times a second, which would push all other lines out of the log.
         if (route.path.startsWith("/v1/stores/") && problem?.code !== "forbidden") return;
-        // Renewals of a program's problems and gauges are not logged either.
+        // A program's successful reports of its own problems and gauges are not audited either.
         if (route.path.startsWith("/v1/self/") && problem === undefined) return;
         this.#log.served({
           route,
@@ -124,8 +128,8 @@ export class ReplicaSocket {
   };
 
   /**
-   * Throws if a watch limit is reached. Each impersonated user has a separate per-replica limit, so that one
-   * token cannot use up the watches of all.
+   * Throws if a limit on watch streams is reached. The per-replica limit is counted separately for each
+   * impersonated user, so that one user cannot use up the streams of the others.
    */
   #checkWatchLimits({ name }: Caller): void {
     if ([...this.#watches.values()].filter((one) => one === name).length >= watchesMax.replica)

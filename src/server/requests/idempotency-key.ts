@@ -14,8 +14,8 @@ export const idempotent: HeaderDoc = {
 };
 
 /**
- * Returns the options for a write to a deployment's log. Writes by root carry no name, and the history shows
- * them as "user".
+ * Returns the options for a write to a deployment's Raft log. Writes by root carry no caller name, and the
+ * event history attributes them to "user".
  */
 export function writeOptions(call: {
   readonly caller: Caller;
@@ -26,7 +26,7 @@ export function writeOptions(call: {
   const key = requestIdOf(headers);
   if (caller.name === rootCaller.name) return { requestId: key, isGivenUp };
   // A cohort ignores a request ID that it has seen before, so hash the key together with the caller's name.
-  // The ID then cannot collide with another caller's, or with one of the agent's own.
+  // The resulting ID cannot collide with another caller's ID, or with an ID that the agent generates.
   const requestId = sha256Hex(`${caller.name} ${key}`).slice(0, scopedIdDigits);
   return { requestId, isGivenUp, by: caller.name };
 }

@@ -1,4 +1,4 @@
-/** Schema of the `job` field of a resolved spec, with the same rules as in manifests. */
+/** Schema of the `job` field of a spec in its stored JSON form. The rules are the same as in manifests. */
 import * as v from "valibot";
 import {
   completionsMax,

@@ -1,4 +1,7 @@
-/** The Muster-Order header, which names the versions of other deployments that a new version waits for. */
+/**
+ * The Muster-Order header of a write. The header names the versions of other deployments that the written
+ * version waits for (a held update).
+ */
 import * as v from "valibot";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";

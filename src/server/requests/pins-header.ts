@@ -1,6 +1,6 @@
 /**
  * The Muster-Pins header, which gives the digests for the image tags in a write. Pins are not part of the
- * spec, so the same manifest works whatever the tags resolve to.
+ * spec, so a spec stays the same when its tags resolve to other images.
  */
 import { isTag, pinsField, type Pin } from "../../model/images/pin.ts";
 import { ProblemError } from "../../model/problems/problem.ts";

@@ -80,7 +80,7 @@ const updateSchema = closedObject({
   onFailure: v.exactOptional(choiceOf(failureActions)),
 });
 
-/** A resolved spec, as `inspect` shows it. */
+/** A deployment spec in its stored JSON form, as `muster inspect` prints it, not in manifest syntax. */
 export const specSchema = v.pipe(
   closedObject({
     namespace: nameSchema,
@@ -130,7 +130,7 @@ export const specSchema = v.pipe(
 
 export const scaleSchema = closedObject({ replicas: integerInRange(0, replicasMax) });
 export const recoverySchema = closedObject({ mayRunTwice: v.optional(flag, false) });
-/** A union, because only `undo` has a version. */
+/** A union, because only `undo` takes a target version (`to`). */
 export const rolloutSchema = v.union(
   [
     closedObject({
@@ -146,7 +146,7 @@ export const inviteSchema = closedObject({
   ttlMs: integerInRange(inviteTtlMsMin, inviteTtlMsMax),
   once: v.exactOptional(flag),
 });
-/** An invite id or a prefix of one. */
+/** An invite ID, or a prefix of an invite ID. */
 export const inviteQuery = closedObject({
   invite: v.pipe(text, v.regex(/^[0-9a-f]{4,32}$/, expected("4 to 32 hex digits"))),
 });
@@ -262,8 +262,8 @@ const traceEndpointSchema = v.pipe(
   v.maxLength(253),
 );
 /**
- * `from` and `to` are `web/1`, `shop/web/1`, `web` or a node name. `namespace` is the default for names
- * without one.
+ * `from` and `to` are `web/1`, `shop/web/1`, `web` or a node name. `namespace` applies to names that do not
+ * include a namespace.
  */
 export const traceQuery = closedObject({
   from: traceEndpointSchema,
@@ -332,8 +332,8 @@ export const volumeQuery = closedObject({
 });
 
 /**
- * Above this many values, validation stops at the first error. Each value can have a dozen errors, and
- * collecting them all would cost the agent seconds and gigabytes.
+ * If a body has more than this many JSON values, validation stops at the first error. Each value can have a
+ * dozen errors, and collecting them all could take seconds and gigabytes of memory.
  */
 const fullReportValuesMax = 1_000;
 
@@ -357,15 +357,18 @@ export function checked<Schema extends v.GenericSchema>(
 
 export interface BodyRules {
   readonly bytesMax?: number;
-  /** Limit for bodies that may be large. Validation time grows with the number of values, not of bytes. */
+  /**
+   * Maximum number of JSON values, for bodies that may be large. Validation time grows with the number of
+   * values, not of bytes.
+   */
   readonly valuesMax?: number;
   /** Drop reserved keys such as `constructor` instead of rejecting the body. */
   readonly dropsReserved?: boolean;
 }
 
 /**
- * Counts values without parsing: each nested value follows a comma or an opening bracket. An empty list or
- * map counts twice.
+ * Returns whether the JSON text has more than `valuesMax` values. Counts commas and opening brackets instead
+ * of parsing, because each nested value follows one of them. An empty list or map therefore counts twice.
  */
 function hasMoreValues(json: string, valuesMax: number): boolean {
   let values = 0;
@@ -379,7 +382,10 @@ function hasMoreValues(json: string, valuesMax: number): boolean {
   return values > valuesMax;
 }
 
-/** Far deeper than any valid request. Parsing with a reviver is recursive and could overflow the stack. */
+/**
+ * Maximum nesting depth of a JSON body, far deeper than any valid request. A limit is needed because
+ * `JSON.parse` with a reviver is recursive and could overflow the stack.
+ */
 const depthMax = 128;
 
 function isTooDeep(json: string): boolean {

@@ -1,6 +1,6 @@
 /**
- * Schema of a resolved replica template (one with all defaults filled in) in a request body. Every field must
- * be present unless its absence has a meaning. Values must be in the canonical form that the manifest parsers
+ * Schema of a replica template in a request body. The template must have all defaults filled in: a field may
+ * be absent only if its absence has a meaning. Values must be in the canonical form that the manifest parsers
  * produce, so the API rejects any value that is invalid in a manifest.
  */
 import { ownImage } from "../../model/images/own-image.ts";

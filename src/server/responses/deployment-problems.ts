@@ -1,6 +1,6 @@
 /**
- * Schema of a deployment problem in the OpenAPI document. Releases add new kinds, so only the fields common
- * to all kinds are fixed.
+ * Schema of a deployment problem in the OpenAPI document. Later releases add new kinds of problems, so the
+ * schema specifies only the fields that all kinds share.
  */
 import * as v from "valibot";
 import { needs, type DeploymentProblem } from "../../model/problems/diagnosis.ts";

@@ -71,7 +71,10 @@ const advice = described(
 );
 const helps = array(advice);
 
-/** Strict rules: this release sends only the listed enum values and fields. */
+/**
+ * Rules for building the response schemas. The schemas are strict, because this release sends only the listed
+ * enum values and fields.
+ */
 const rules: ViewRules = {
   object: strictObject,
   word: picklist,

@@ -5,10 +5,13 @@ import type { ApiDocument, Operation } from "../openapi/document.ts";
 type Compile = (schema: unknown) => ValidateFunction;
 const compilers = new WeakMap<ApiDocument, Compile>();
 
-/** Ajv's strict mode throws for a keyword that JSON Schema does not define. */
+/**
+ * Returns a function that compiles schemas of the document. Ajv runs in strict mode, so it throws for a
+ * keyword that JSON Schema does not define.
+ */
 function compilerFor(document: ApiDocument): Compile {
   const ajv = new Ajv2020({ allErrors: true, strictTypes: false });
-  // Each component is registered under its name, so references to it lose their path.
+  // Ajv registers each component under its bare name, so strip the path prefix from every `$ref`.
   const textOf = (schema: unknown): string => JSON.stringify(schema).replaceAll("#/components/schemas/", "");
   for (const [name, schema] of Object.entries(document.components.schemas))
     ajv.addSchema(JSON.parse(textOf(schema)), name);
@@ -62,7 +65,10 @@ export class ResponseValidator {
     );
   }
 
-  /** Wraps the global `fetch` to validate every response. Returns a function that restores it. */
+  /**
+   * Wraps the global `fetch` to validate every response. Returns a function that restores the original
+   * `fetch`.
+   */
   install(): () => void {
     const plain = globalThis.fetch;
     const validatingFetch = async (...given: Parameters<typeof fetch>): Promise<Response> => {

@@ -1,7 +1,6 @@
 /**
  * Looks up system accounts as a login would: getent(1) queries every source in nsswitch.conf, including LDAP.
- * The lookup runs in a child process, because a directory server can be slow and the agent is
- * single-threaded.
+ * The lookup runs in a child process, because an LDAP server can be slow and the agent is single-threaded.
  */
 import { runProgram } from "../../linux/run-program.ts";
 
@@ -21,8 +20,8 @@ export const lookUpAccounts: LookUpAccounts = async (names) => {
 };
 
 /**
- * Parses passwd lines, keeping only exact name matches: getent treats digits as a uid, and some servers
- * ignore case.
+ * Parses passwd lines, and keeps only the lines whose name is exactly one of `names`. Other lines can appear
+ * because getent treats a numeric name as a uid, and some account servers ignore case.
  */
 export function accountsIn(passwd: string, names: readonly string[]): ReadonlyMap<string, number> {
   const accounts = new Map<string, number>();

@@ -18,8 +18,8 @@ export interface LoggedCall {
 }
 
 /**
- * The request fields that identify its target. Nothing else is logged, because specs, commands and files can
- * contain passwords.
+ * The request fields that identify the request's target. No other field is logged, because specs, commands
+ * and files can contain passwords.
  */
 const namingFields = [
   ...["name", "namespace", "namespaces", "role", "node", "availability"],
@@ -27,12 +27,15 @@ const namingFields = [
 ];
 /** Routes that require the editor role but change nothing. `muster plan` calls them. */
 const readOnlyRoutes = ["/v1/deployments/:namespace/:name/sealed", "/v1/images/tags", "/v1/images/ports"];
-/** The keepalive of a lock holder. It is repeated every two seconds, so it is not logged. */
+/**
+ * The request by which a lock holder keeps its lock alive. The request is not logged, because it repeats
+ * every two seconds.
+ */
 const lockConfirmation = "POST /v1/stores/:namespace/:name/locks/:lock";
 const textMax = 200;
 /**
- * Rate limit for logging refusals. Any caller can cause unlimited refusals, which must not push other lines
- * out of the log.
+ * At most `refusalsMax` refusals are logged per `refusalWindowMs`. Any caller can cause unlimited refusals,
+ * which must not push other lines out of the log.
  */
 const refusalsMax = 20;
 const refusalWindowMs = 60_000;

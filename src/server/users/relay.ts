@@ -1,14 +1,14 @@
 /**
  * A proxy between a caller's socket and the HTTP server. The HTTP server neither counts nor limits
- * connections. The relay does both, and can close all of them, including WebSockets.
+ * connections. The relay does both, and can close all connections, including WebSockets.
  */
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Problem } from "../../model/problems/problem.ts";
 
 /**
- * Up to `refusedMax` connections over the limit get an error response and stay open for `refusedMs`. Further
- * ones are closed without a response.
+ * Up to `refusedMax` connections over the limit get an error response and stay open for `refusedMs`. Any
+ * further connection is closed without a response.
  */
 const refusedMax = 16;
 const refusedMs = 1_000;
@@ -51,7 +51,7 @@ export class Relay {
     for (const socket of this.#refused) socket.destroy();
   }
 
-  /** Stops accepting connections, and resolves when the last one has closed. */
+  /** Stops accepting connections, and resolves when the last open connection has closed. */
   close(): Promise<void> {
     return new Promise((resolve) => this.#server.close(() => resolve()));
   }
@@ -62,7 +62,8 @@ export class Relay {
       return this.#refuse(client);
     const upstream = connect(this.#options.target);
     this.#connections.set(client, upstream);
-    // Flush the server's final bytes to the client, such as the rejection of an upload that it did not read.
+    // `destroySoon` first flushes the server's final bytes to the client, such as the rejection of an upload
+    // that the server did not read.
     upstream.on("error", () => client.destroySoon());
     upstream.on("end", () => client.destroySoon());
     client.on("close", () => {

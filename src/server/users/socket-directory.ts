@@ -1,6 +1,6 @@
 /**
- * The directory of per-user API sockets. One agent owns it through a lock, and only root may write to it or
- * its parents.
+ * The file system directory of per-user API sockets. A lock ensures that only one agent uses the directory,
+ * and only root may write to the directory or its parents.
  *
  * - `NAME.sock`: mode 0600, owned by the user's account
  * - `.agent/`: mode 0700, holds the lock and the agent's internal sockets
@@ -45,8 +45,8 @@ export class UserSocketDirectory {
   }
 
   /**
-   * Renames a socket from its private path to its public one, so that it appears with its owner and mode
-   * already set.
+   * Renames a socket from its private path to its public path, so that the socket appears with its owner and
+   * mode already set.
    */
   publish(socket: string, name: string, uid: number): void {
     const path = this.#socketOf(name);
@@ -57,7 +57,10 @@ export class UserSocketDirectory {
     renameSync(socket, path);
   }
 
-  /** Returns whether the socket is still as it was published. Its owner is able to change its mode. */
+  /**
+   * Returns whether the socket file is still as it was published. The check is needed because the user owns
+   * the file and can change its mode.
+   */
   isIntact(name: string, uid: number): boolean {
     try {
       const found = lstatSync(this.#socketOf(name));

@@ -1,6 +1,6 @@
 /**
- * The API socket of one user. Any client that connects is treated as that user, with the permissions that the
- * socket was opened for or wider ones.
+ * The API socket of one user. Any client that connects is treated as that user. The user's permissions may
+ * widen while the socket is open, but never narrow.
  */
 import { setMaxListeners } from "node:events";
 import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
@@ -12,7 +12,9 @@ import { AuditLog } from "./audit-log.ts";
 import type { UserSocketDirectory } from "./socket-directory.ts";
 import { Relay } from "./relay.ts";
 
-/** A single CLI command has at most 256 requests in flight. */
+/**
+ * Connection limit per user. This is enough for one CLI command, which has at most 256 requests in flight.
+ */
 export const connectionsMax = 300;
 /** One user's share of the node's limit on watch streams. */
 export const watchesMax = 20;
@@ -33,8 +35,8 @@ export interface UserSocketParts {
 export class UserSocket {
   readonly uid: number;
   /**
-   * The user and their permissions. Wider permissions may replace this value. Narrower ones need a new
-   * socket, because open streams and sessions were authorized with the current ones.
+   * The user and their permissions. This value may be replaced if the permissions widen. If they narrow, a
+   * new socket is needed, because open streams and sessions were authorized with the old permissions.
    */
   caller: Caller;
   readonly #directory: UserSocketDirectory;
@@ -76,7 +78,7 @@ export class UserSocket {
     this.#stage = "open";
   }
 
-  /** False if the socket file was removed, or its owner made it accessible to others. */
+  /** False if the socket file was removed or replaced, or if its mode was changed. */
   get isIntact(): boolean {
     return this.#stage === "opening" || this.#directory.isIntact(this.caller.name, this.uid);
   }

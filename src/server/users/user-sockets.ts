@@ -1,8 +1,8 @@
 /**
  * Maintains an API socket for root, and for each user who has access and an account on this machine.
  *
- * An access change is applied immediately, using the cached accounts, so that a revocation never waits for a
- * directory server. Account changes produce no notification, so accounts are polled.
+ * An access change is applied immediately, using the cached accounts, so that a revocation never waits for an
+ * account server such as LDAP. Account changes produce no notification, so accounts are polled.
  */
 import { errorMessage } from "../../model/error-message.ts";
 import { covers, type Grant } from "../../model/permissions/access.ts";
@@ -58,8 +58,8 @@ export class UserSockets {
   readonly #accounts: Required<UserSocketsOptions>["accounts"];
   readonly #sockets = new Map<string, UserSocket>();
   /**
-   * Names of the users whose socket error was already logged, so that a persistent error is logged once. ""
-   * stands for the account lookup.
+   * Names of the users whose socket error was already logged, so that a persistent error is logged once. The
+   * empty string stands for an error in the account lookup.
    */
   readonly #loggedErrors = new Set<string>();
   #uids: ReadonlyMap<string, number> = new Map();
@@ -73,7 +73,9 @@ export class UserSockets {
     this.#accounts = accounts;
   }
 
-  /** Waits only for root's socket, so that agent startup does not depend on a directory server. */
+  /**
+   * Waits only for root's socket, so that agent startup does not depend on an account server such as LDAP.
+   */
   async start(): Promise<void> {
     this.#users.listen(() => {
       void this.#reconcile();
@@ -92,16 +94,16 @@ export class UserSockets {
   }
 
   /**
-   * Returns the grants that belong to accounts. Token grants are excluded, because an account with the same
-   * name is a different user.
+   * Returns the grants that belong to system accounts. Token grants are excluded, because a system account
+   * with the same name as a token is a different user.
    */
   #accountGrants(): readonly Caller[] {
     return this.#users.current().filter(({ name, token }) => name !== rootCaller.name && token === undefined);
   }
 
   /**
-   * Looks up the accounts and reconciles the sockets. Only one lookup runs at a time, and a failed one keeps
-   * the cached accounts.
+   * Looks up the accounts and reconciles the sockets. Only one lookup runs at a time. If a lookup fails, the
+   * cached accounts stay in use.
    */
   async #pollAccounts(): Promise<void> {
     if (this.#isClosed) return;
