@@ -573,7 +573,7 @@ export class World {
     const write = (level: string, message: string, fields: LogFields = {}): void => {
       if (life.isOver) return;
       this.trace(`${node.name} ${level} ${message} ${JSON.stringify(fields)}`);
-      if (/^(group quarantined|watch failed)/.test(message))
+      if (/^(group quarantined|the watch API failed)/.test(message))
         this.failures.push(`${node.name}: ${message}: ${JSON.stringify(fields)}`);
       if (message.startsWith("a deployment was deleted while this cohort was unreachable"))
         this.deletedElsewhere.add(String(fields["deployment"]));

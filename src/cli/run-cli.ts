@@ -139,7 +139,7 @@ function migrationHintFor(
     // Take the subcommand from the error message, because options may come between it and the command.
     const [, unknown = topic] = /unknown command '([^']*)'/.exec(message) ?? [];
     // `cohort` has only one subcommand, so a word that is no typo of it is probably a deployment name.
-    if (command === "cohort" && !message.includes("Did you mean"))
+    if (command === "cohort" && !message.includes("Did you mean") && !/^(ls|list)$/.test(unknown ?? ""))
       return `did you mean muster cohort show ${unknown}?`;
     const fullCommand = `${command} ${isCommand(command) ? unknown : topic}`;
     const theirs = isCommand(command) || otherCommands.has(fullCommand) ? fullCommand : command;
