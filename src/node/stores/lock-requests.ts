@@ -1,6 +1,6 @@
 /**
- * Serves the lock clients of this node. For each client it repeatedly asks the store's leader to grant or
- * renew the lock (a claim), and streams the results.
+ * The lock requests of this node's API clients. For each client, the node repeatedly asks the store's leader
+ * to grant or renew the lock (a claim), and streams the results to the client.
  */
 import type { LockRequest } from "../../api/stores.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
@@ -44,8 +44,8 @@ export class LockRequests {
   readonly #ports: LockRequestsPorts;
   #readers = 0;
   /**
-   * Time of the last keepalive (confirmation) from each lock holder that has opted to send them, keyed by
-   * `readerKey`.
+   * Time of the last keepalive (confirmation) from each lock holder that has opted to send keepalives, keyed
+   * by `readerKey`.
    */
   readonly #confirmedAt = new Map<string, number>();
 
@@ -67,8 +67,8 @@ export class LockRequests {
   }
 
   /**
-   * Records a lock holder's keepalive. Behind a load balancer it may reach any node, so it is forwarded to
-   * the node that serves the holder's stream.
+   * Records a lock holder's keepalive. Behind a load balancer, a keepalive may reach any node, so this method
+   * forwards it to the node that serves the holder's stream.
    */
   async confirm(store: StoreKey, lock: string, holder: string): Promise<Outcome<object, Problem>> {
     const [, id = "", node = ""] = lockHolderPattern.exec(holder) ?? [];
@@ -146,8 +146,8 @@ export class LockRequests {
           await pause(clock, Math.max(0, result.requestedAt + lockBeatMs - clock.now()), signal);
         } else if (response?.kind === "waiting") {
           this.#confirmedAt.delete(key);
-          // `by` names the current lock holder. Without it, the lock is free and about to be granted to this
-          // client.
+          // `by` names the current lock holder. If `by` is absent, the lock is free and about to be granted
+          // to this client.
           if (response.by !== undefined) yield { held: false, by: response.by, afterMs: afterMs() };
           else if (!isFirst) yield { held: false, afterMs: afterMs() };
         } else {
@@ -160,8 +160,8 @@ export class LockRequests {
       }
     } finally {
       this.#readers -= 1;
-      // Do not release the lock of a holder that has stopped sending keepalives. It may still be running, so
-      // its lease must expire first.
+      // Do not release the lock of a holder that has stopped sending keepalives. The holder may still be
+      // running, so its lease must expire first.
       if ((!keep && !isUnconfirmed()) || until === -Infinity)
         void this.#leave(charter, { lock, id: claim.id });
       this.#confirmedAt.delete(key);

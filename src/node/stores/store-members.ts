@@ -42,8 +42,8 @@ interface LeaderState {
 
 const copyPollIntervalMs = 2;
 /**
- * Maximum wait until a second machine has a write. It is shorter than the caller's timeout for one attempt,
- * and the caller retries.
+ * Maximum wait until a second machine has a write. The wait is shorter than the caller's timeout for one
+ * attempt, so that the caller gets `uncopied` and retries.
  */
 const copyMs = 400;
 const noContent = new Uint8Array();
@@ -95,7 +95,7 @@ export class StoreMembers {
 
   /**
    * Returns whether the write at `index` may be acknowledged. A sole voter first waits until another machine
-   * has it on disk, unless no other machine is available (invariant V4).
+   * has the write on disk, unless no other machine is available (invariant V4).
    */
   async #isCopied(member: Group, index: number): Promise<boolean> {
     const { clock, fleet, peers } = this.#ports;
@@ -147,7 +147,7 @@ export async function isConfirmed(member: Group): Promise<boolean> {
 }
 
 /**
- * Returns the state for a stale read. If the store has a sole voter, this includes uncommitted entries,
+ * Returns the state for a stale read. If the store has a sole voter, the state includes uncommitted entries,
  * because that voter may have died before announcing that its last entry is committed (invariant V5).
  */
 export function newestOf(member: Group): CohortState | undefined {

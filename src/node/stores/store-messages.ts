@@ -72,7 +72,7 @@ export function hasMajority({ voters }: Charter, view: FleetView): boolean {
 
 /**
  * Returns the error for a store whose leader did not respond. `mayBeDone` is true if a write may have reached
- * it.
+ * the leader.
  */
 export function noResponseProblem(
   charter: Charter,

@@ -1,6 +1,6 @@
 /**
- * Routes store requests from any node to the store's leader, or to any member for stale reads. Creates the
- * store on its first write.
+ * Routing of store requests from any node to the store's leader, or to any cohort member for stale reads. A
+ * store is created on its first write.
  */
 import type { WriteOptions } from "../../api/writes.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
@@ -47,9 +47,12 @@ export interface Found {
   readonly freshness: StoreFreshness;
 }
 
-/** Timeout of each step of a stale read, which first tries the leader and then the other members. */
+/** Timeout of each of the two steps of a stale read: first the leader, then all cohort members. */
 const staleMs = 500;
-/** For a cohort with one voter, the number of other machines that are queried in case they are learners. */
+/**
+ * For a cohort with one voter, the number of machines that a stale read also queries, in case they are
+ * learners.
+ */
 const followersMax = 4;
 const conflictPauseMs = 100;
 const conflictsMax = 15;
@@ -77,8 +80,8 @@ export class StoreRoute {
   }
 
   /**
-   * Looks up a store's directory record. A follower's copy of the record dates from when it joined, so the
-   * voters are taken from its applied state if that is newer.
+   * Looks up a store's directory record. If this node is a follower, its copy of the record dates from when
+   * it joined the cohort. The record is therefore rebuilt from the cohort's state, if that state is newer.
    */
   async #lookUp(id: DeploymentId): Promise<LookedUp> {
     const { charter, respondents } = await lookUp(this.#ports, id);
@@ -88,13 +91,13 @@ export class StoreRoute {
   }
 
   /**
-   * Returns the store's directory record. Fails with `not-found` only if absence is certain, because a
-   * program that finds no store assumes that it runs for the first time.
+   * Returns the store's directory record. Fails with `not-found` only if the store certainly does not exist,
+   * because a client that finds no store assumes that it is running for the first time.
    */
   async charterOf(store: StoreKey): Promise<Outcome<Charter, Problem>> {
     const id = storeIdOf(store);
-    // Just after a recovery, this node has the old cohort and may still be creating its member of the new
-    // one.
+    // Wait for pending creations: just after a recovery, this node has its member of the old cohort and may
+    // still be creating its member of the new cohort.
     const own = (await this.#ports.groups.createdOf(id))?.charter;
     const { charter: published, respondents } = await this.#lookUp(id);
     // The directory nodes may not have the new cohort's record yet.
@@ -157,8 +160,9 @@ export class StoreRoute {
   }
 
   /**
-   * Creates a store, or returns false if it exists. `saved` is its state from a backup. The new epoch is
-   * higher than the saved one, so that it takes precedence if machines with the old cohort come back.
+   * Creates a store, or returns false if it exists. `saved` is the store's state from a backup. The new epoch
+   * is higher than the saved one, so that the new lineage takes precedence if machines with the old cohort
+   * come back.
    */
   async create(
     store: StoreKey,
@@ -197,8 +201,8 @@ export class StoreRoute {
       if (response.kind === "written")
         return { kind: "done", value: ok({ version: response.version, changed: response.changed }) };
       if (response.kind === "problem") return { kind: "done", value: refused(response.problem) };
-      // The write may still commit after either response. A leader that loses its quorum with the entry in
-      // its log responds only that it is not the leader.
+      // The write may still commit after `uncopied` or `not-steward`. A leader that loses its quorum with the
+      // entry in its log responds only with `not-steward`.
       mayBeDone ||= response.kind === "uncopied" || response.kind === "not-steward";
       return response.kind === "uncopied"
         ? { kind: "failed", reason: "the write has not been replicated to a second machine" }
@@ -245,8 +249,8 @@ export class StoreRoute {
   }
 
   /**
-   * Returns the nodes that may have the log and are not known to be dead. The directory record does not list
-   * learners.
+   * Returns the nodes that may have the store's Raft log and are not known to be dead. The directory record
+   * does not list learners, so a few other nodes are included if there is only one voter.
    */
   #members({ voters }: Charter): readonly NodeId[] {
     const { alive, suspect } = this.#ports.fleet();
@@ -262,7 +266,7 @@ export function storeIdOf(store: StoreKey): DeploymentId {
 }
 
 /**
- * Returns the placeholder spec of a store's cohort. It is exclusive, so that a store never exists twice
+ * Returns the placeholder spec of a store's cohort. The spec is exclusive, so that a store never exists twice
  * (invariant V1 in docs/internals/protocols/stores.md). No replica is ever created from the template.
  */
 function specOf(store: StoreKey): DeploymentSpec {

@@ -98,8 +98,8 @@ export class Stores implements StoresApi {
   readonly recover: StoresApi["recover"] = async (store, { lostAreOff = false, evenEmpty = false }) => {
     const lost = await this.route.charterOf(store);
     if (!lost.ok) return lost;
-    // Require a surviving copy, because the directory record alone would recreate the store without its
-    // values (invariant V8 in docs/internals/protocols/stores.md).
+    // Require a node that still has the store's values, because the directory record alone would recreate an
+    // empty store (invariant V8 in docs/internals/protocols/stores.md).
     if (!evenEmpty && !(await this.route.read(lost.value, { withContents: false }, true)).ok)
       return refused(noCopy(lost.value, this.#ports.view));
     const created = await this.route.creations.run(lost.value.deployment, async () =>

@@ -1,6 +1,6 @@
 /**
- * The driver of one state machine, called its lane. It queues the machine's inputs into turns, manages its
- * timer, and executes its effects in order.
+ * The driver of one state machine, called its lane. The lane queues the state machine's inputs into turns,
+ * manages its timer, and executes its effects in order.
  */
 import type { Instant, Machine } from "../../core/machine.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -13,14 +13,14 @@ export interface LanePorts {
 
 export interface LaneOptions<Input, Effect> {
   readonly machine: Machine<Input, Effect>;
-  /** The input to feed when the machine's deadline is reached. */
+  /** The input to feed when the state machine's deadline is reached. */
   readonly timeout: Input;
   /** Translates an effect into a durable write or an action. */
   readonly work: (effect: Effect) => Work;
   /** Called after each step, once its effects have been dispatched. */
   readonly stepped?: () => void;
   /**
-   * Called when the machine throws, after the lane has closed. Without this callback the exception
+   * Called when the state machine throws, after the lane has closed. Without this callback the exception
    * propagates.
    */
   readonly onFailure?: (error: unknown) => void;

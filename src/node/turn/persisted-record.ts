@@ -1,6 +1,6 @@
 /**
  * A small record in the node's local database, which persists across agent restarts. If the record is
- * unreadable, the node starts without it.
+ * unreadable, the agent continues as if there were none.
  */
 import type * as v from "valibot";
 import type { Clock } from "../../ports/clock.ts";

@@ -1,7 +1,7 @@
 /**
- * Reserves disk space for the node's local database, so that it stays writable when other data fills the
- * disk. The reservation runs shortly after startup, so as not to slow it, and then periodically as the
- * database grows.
+ * Reservation of disk space for the node's local database, so that the database stays writable when other
+ * data fills the disk. The first reservation is delayed, so as not to slow the agent's start. It is repeated
+ * periodically, because the database grows.
  */
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";

@@ -7,9 +7,9 @@ import type { Store, StoreTable, StoreWrite } from "../../ports/store.ts";
 import { decodeAs } from "../../wire/encoding/codec.ts";
 
 /**
- * Returns the readable records of a table by key. An unreadable record, corrupt or written by a newer
- * version, must not prevent startup. Such a record is logged and moved to the table `set-aside`, where a
- * later version can find it.
+ * Returns the readable records of a table by key. An unreadable record, corrupt or written by a newer Muster
+ * release, must not prevent startup. Such a record is logged and moved to the table `set-aside`, where a
+ * later release can find it.
  */
 export async function readableRecords<Schema extends v.GenericSchema>(
   { store, logger }: { readonly store: Store; readonly logger: Logger },
@@ -40,7 +40,7 @@ export async function readableRecords<Schema extends v.GenericSchema>(
   try {
     if (writes.length > 0) await store.commit(writes);
   } catch (error) {
-    // Continue without these records. The next start retries the move.
+    // Continue without the unreadable records. The next start retries moving them.
     logger.warn(
       "cannot quarantine unreadable records in this node's local database; skipping them until the next start",
       { table, error: String(error) },

@@ -1,12 +1,12 @@
 /**
  * Group commit for all state machines of a node. They write to disk only through this class.
  *
- * A turn takes all queued inputs, steps the machines, and collects their writes. The writes of all Raft
+ * A turn takes all queued inputs, steps the state machines, and collects their writes. The writes of all Raft
  * groups form one commit to the local database, so the node needs one fsync. Effects that follow a `persist`
- * in their machine's list run only after that commit. Inputs that arrive during the commit wait for the next
- * turn.
+ * in their state machine's list run only after that commit. Inputs that arrive during the commit wait for the
+ * next turn.
  *
- * - T1: The effects of one machine run in the order in which the machine returned them.
+ * - T1: The effects of one state machine run in the order in which it returned them.
  * - T2: An effect that follows a persist does not run before that persist is durable.
  * - T3: No effect that follows a failed commit runs. The commit is retried until it succeeds or the node
  *   closes.
@@ -35,7 +35,7 @@ export type Work =
 
 /** Maximum number of inputs that a turn processes before it commits. The rest wait for the next turn. */
 const inputsPerTurnMax = 2_048;
-/** Queue limit. Above it, drivers that check `isFull` drop messages from peers. */
+/** Limit on queued inputs. At the limit, drivers that check `isFull` drop messages from peers. */
 const inputsWaitingMax = 65_536;
 const commitRetryMs = 500;
 
@@ -85,7 +85,9 @@ export class Turn {
     }
   }
 
-  /** Queues an input. `step` runs in an upcoming turn and passes the machine's effects to `runEffects`. */
+  /**
+   * Queues an input. `step` runs in an upcoming turn and passes the state machine's effects to `runEffects`.
+   */
   enqueue(step: () => void): void {
     if (this.#isClosed) return;
     this.#waiting.push(step);
@@ -97,7 +99,10 @@ export class Turn {
     });
   }
 
-  /** Runs one machine's effects in order. `lane` identifies the machine. Must be called within a turn. */
+  /**
+   * Runs one state machine's effects in order. `lane` identifies the state machine. Must be called within a
+   * turn.
+   */
   runEffects(lane: object, work: Iterable<Work>): void {
     assert(this.#isRunning, "effects are carried out within a turn");
     for (const item of work) {
@@ -159,7 +164,7 @@ export class Turn {
     }
   }
 
-  /** Drops all pending inputs and effects, because the state behind them never became durable. */
+  /** Drops all pending inputs and effects, because they depend on state that never became durable. */
   #abandon(): void {
     this.#waiting = [];
     this.#afterCommit = [];

@@ -2,7 +2,7 @@ import type { Clock } from "../../ports/clock.ts";
 
 /**
  * A timer that fires this late means that the process was paused. Responses that arrived during the pause
- * have not been read yet, so the timeout restarts once to give them a chance.
+ * have not been read yet, so the timeout restarts once to let them be read.
  */
 const pauseThresholdMs = 100;
 

@@ -1,4 +1,7 @@
-/** Converts a cohort's state into the status updates and history that watchers receive. Pure functions. */
+/**
+ * Pure functions that convert a cohort's state into the status updates and history that watch clients
+ * receive.
+ */
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { KeptHistory } from "../../core/watch/bookmark.ts";
 import { lineageIn, originOf } from "../../core/watch/position.ts";

@@ -36,14 +36,15 @@ export async function* unannouncedDeployments(
   for (const { state } of groups.all())
     if (state?.status === "active" && isNamed(state.spec) && isUnannounced(deploymentName(state.spec)))
       yield deploymentName(state.spec);
-  // Skip the expensive lookup of each deployment while all machines are up, because every cohort then has a
-  // leader.
+  // Skip the expensive lookup of each deployment if all machines are up, because in that case every cohort
+  // has a leader.
   if (!membership.allKnownMembers().some(({ status }) => status === "dead" || status === "suspect")) return;
   const names = (await listDeploymentNames(directory).catch(() => [])).filter(isUnannounced);
   for (let at = 0; at < names.length; at += lookupConcurrency) {
     const found = names.slice(at, at + lookupConcurrency).map(async (name) => {
       const { charter } = await directory.lookUp(idOfName(name)).catch(() => ({ charter: undefined }));
-      // The directory record omits a large spec, so a deployment without one may also have a route.
+      // A directory record omits the spec if it is too large, so a deployment whose record has no spec may
+      // also have a route.
       const spec = charter?.declaration?.spec;
       return charter?.deleted === false && (spec === undefined || isNamed(spec)) ? [name] : [];
     });

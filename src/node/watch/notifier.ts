@@ -1,6 +1,6 @@
 /**
- * A wake-up signal for a single waiting loop. A signal is lost if the loop is not waiting, so the loop must
- * check its condition before it waits.
+ * A wake-up notification for a single waiting loop. A notification has no effect if the loop is not waiting,
+ * so the loop must check its condition before it waits.
  */
 export class Notifier {
   readonly #signal: AbortSignal;

@@ -24,14 +24,17 @@ import { digestOf } from "./cohort-status.ts";
 import { isUp } from "./status-subscriber.ts";
 import { unannouncedDeployments, type StewardlessPorts } from "./leaderless.ts";
 
-/** Time after startup within which a node has received updates from all live leaders. */
+/** Time after startup within which a node can expect endpoint updates from all live leaders. */
 const startupGraceMs = 3_000;
 /**
  * How long the `synced` line, which ends the initial list of routes, waits for the endpoints of leaderless
  * deployments.
  */
 const discoveryTimeoutMs = 5_000;
-/** Each stream has its own range of this many line numbers, so a line number identifies its stream. */
+/**
+ * Each stream numbers its JSON lines within its own range of this size, so the number in an ack identifies
+ * the stream.
+ */
 const numbersPerStream = 2 ** 32;
 const streamsMax = 2 ** 20;
 
@@ -53,8 +56,8 @@ interface Reader {
   /** Names of the deployments whose routes the client has. */
   readonly names: Map<DeploymentId, DeploymentName>;
   /**
-   * Deployments that the client knew when it connected (`have`), and leaderless deployments. The node
-   * subscribes to each until it gets current endpoints.
+   * Deployments that the client knew when it connected (`have`), and leaderless deployments. The node follows
+   * each of these deployments until it has received current endpoints for it.
    */
   readonly subscribed: Set<DeploymentId>;
   /** Leaderless deployments whose routes have not been sent to the client yet. */
@@ -73,8 +76,8 @@ export class Routes {
   constructor(ports: RoutesPorts) {
     this.#ports = ports;
     this.#graceEndsAt = ports.clock.now() + startupGraceMs;
-    // Start from the clock, so that an ack meant for an earlier agent run is unlikely to match a stream of
-    // this one.
+    // Derive the first stream number from the clock, so that an ack meant for an earlier agent run is
+    // unlikely to match a stream of this run.
     this.#lastStream = Math.floor(ports.clock.wallMs()) % streamsMax;
     ports.following.listenLast((followed) => this.#changed(followed));
     ports.following.doubtAbsenceOf((deployment) => this.#isAbsenceUncertain(deployment));
@@ -135,8 +138,8 @@ export class Routes {
   }
 
   /**
-   * Returns true if a client has the deployment's route, and too many of its directory nodes are down to
-   * conclude that it was deleted.
+   * Returns true if a client has the deployment's route, and too many of the deployment's witnesses are down
+   * to conclude that the deployment was deleted.
    */
   #isAbsenceUncertain(deployment: DeploymentId): boolean {
     const { membership } = this.#ports;
@@ -230,15 +233,15 @@ export class Routes {
   }
 
   /**
-   * Subscribes to the deployments that no leader has announced. Returns a function that is true once their
-   * routes are queued for the client, or after `discoveryTimeoutMs`.
+   * Subscribes to the deployments that no leader has announced. Returns a function that returns true once
+   * their routes are queued for the client, or after `discoveryTimeoutMs`.
    */
   #discoverLeaderless(reader: Reader, left: AbortSignal): () => boolean {
     const { clock, following } = this.#ports;
     const endAt = clock.now() + discoveryTimeoutMs;
     let isOver = false;
-    // Recompute the routes, because cached members that this node has not reached since it started count as
-    // dead by now.
+    // Recompute the routes, because a node that is only known from the member cache, and has not been reached
+    // since this agent started, counts as dead by now.
     this.#updateAllRoutes([reader]);
     void (async () => {
       for await (const name of unannouncedDeployments(this.#ports, reader.program)) {

@@ -1,7 +1,7 @@
 /**
- * Publishes status updates of deployments to the nodes that have watch clients. Covers the cohorts that this
- * node leads, and the leaderless and deleted cohorts of which it is a member. Updates are sent in batches,
- * called frames. Does no work while no node is subscribed.
+ * Publishing of deployments' status updates to the nodes that have watch clients. This node publishes for the
+ * cohorts that it leads, and for the leaderless and deleted cohorts of which it is a member. Updates are sent
+ * in batches, called frames. No work is done while no node is subscribed.
  */
 import { excerptOf } from "../../core/watch/bookmark.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
@@ -128,8 +128,8 @@ export class StatusPublisher {
         const isPollDue = clock.now() >= pollAt;
         if (isPollDue) {
           pollAt = clock.now() + frameMs;
-          // A member gets no input when its leader becomes unresponsive, so poll for that. Most elections
-          // finish before the next poll.
+          // A cohort member gets no input when its leader becomes unresponsive, so poll for leaderless
+          // cohorts. Most elections finish between two polls and go unreported.
           const [before, now] = [listener.leaderless, this.#leaderlessGroups()];
           for (const group of before.symmetricDifference(now)) due.add(group);
           listener.leaderless = now;
@@ -201,8 +201,8 @@ export class StatusPublisher {
 }
 
 /**
- * Returns whether the cohort has no usable leader. A leader that was just elected cannot report the cohort's
- * state yet.
+ * Returns whether the cohort has no usable leader. A leader that was just elected does not count, because it
+ * cannot report the cohort's state yet.
  */
 function isLeaderless(group: Group): boolean {
   return group.state !== undefined && (group.isSteward ? !group.isCurrentSteward : group.isLeaderless);

@@ -1,6 +1,6 @@
 /**
- * Subscribes to a stream of status updates from every live node, including this one, while a client of this
- * node watches deployments.
+ * Subscriptions to the status update streams of all live nodes, including this one. The streams are open
+ * while a client of this node watches deployments.
  */
 import * as v from "valibot";
 import type { WatchInput } from "../../core/watch/protocol.ts";
@@ -17,7 +17,10 @@ import { frameMs, type Frame, type StatusPublisher } from "./status-publisher.ts
 
 const openTimeoutMs = 1_000;
 const reopenPauseMs = 500;
-/** Idle timeout. A stream can break silently while other nodes still reach its source. */
+/**
+ * A stream without a frame for this long is reopened. A stream can break silently while its source stays
+ * alive in the fleet's membership, because other nodes still reach the source.
+ */
 const idleTimeoutMs = 2.5 * frameMs;
 
 export interface StatusSubscriberPorts {
@@ -51,7 +54,7 @@ export class StatusSubscriber {
       if (this.#followed.has(node)) continue;
       const abort = new AbortController();
       this.#followed.set(node, abort);
-      // Watch clients wait for the first updates from each node, except a suspect one, which may have just
+      // Make watch clients wait for the node's first updates, unless the node is suspect and may have just
       // died.
       if (!others.some(({ id, status }) => id === node && status === "suspect"))
         feed({ kind: "source", node, stage: "awaited", bulletins: [], withdrawn: [] });

@@ -1,7 +1,7 @@
 /**
  * Watching of store values (the watch kind `value`). Once a second, the node polls the stores that its watch
- * clients may see, and merges the changes into their streams. Polling is enough because stores are few and
- * small, so their leaders need not track watchers.
+ * clients may see, and merges the changes into the clients' streams. Stores are few and small, so polling is
+ * cheap enough, and a store's leader need not track watch clients.
  */
 import { ValueFeed, type StoreState } from "../../core/watch/value-feed.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
@@ -33,7 +33,10 @@ interface ValueReader {
   wake: () => void;
 }
 
-/** `group` is the cohort whose leader confirmed this state. */
+/**
+ * A store's state from a poll. `group` is set if a leader confirmed the state, and is that leader's Raft
+ * group.
+ */
 type Seen = StoreState & { readonly group?: GroupId };
 
 const pollIntervalMs = 1_000;
@@ -43,7 +46,7 @@ export class ValueLines {
   readonly #ports: ValueLinesPorts;
   readonly #readers = new Set<ValueReader>();
   readonly #poller: Poller;
-  /** State from the last poll, so that polling an unchanged store costs the same for any number of keys. */
+  /** Each store's state from the last poll. With it, the poll of an unchanged store transfers no keys. */
   #seen: ReadonlyMap<string, Seen> = new Map();
 
   constructor(ports: ValueLinesPorts) {
@@ -82,7 +85,7 @@ export class ValueLines {
     } finally {
       signal.removeEventListener("abort", leave);
       leave();
-      // Not awaited, because the generator returns only at its next heartbeat.
+      // Not awaited, because `others` returns only when it next yields a heartbeat.
       void others.return(undefined).catch(() => undefined);
     }
   }

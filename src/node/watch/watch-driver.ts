@@ -1,6 +1,7 @@
 /**
- * The driver of the watch state machine, which serves this node's watch clients (called readers). An instance
- * lives from the first client's request until the last one disconnects, and keeps no state afterwards.
+ * The driver of the watch state machine, which serves this node's watch clients (called readers). A
+ * `WatchDriver` exists from the first client's request until the last client disconnects, and keeps no state
+ * afterwards.
  */
 import { WatchMachine } from "../../core/watch/machine.ts";
 import type {
@@ -22,8 +23,8 @@ import { StatusSubscriber, type StatusSubscriberPorts } from "./status-subscribe
 
 const usageIntervalMs = 2_000;
 /**
- * Poll interval for changes that are not pushed to this node: namespaces, and deployments that no member
- * reports.
+ * Poll interval for changes that are not pushed to this node: namespaces, and deployments for which no cohort
+ * member sends status updates.
  */
 const pollIntervalMs = 10_000;
 
@@ -37,7 +38,7 @@ export type WatchDriverPorts = WatchQueriesPorts &
 
 interface ReaderEntry {
   readonly kinds: readonly WatchKind[];
-  /** Delivers watch messages to the client. Undefined ends the stream. */
+  /** Delivers watch messages to the client. Passing undefined ends the stream. */
   deliver: (lines: readonly WatchLine[] | undefined) => void;
 }
 
@@ -95,7 +96,10 @@ export class WatchDriver {
     return reader;
   }
 
-  /** Resolves with the client's next batch of watch messages, or with undefined once it has disconnected. */
+  /**
+   * Resolves with the client's next batch of watch messages, or with undefined once the client has
+   * disconnected.
+   */
   async next(reader: ReaderId): Promise<readonly WatchLine[] | undefined> {
     const entry = this.#readers.get(reader);
     if (entry === undefined) return undefined;
@@ -212,8 +216,8 @@ export class WatchDriver {
 }
 
 /**
- * Returns the views by name, each with a hash as its version. If views differ between nodes, pass this node's
- * ID as `viewer`, so that the version differs too.
+ * Returns the views by name, each with a hash as its `version`. If different nodes may see different views,
+ * pass this node's ID as `viewer`, so that the hash differs between nodes too.
  */
 function listingOf<View extends { readonly name: string }>(
   views: readonly View[],

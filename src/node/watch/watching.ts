@@ -67,7 +67,10 @@ export class Watching implements WatchApi {
     return ok(this.#values.mergeInto(lines, { namespaces, have: have.value ?? {}, signal }));
   }
 
-  /** Opens a route stream. These have a separate limit, so that dashboards cannot lock out an ingress. */
+  /**
+   * Opens a route stream. Route streams have a limit separate from that of watch streams, so that dashboards
+   * cannot lock out an ingress.
+   */
   routes(query: RoutesQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem> {
     if (this.#isClosed) return refused(stopping);
     if (this.#routes.size < readersMax) return ok(this.#routes.open(query));

@@ -1,6 +1,6 @@
 /**
- * Finds a deployment's data on a machine that is permanently gone or has lost that data, according to the
- * directory.
+ * Lookup of the data that the directory lists for a deployment on one machine, when that machine is
+ * permanently gone or no longer has the data.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import { advise, briefly, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
@@ -39,11 +39,14 @@ export interface LostData {
   readonly node: NodeId;
   /** The shared volumes that were on the node. */
   readonly volumes: readonly SharedVolume[];
-  /** Removes the directory entries, so that no replica is scheduled there for the data. */
+  /** Marks the data as gone in the directory, so that no replica waits for the node any more. */
   readonly giveUp: () => Promise<void>;
 }
 
-/** `spec` is the deployment's current spec, if it exists. */
+/**
+ * Returns the data that the deployment can abandon on `node`, or an error. `spec` is the deployment's current
+ * spec, if the deployment exists.
+ */
 export async function lostData(
   { dataPlaces, volumeHomes, membership, peers }: LostDataPorts,
   key: DeploymentKey,
@@ -64,8 +67,8 @@ export async function lostData(
   const isUp = known?.status === "alive" || known?.status === "suspect";
   const held =
     isUp && spec !== undefined ? await volumesOn(peers, known.id).catch(() => undefined) : undefined;
-  // The machine is up and the volumes are gone from it, but the cohort may not have been notified of their
-  // removal.
+  // `isRemoved` is true if the machine is up and no longer has the volumes. The cohort may not have been
+  // notified of their removal.
   const isRemoved =
     spec !== undefined && held !== undefined && keepsData(spec.template) && !hasDataAmong(spec, held);
   if (id === undefined || (places.length === 0 && volumes.length === 0 && !isRemoved))
@@ -116,7 +119,7 @@ export function hasDataAmong(spec: DeploymentSpec, volumes: readonly NamedVolume
   return volumes.some(({ namespace, name, volume }) => {
     if (namespace !== spec.namespace) return false;
     if (name === undefined) return sharedVolumesOf(spec).includes(`${namespace}/${volume}`);
-    // A volume that is not mounted still counts, because a rollback may mount it again.
+    // A volume that the spec does not mount still counts as data, because a rollback may mount it again.
     const isCache = mounts.some((mount) => mount.cache === true && mount.volume === volume.split(".")[0]);
     return name === spec.name && !isCache;
   });

@@ -164,7 +164,10 @@ export class NodeVolumes implements VolumesApi {
     return withProblemErrors(this.#ports.volumes.share(deployment, name, sharedOwner(namespace, name)));
   }
 
-  /** Returns a promise that mounts the volume. A promise counts until it has been removed completely. */
+  /**
+   * Returns a promise that mounts the volume, if any. A promise counts for as long as it is in the promise
+   * table.
+   */
   #userOf(owner: DeploymentId, volume: string): PromiseTerms | undefined {
     const mountsVolume = (terms: PromiseTerms, mount: VolumeMount): boolean => {
       const place = placeOfVolume(terms, mount);

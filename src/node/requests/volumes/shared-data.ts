@@ -1,6 +1,6 @@
 /**
- * Converts a deployment's private volume into a shared one. This happens before any replica mounts the shared
- * volume, because the first replica would otherwise create an empty one.
+ * Conversion of a deployment's private volume into a shared one. The conversion happens before any replica
+ * mounts the shared volume, because the first replica would otherwise create an empty volume.
  */
 import type { DeploymentId } from "../../../model/ids.ts";
 import { awayDataAdvice } from "../../../model/scheduling/unschedulable.ts";
@@ -24,7 +24,7 @@ const shareTimeoutMs = 1_000;
 
 /**
  * Converts the private volumes that `spec` declares as shared. `before` is the current template, if the
- * deployment exists. In that case a failed conversion returns an error, and the change is refused.
+ * deployment exists. A failed conversion returns an error only for an existing deployment.
  */
 export async function shareData(
   { peers, dataPlaces, volumeHomes, view }: SharedDataPorts,
