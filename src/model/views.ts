@@ -24,11 +24,14 @@ export interface NodeView {
    */
   readonly status: MemberStatus;
   /**
-   * For a dead node: the responding node's last contact with it, on that node's wall clock. Absent if there
-   * was none.
+   * For a dead node: when the responding node last had contact with it, on the responding node's wall clock.
+   * Absent if there was no contact.
    */
   readonly heardMs?: number;
-  /** When the responding agent last saw the node return from being dead, on the same clock. */
+  /**
+   * When the responding node last saw this node come back after being dead, on the responding node's wall
+   * clock.
+   */
   readonly returnedMs?: number;
   /** A boot id, which changes with each start of the node's agent. */
   readonly life?: number;
@@ -51,11 +54,11 @@ export interface NodeView {
   readonly self: boolean;
 }
 
-/** The member that admitted a joining node. */
+/** The fleet member that admitted a joining node. */
 export interface Admitter {
-  /** The address at which the node was contacted. */
+  /** The address at which the joining node contacted the admitting node. */
   readonly address: string;
-  /** The node's self-reported name. Undefined if its release does not report one. */
+  /** The admitting node's self-reported name. Undefined if its release does not report a name. */
   readonly name?: string;
 }
 
@@ -94,7 +97,8 @@ export interface ReplicaView {
   readonly nodeName: string;
   readonly phase: OpenEnum<InstancePhase | "awarded" | "broken" | "releasing">;
   /**
-   * Whether the replica is running and all its containers are healthy. Only then does it count as running.
+   * Whether the replica is running and all its containers are healthy. Only ready replicas count towards the
+   * deployment's `running`.
    */
   readonly ready: boolean;
   readonly restarts: number;
@@ -105,19 +109,22 @@ export interface ReplicaView {
   readonly sinceMs: number;
   readonly templateHash: string;
   readonly address: string;
-  /** Why the replica's node no longer matches its placement, such as `without disk=ssd`. */
+  /** Why the replica's node no longer matches the placement rules, such as `without disk=ssd`. */
   readonly misfit?: string;
   /** With `misfit`: the node that the placement requires by name. */
   readonly wantedOn?: string;
-  /** Published ports that its node chose. */
+  /** The automatic host ports that the replica's node chose. */
   readonly chosenPorts?: readonly PortSpec[];
   /**
    * The replica's IPv4 address, in addition to `address`. Absent if its node is not in the overlay network.
    */
   readonly ipv4?: string;
-  /** The problems that its program reports; absent when there are none. */
+  /** The problems that the replica reports through its API socket. Absent if there are none. */
   readonly problems?: readonly ReportedProblem[];
-  /** Init containers come first. Empty until the node has reported them, and while they are being stopped. */
+  /**
+   * Init containers come first. Empty until the node has reported the containers, and while they are being
+   * stopped.
+   */
   readonly containers: readonly ContainerView[];
 }
 
@@ -127,13 +134,13 @@ export interface DeploymentView {
   readonly name: string;
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
-  /** The digests of the spec's tags for this version. Absent until one is resolved. */
+  /** The digests of the spec's image tags for this version. Absent until a tag is resolved. */
   readonly pins?: readonly Pin[];
   readonly status: OpenEnum<"active" | "deleting" | "deleted">;
   readonly running: number;
   readonly desired: number;
   readonly steward?: NodeId;
-  /** The nodes that keep its Raft log. */
+  /** The nodes that keep the deployment's Raft log. */
   readonly voters?: readonly NodeId[];
   /** How many more voters can fail before writes block. */
   readonly tolerates?: number;
@@ -161,8 +168,8 @@ export interface DeploymentView {
    */
   readonly awaitsInVain?: true;
   /**
-   * An update that is waiting for versions of other deployments. All other fields describe the previous
-   * version.
+   * An update that is waiting for versions of other deployments. All other fields of the view describe the
+   * version from before that update.
    */
   readonly heldUpdate?: HeldUpdateView;
   /** The status of a job. Absent if no cohort member responds. */
@@ -179,15 +186,15 @@ export interface HeldUpdateView {
   /** The replica count with which the update would start now. */
   readonly desired: number;
   /**
-   * For an autoscaled deployment or a job: the maximum number of simultaneous replicas. A quota counts this
-   * number, unless the deployment is stopped.
+   * For an autoscaled deployment or a job: the maximum number of simultaneous replicas. Quotas count this
+   * many replicas, unless the deployment is stopped.
    */
   readonly peak?: number;
   /** The resources that one replica counts towards a quota. */
   readonly limits: ReplicaLimits;
   /** The update's host access. Absent if it has none. */
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
-  /** The configs and secrets that the deployment uses; absent when there are none. */
+  /** The configs and secrets that the held update uses. Absent if there are none. */
   readonly configNames?: readonly string[];
   /** The prerequisites in `after` that have not been met yet. */
   readonly awaits: Prerequisites;
@@ -196,8 +203,8 @@ export interface HeldUpdateView {
 }
 
 /**
- * How an earlier version ended. `ran`: it ran successfully in all replicas. `replaced`: another version
- * superseded it before that.
+ * How an earlier version ended. `ran`: the version ran successfully in all replicas. `replaced`: another
+ * version superseded it before it had run in all replicas.
  */
 export const versionOutcomes = ["ran", "failed", "replaced"] as const;
 export type VersionOutcome = (typeof versionOutcomes)[number];
@@ -210,13 +217,13 @@ export interface RolloutView {
   readonly version: number;
   readonly declaredMs: number;
   /**
-   * `done` means that it has run in all replicas for a while or, for the first version, that a replica has
-   * started.
+   * `done` means that the version has run in all replicas for a while. A deployment's first version is `done`
+   * once a replica has started.
    */
   readonly status: OpenEnum<(typeof rolloutStatuses)[number]>;
   /**
    * The failure that paused this version, or the failure of a newer version that was rolled back to this one.
-   * The latter is reported until this version is applied again.
+   * A rolled-back failure is reported until this version is applied again.
    */
   readonly failure?: {
     readonly version: number;
@@ -234,17 +241,20 @@ export interface FormerVersionView {
   readonly declaredMs: number;
   readonly templateHash: string;
   readonly images: string;
-  /** `images` plus the versions of its configs and secrets. Absent if it uses none. */
+  /**
+   * `images` plus the config and secret versions that this version uses. Absent if it uses no configs or
+   * secrets.
+   */
   readonly contents?: string;
   /** The version's host access. Absent if it has none. */
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
   /** The resources that one replica counts towards a quota. */
   readonly limits?: ReplicaLimits;
-  /** The resources that one replica reserves; absent under a leader of 0.2.0. */
+  /** The resources that one replica reserves. Absent if the leader runs release 0.2.0. */
   readonly reserved?: Resources;
-  /** The configs and secrets that the deployment uses; absent when there are none. */
+  /** The configs and secrets that this version uses. Absent if there are none. */
   readonly configNames?: readonly string[];
-  /** The deployment's published ports; absent when there are none. */
+  /** This version's published ports. Absent if there are none. */
   readonly ports?: readonly PortSpec[];
   readonly pins?: readonly Pin[];
   readonly outcome: OpenEnum<VersionOutcome>;
@@ -252,8 +262,8 @@ export interface FormerVersionView {
 }
 
 /**
- * The source of a response: the leader (`steward`), or the last known state of another member or of a
- * directory node (`charter`).
+ * The source of a response: the leader (`steward`), or the last known state of another cohort member
+ * (`member`) or of a directory node (`charter`).
  */
 export interface Freshness {
   readonly source: OpenEnum<"steward" | "member" | "charter">;
@@ -276,11 +286,14 @@ export interface CohortView {
     readonly name: string;
     readonly roles: readonly OpenEnum<"steward" | "voter" | "learner" | "holder" | "witness">[];
     readonly status: OpenEnum<MemberStatus | "unknown">;
-    /** The last log index known to be on that voter. Present only if the leader responds and knows it. */
+    /**
+     * The last log index known to be replicated on this member. Present only if the leader responds and knows
+     * the index.
+     */
     readonly match?: number;
   }[];
   readonly commitIndex: number;
-  /** How many voters can fail without loss. `note` explains a value of 0. */
+  /** How many voters can fail without loss of quorum. `note` explains a value of 0. */
   readonly tolerates: number;
   readonly note?: string;
   readonly freshness: Freshness;
@@ -310,7 +323,7 @@ export interface VolumeView {
   /** Absent for a volume that the namespace shares. */
   readonly name?: string;
   readonly volume: string;
-  /** Whether a replica on this node may write to it. */
+  /** Whether a replica on this node may write to the volume. */
   readonly isInUse: boolean;
   /** Absent if measuring the size takes too long. */
   readonly bytes?: number;
@@ -323,7 +336,7 @@ export interface MadeInvite {
   readonly id: string;
   readonly madeAtMs: number;
   readonly expiresAtMs: number;
-  /** Whether it admits only one machine, through the member that created it. */
+  /** Whether the invite admits only one machine, which must join through the node that created the invite. */
   readonly once: boolean;
 }
 

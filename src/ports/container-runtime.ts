@@ -32,14 +32,14 @@ export type ContainerMount =
       /** Marks a volume. An empty volume is initialised with the image's content at the target path. */
       readonly isVolume?: true;
       /**
-       * The relative path within a volume to mount. It is created as a directory if missing. Symlinks are not
-       * followed.
+       * The relative path within a volume to mount. A missing path is created as a directory. Symlinks are
+       * not followed.
        */
       readonly subpath?: string;
       /**
-       * The mount propagation. Defaults to `slave` if the source contains the runtime's own directory:
-       * private copies of the containers' mounts would otherwise prevent their removal. For any other source,
-       * the default is no propagation.
+       * The mount propagation. Defaults to `slave` if the source contains the runtime's own directory.
+       * Otherwise the container would hold private copies of other containers' mounts, which would prevent
+       * the removal of those containers. For any other source, the default is no propagation.
        */
       readonly propagation?: Propagation;
     }
@@ -92,17 +92,17 @@ export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResour
   readonly reservedCpuMillis?: number;
   readonly mounts?: readonly ContainerMount[];
   /**
-   * The image's `VOLUME` paths. Each exists and is writable, even with a read-only root. Their content
-   * carries over to the container that replaces this one, except with a user namespace. Paths covered by a
-   * mount or provided by the system are skipped.
+   * The image's `VOLUME` paths. Each path exists and is writable, even with a read-only root. The content
+   * carries over to the container that replaces this one, unless the container has a user namespace. Paths
+   * covered by a mount or provided by the system are skipped.
    */
   readonly imageVolumes?: readonly string[];
   /** The name or absolute path of an OCI runtime, such as `runc`. Defaults to the node's runtime. */
   readonly runtime?: string;
   /**
-   * The ID of an exited container that this one replaces. The old container's logs are prepended to the new
-   * one's, within the log limits of both. `create` leaves the old container unchanged until the new one
-   * exists, and then removes it.
+   * The ID of an exited container that the new container replaces. The old container's logs are prepended to
+   * the new one's, within the log limits of both. `create` removes the old container only once the new one
+   * exists, and leaves it unchanged until then.
    */
   readonly replaces?: string;
   /**
@@ -128,12 +128,15 @@ export interface ContainerStatus {
   readonly phase: "created" | "running" | "exited" | "unknown";
   /** The PID of the container's main process, while that process exists. */
   readonly pid?: number;
-  /** True for an `unknown` container whose process never started, because its creator died first. */
+  /**
+   * True for an `unknown` container whose process never started, because the process that was creating the
+   * container died first.
+   */
   readonly isUnbegun?: boolean;
   /** Present once the container has exited. 128 plus the signal number if a signal killed it. */
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
-  /** A user-facing reason why the node killed the container. Undefined if the node did not. */
+  /** A user-facing reason why the node killed the container. Undefined if the node did not kill it. */
   readonly message?: string;
 }
 
@@ -197,10 +200,11 @@ export interface ContainerRuntime {
   exec(id: string, request: ExecRequest): Promise<ExecSession>;
   /**
    * Attaches to the container's main process. The session receives output from now on, and can write to stdin
-   * if the container was created with it. `kill` and closing the input only detach. The exit code is the
+   * if the container was created with `stdin`. `kill` and closing the input only detach. The exit code is the
    * container's.
    *
-   * A session that attaches before `start` receives every byte, because the process blocks on a slow reader.
+   * A session that attaches before `start` receives every byte of output: if the session reads slowly, the
+   * process blocks instead of losing output.
    */
   attach(id: string, options?: AttachOptions): Promise<ExecSession>;
   /**
@@ -217,13 +221,13 @@ export interface ContainerRuntime {
   /** Returns the usage of all running containers. */
   usage(): Promise<readonly ContainerUsage[]>;
   /**
-   * Returns a container's limit counters, and is cheap enough to call every few seconds. All counters are 0
-   * if they are unavailable or the container does not exist.
+   * Returns how often a container has hit its resource limits. Cheap enough to call every few seconds. All
+   * counters are 0 if they are unavailable or the container does not exist.
    */
   limitCounts(id: string): Promise<LimitCounts>;
   /**
-   * Returns the `imageVolumes` paths with files written by this container or by one that it replaced. Empty
-   * for an unknown ID.
+   * Returns the `imageVolumes` paths that contain files written by this container or by a container that it
+   * replaced. Empty for an unknown ID.
    */
   writtenVolumes(id: string): Promise<readonly string[]>;
   /** Stops watching. Containers keep running. */
@@ -259,8 +263,8 @@ export type RuntimeErrorInfo =
   | { readonly code: "failed"; readonly id: string; readonly detail: string };
 
 /**
- * Returns the reason for an error without the container ID, which means nothing to a user who knows only the
- * deployment.
+ * Returns the reason for an error. The container ID is left out, because it means nothing to a user who knows
+ * only the deployment.
  */
 export function reasonOf(error: unknown): string {
   if (error instanceof RuntimeError && "detail" in error.info) return error.info.detail;

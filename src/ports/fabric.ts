@@ -4,7 +4,7 @@
  *
  * `attach` and `detach` are idempotent by endpoint ID, and may be concurrent for different IDs. `list` finds
  * the endpoints that a crash left behind, and `detach` removes them. The fabric changes nothing else on the
- * host. After the last `detach`, only kernel settings remain.
+ * host. After the last `detach`, only changed kernel settings remain on the host.
  */
 import type { AddressFamily, ReplicaNetwork } from "../model/network/endpoints.ts";
 import type { HostPort } from "../model/network/host-port.ts";
@@ -25,8 +25,8 @@ export interface EndpointSpec {
    */
   readonly owner: string;
   /**
-   * Another deployment in the same namespace, such as `shop/web`. For network access rules, this endpoint
-   * counts as a replica of that deployment.
+   * Another deployment in the same Muster namespace, such as `shop/web`. For network access rules, this
+   * endpoint counts as a replica of that deployment.
    */
   readonly countsAs?: string;
   /** The replica's derived IPv6 address. */
@@ -36,9 +36,9 @@ export interface EndpointSpec {
    */
   readonly ports: readonly PortSpec[];
   /**
-   * With `host`, the containers use the host network, and the endpoint's addresses route there. With
+   * With `host`, the containers use the host network, and the endpoint's addresses route to the host. With
    * `internal`, outbound connections can reach only the fleet's replicas. Undefined and `none` create a
-   * normal endpoint, but with `none` the containers do not join it.
+   * normal endpoint, but with `none` the containers do not join the endpoint's network namespace.
    */
   readonly networkMode?: NetworkMode;
 }
@@ -54,7 +54,7 @@ export interface Endpoint {
   readonly chosenPorts: readonly PortSpec[];
   /** The mode from the endpoint's spec. */
   readonly networkMode?: NetworkMode;
-  /** How other nodes reach the endpoint. Undefined if they cannot. */
+  /** How other nodes reach the endpoint. Undefined if other nodes cannot reach it. */
   readonly network?: ReplicaNetwork;
 }
 
@@ -73,14 +73,14 @@ export interface Fabric {
   list(): Promise<readonly Endpoint[]>;
   /**
    * Returns a user-facing description of whatever is using a host port, or undefined if the port is free to
-   * publish. Ignores the processes of the endpoint `except`, which are recognised by cgroup names that begin
-   * with its ID.
+   * publish. Ignores the processes of the endpoint `except`, whose cgroup names begin with that endpoint's
+   * ID.
    */
   portHolder(place: HostPort, except?: string): Promise<string | undefined>;
   /**
-   * Returns the listening sockets in an endpoint's network. UDP sockets may be omitted if the endpoint
-   * declares no UDP port, because any process that has sent a datagram has one. Empty if the endpoint does
-   * not exist or its sockets are not visible, as in a sandbox with its own network stack.
+   * Returns the listening sockets in an endpoint's network namespace. UDP sockets may be omitted if the
+   * endpoint declares no UDP port, because a client's UDP socket looks the same as a listener. Empty if the
+   * endpoint does not exist or its sockets are not visible, as in a sandbox with its own network stack.
    */
   listeners(id: string): Promise<readonly Listener[]>;
   /**

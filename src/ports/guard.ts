@@ -1,6 +1,6 @@
 /**
- * The port for the watchdog that kills the containers of an exclusive deployment when their lease expires.
- * The watchdog runs outside the agent, so it works even if the agent has crashed or hangs.
+ * The port for the guard: the watchdog that kills the containers of an exclusive deployment when their lease
+ * expires. The guard runs outside the agent, so it works even if the agent has crashed or hangs.
  */
 export interface Guard {
   /** Returns milliseconds on a clock that keeps running during suspend. The origin is arbitrary. */

@@ -4,10 +4,11 @@
  * leaves no partial image.
  *
  * `ensure` and `load` add an image. If the registry moves a tag to another image, the old image stays under
- * its digest until it is pruned. `remove` and `prune` delete images, except those that `protect` lists.
+ * its digest until it is pruned. `remove` and `prune` delete images, except the images that the callback of
+ * `protect` lists.
  *
  * The built-in image that contains the Muster binary (`ownImage`) is always available to `find`, `ensure` and
- * `inspect`. It is never listed or removed.
+ * `inspect`, and is never listed or removed.
  */
 import type { Image, StoredImage, ImageDetails, PullProgress, PruneReport } from "../model/images/image.ts";
 import type { Pin } from "../model/images/pin.ts";
@@ -18,8 +19,8 @@ export interface ImageUse {
   readonly references: Iterable<string>;
   readonly digests: Iterable<string>;
   /**
-   * References to images that may be needed again, such as for a rollback. `prune` keeps them. `remove`
-   * deletes them, and so does the cleanup of a full disk as a last resort.
+   * References to images that may be needed again, such as for a rollback. `prune` keeps these images, but
+   * `remove` can delete them. The cleanup of a full disk deletes them only as a last resort.
    */
   readonly kept?: Iterable<string>;
 }
@@ -32,8 +33,9 @@ export interface ImageStore {
    * reference at the registry and pulls only if that digest is missing. With `never`, a missing image fails
    * with `not-here`.
    *
-   * With `digest`, returns that image from the repository, and tags it only if the registry's tag still
-   * points to it. Concurrent pulls of one reference are merged. Rejects with ImageError.
+   * With `digest`, returns the image with that digest from the reference's repository. The image gets the
+   * reference's tag only if the registry's tag still points to that digest. Concurrent pulls of one reference
+   * are merged. Rejects with ImageError.
    */
   ensure(
     reference: string,
@@ -66,12 +68,13 @@ export interface ImageStore {
   protect(inUse: () => ImageUse): void;
   /**
    * While the callback returns true, device nodes in newly unpacked layers are replaced with empty files,
-   * except for devices that any user may open. This keeps users without the operator role from reaching host
-   * devices through an image.
+   * except for devices that any user may open. The replacement keeps users without the operator role from
+   * reaching host devices through an image.
    */
   emptyDevicesWhile(isEnabled: () => boolean): void;
   /**
-   * Removes a name, and the image along with its last name. Rejects with ImageError `not-here` or `in-use`.
+   * Removes one name of an image. The image itself is removed with its last name. Rejects with ImageError
+   * `not-here` or `in-use`.
    */
   remove(reference: string): Promise<PruneReport>;
   /** Removes untagged images, or with `all` every unused image. Images that are being pulled are kept. */

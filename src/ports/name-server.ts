@@ -2,8 +2,8 @@
  * The port for the DNS server that all of this node's replicas query.
  *
  * Each query carries the address of the replica that sent it. Queries for names outside the fleet are
- * forwarded to the host's resolvers. Queries that arrive while the agent is restarting are queued until it is
- * back, for as long as the client waits.
+ * forwarded to the host's resolvers. Queries that arrive while the agent is restarting are queued until the
+ * agent is back, for as long as the client waits.
  */
 
 export interface NameQuestion {

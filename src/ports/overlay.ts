@@ -1,13 +1,13 @@
 /**
- * The port for the overlay network between nodes. It determines which remote replicas this node can reach,
- * and at which addresses.
+ * The port for the overlay network between nodes. The overlay determines which remote replicas this node can
+ * reach, and at which addresses.
  *
  * The interface is declarative: the adapter applies the desired state, and repairs it if other software
  * changes the kernel's configuration. Each call replaces the previous value for the same object, and resolves
- * once new connections use it.
+ * once new connections use the new value.
  *
  * The kernel keeps the configuration across an agent restart, but the adapter remembers nothing. A restarted
- * agent must therefore declare everything again. No earlier configuration is removed until it calls
+ * agent must therefore declare everything again. No earlier configuration is removed until the agent calls
  * `settled`.
  */
 import type { Advice } from "../model/problems/advice.ts";
@@ -22,7 +22,9 @@ export interface OverlayPlace {
   readonly node: NodeId;
   /** The fleet's IPv6 prefix, as returned by `fleetPrefix`. */
   readonly fleetPrefix: string;
-  /** The IPv4 range of this node's replicas, such as `10.208.4.0/23`. No other node may have it. */
+  /**
+   * The IPv4 range of this node's replicas, such as `10.208.4.0/23`. No other node may have the same block.
+   */
   readonly block: string;
 }
 
@@ -33,7 +35,7 @@ export interface OverlayPeer {
   readonly name: string;
   /** The IP address at which the node receives overlay packets. */
   readonly address: string;
-  /** Other source addresses that its packets may have, as on a host with several interfaces. */
+  /** Other source addresses that the peer's packets may have, as on a host with several interfaces. */
   readonly otherAddresses?: readonly string[];
   readonly block: string;
   /**
@@ -46,13 +48,13 @@ export interface OverlayPeer {
 /** The blocks of other nodes that need special routing. */
 export interface OtherBlocks {
   /**
-   * The blocks of fleet members that are not current peers. Connections to them are refused, whereas an
-   * address outside all members' blocks is external and is routed out of the fleet.
+   * The blocks of nodes that belong to the fleet but are not current peers. Connections to these blocks are
+   * refused. An address outside every node's block is external, and is routed out of the fleet.
    */
   readonly absent: readonly string[];
   /**
-   * The blocks that overlap one of the host's own networks. Traffic from the host itself still goes to that
-   * network.
+   * The blocks that overlap one of the host's own networks. Traffic from the host itself still goes to the
+   * host's network.
    */
   readonly overlapping: readonly string[];
 }
@@ -62,7 +64,7 @@ export interface OverlayReplica {
   readonly replica: number;
   readonly node: NodeId;
   readonly ipv6: string;
-  /** Normally within its node's block. An address outside the block gets its own route. */
+  /** Normally within the block of the replica's node. An address outside the block gets its own route. */
   readonly ipv4: string;
 }
 
@@ -86,8 +88,8 @@ export interface OverlayService {
    */
   readonly prefersOwn?: true;
   /**
-   * The additional clients that may connect. Without them, only the deployment's namespace may connect or,
-   * for a private deployment, only its own replicas.
+   * The additional clients that may connect. By default, only replicas in the deployment's Muster namespace
+   * may connect or, for a private deployment, only its own replicas.
    */
   readonly allow?: readonly Caller[];
   /**
@@ -99,8 +101,8 @@ export interface OverlayService {
 
 export interface ServicePlace {
   /**
-   * The service's node-local IPv4 address. It stays assigned to the service as long as a local client may
-   * have cached it.
+   * The service's node-local IPv4 address. The address stays assigned to the service as long as a local
+   * client may have cached it.
    */
   readonly ipv4: string;
 }
@@ -109,12 +111,12 @@ export interface ServicePlace {
 export interface OverlayPath {
   readonly node: NodeId;
   readonly address: string;
-  /** The UDP port on that node that packets are sent to. */
+  /** The peer's UDP port to which packets are sent. */
   readonly port: number;
   /** The round-trip time, or undefined if probes get no reply. */
   readonly roundTripMs: number | undefined;
   /**
-   * Whether packets from that node arrive here. If they do but probes get no reply, only the outbound
+   * Whether the peer's packets arrive at this node. If they do but probes get no reply, only the outbound
    * direction is blocked.
    */
   readonly isHeard: boolean;
@@ -131,7 +133,9 @@ export interface OverlayView {
   readonly problems?: readonly string[];
   /** The paths to all peers that have been probed so far. */
   readonly paths?: readonly OverlayPath[];
-  /** Whether traffic to other nodes is encrypted. `partly` means that it is encrypted to some of them. */
+  /**
+   * Whether traffic to other nodes is encrypted. `partly` means that only traffic to some nodes is encrypted.
+   */
   readonly encryption: "none" | "partly" | "wireguard";
   /**
    * The peers with unencrypted traffic, each with a user-facing reason. An entry without `peer` applies to
@@ -143,7 +147,7 @@ export interface OverlayView {
   /** The largest packet that a replica can send to a replica on another node. */
   readonly mtuBytes: number;
   /**
-   * Recent repairs of configuration that another program removed or changed. The list is bounded, with the
+   * Recent repairs of configuration that other software removed or changed. The list is bounded, with the
    * newest last.
    */
   readonly repairs: readonly { readonly atMs: number; readonly what: string }[];
@@ -152,8 +156,8 @@ export interface OverlayView {
 }
 
 /**
- * One step of a packet trace between replicas, on the queried node. It describes either the kernel's current
- * configuration or the result of sending a real packet.
+ * One step of a packet trace between replicas, on the queried node. A step describes either the kernel's
+ * current configuration or the result of sending a real packet.
  */
 export interface PacketStep {
   readonly at: PacketPlace;
@@ -161,8 +165,8 @@ export interface PacketStep {
   /** A user-facing description of the finding. */
   readonly detail: string;
   /**
-   * A suggested fix if the step fails. A `tunnel` step that passes may have one too: it is shown if the
-   * packets arrive here but the sender gets no replies.
+   * A suggested fix if the step fails. A `tunnel` step that passes may have a fix too, which is shown if the
+   * packets arrive at this node but the sender gets no replies.
    */
   readonly advice?: string;
   /** The commands that `advice` suggests, in structured form. */
@@ -207,8 +211,8 @@ export type PacketTraceRequest =
 
 export interface Overlay {
   /**
-   * Joins the overlay. Until then, replicas can reach only replicas on this node. Call it again with a new
-   * block if another node has claimed the same block and keeps it.
+   * Joins the overlay. Before the first call, replicas can reach only replicas on this node. Call `join`
+   * again with a new block if this node loses its block to another node that claimed the same one.
    */
   join(place: OverlayPlace): Promise<void>;
   /** Sets the complete list of peers. Nodes that are not in the list are disconnected. */
@@ -221,20 +225,20 @@ export interface Overlay {
    */
   serviceNetwork(): string | undefined;
   /**
-   * Sets the namespaces whose replicas can all reach each other. Replicas in any other namespace accept
-   * connections only from their own namespace, from clients in `allow`, and through published ports.
-   * Established connections are not affected. If called before `join`, it takes effect on joining.
+   * Sets the open Muster namespaces, whose replicas can all reach each other. Replicas in any other namespace
+   * accept connections only from their own namespace, from clients in `allow`, and through published ports.
+   * Established connections are not affected. A call before `join` takes effect on joining.
    */
   setOpenNamespaces(namespaces: readonly string[]): Promise<void>;
   /**
-   * Sets the private deployments. Their replicas accept connections only from each other, from clients in
-   * `allow`, and through published ports, and not from their own namespace or from open namespaces.
-   * Established connections are not affected. If called before `join`, it takes effect on joining.
+   * Sets the private deployments. A private deployment's replicas accept connections only from each other,
+   * from clients in `allow`, and through published ports. Their own namespace and open namespaces get no
+   * access. Established connections are not affected. A call before `join` takes effect on joining.
    */
   setPrivateDeployments(deployments: readonly DeploymentName[]): Promise<void>;
   /**
    * Signals that the agent has declared the complete desired state since it started, so configuration left
-   * from before may be removed.
+   * from earlier agent runs may be removed.
    */
   settled(): Promise<void>;
   /**
@@ -257,7 +261,7 @@ export interface Overlay {
   trace(request: PacketTraceRequest): Promise<readonly PacketStep[]>;
   /**
    * Calls `open` in the network namespace where replicas send DNS queries. Replicas can reach the sockets
-   * that it opens synchronously.
+   * that `open` creates synchronously.
    */
   within<T>(open: () => T): T;
 }

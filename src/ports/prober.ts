@@ -1,8 +1,8 @@
 /**
- * The port for network health checks. The node uses it to probe its own replicas.
+ * The port for network health checks, with which a node probes its own replicas.
  *
- * `probe` never rejects, because every failure is a result. It resolves no later than when the signal aborts,
- * and leaves no connection open. Calls may be concurrent.
+ * `probe` never rejects, because every failure is a result. A call resolves no later than when the signal
+ * aborts, and leaves no connection open. Calls may be concurrent.
  */
 import type { ProbeAction } from "../model/container/probe.ts";
 

@@ -1,13 +1,13 @@
 /**
  * The port for a node's local database: tables of small records, and one append-only log per Raft group.
  *
- * An adapter's `open` opens the database in a directory. The agent reads it once at startup, and the node's
- * driver writes to it until it is closed. Only one process can have it open.
+ * An adapter's `open` opens the database in a directory. The agent reads the database once at startup, and
+ * from then on the node's driver writes to it. Only one process can have the database open.
  *
  * Guarantees:
  * - A `commit` is atomic, and resolves only once its writes would survive a power loss.
  * - Commits take effect in call order.
- * - An adapter may merge pending commits into one disk sync (group commit). To benefit from this, all Raft
+ * - An adapter may merge pending commits into one disk sync (group commit). To benefit from merging, all Raft
  *   groups on a node share one database.
  * - Reads see only durable data, never a pending commit.
  *
@@ -24,7 +24,8 @@ export type StoreTable =
   /** The last output lines of containers that failed on this node, encrypted. */
   | "last-words"
   /**
-   * Saved job output, by promise and container: the metadata, and the encrypted lines under the same keys.
+   * Saved job output, keyed by promise and container. `run-outputs` has the metadata, and `run-lines` has the
+   * encrypted lines under the same keys.
    */
   | "run-outputs"
   | "run-lines"
@@ -33,11 +34,11 @@ export type StoreTable =
    * `kind:key` for a record with a single entry.
    */
   | "directory"
-  /** The last known members, by node ID, used to rejoin the fleet after a restart. */
+  /** The last known fleet members, by node ID, used to rejoin the fleet after a restart. */
   | "members"
   /**
-   * Quarantined records from other tables, by `table/key`. This release cannot decode them, and they are kept
-   * for a release that can.
+   * Quarantined records from other tables, by `table/key`. This release cannot decode the records, and keeps
+   * them for a release that can.
    */
   | "set-aside"
   /** The Raft hard state of each group, by group ID. */
@@ -70,7 +71,7 @@ export type StoreWrite =
       readonly group: GroupId;
       readonly throughIndex: number;
     }
-  /** Deletes the group's log. Its table records must be deleted with separate writes. */
+  /** Deletes the Raft group's log. The group's records in the tables must be deleted with separate writes. */
   | { readonly kind: "drop-log"; readonly group: GroupId };
 
 export interface Store {
@@ -81,8 +82,8 @@ export interface Store {
   /** Returns the group's log in index order. Empty if the group has no log. */
   readLog(group: GroupId): Promise<readonly { readonly index: number; readonly value: Uint8Array }[]>;
   /**
-   * Returns false if the disk has little free space beyond what is reserved for this database. Callers must
-   * then start no new work.
+   * Returns false if the disk has little free space beyond what is reserved for this database. While the
+   * result is false, callers must start no new work.
    */
   hasFreeSpace(): boolean;
   close(): Promise<void>;

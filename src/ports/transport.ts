@@ -22,8 +22,8 @@ import type { NodeId } from "../model/ids.ts";
 export type Address = string;
 
 /**
- * A peer's addresses in order of preference, and its ID, which is verified so that no other node can respond
- * in its place.
+ * A peer's addresses in order of preference, and its ID. The ID is verified, so that no other node can
+ * respond in the peer's place.
  */
 export interface PeerAddress {
   readonly id: NodeId;
@@ -103,7 +103,7 @@ export type TransportErrorInfo =
       readonly peer: NodeId;
       readonly timeoutMs: number;
     }
-  /** The peer responded with an error, and `detail` is its message. */
+  /** The peer responded with an error. `detail` is the error's message. */
   | { readonly code: "remote"; readonly peer: NodeId; readonly detail: string }
   /** The responder is not the expected node, or is not in this fleet. */
   | {

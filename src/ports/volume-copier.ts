@@ -1,12 +1,12 @@
 /**
- * The port for live migration of volumes. It copies a volume to another node while containers still write to
- * it, and then switches over.
+ * The port for live migration of volumes. A volume is copied to another node while containers still write to
+ * it, and then the copy replaces the original.
  *
  * The source's `send` and the target's `receive` get the two ends of one stream. The copy is made in passes,
- * like repeated runs of rsync, into a directory that no container mounts. The last pass makes the copy
- * complete (`isWhole`): it is synced, verified and recorded as complete on disk. To commit, the target calls
- * `takeIntoUse` and the source calls `setAside`. To abort, the target calls `drop`, and the source's volume
- * stays as it was.
+ * like repeated runs of rsync, into a directory that no container mounts. After the last pass, the copy is
+ * synced, verified and recorded on disk as complete (`isWhole`). To commit, the target calls `takeIntoUse`
+ * and the source calls `setAside`. To abort, the target calls `drop`, and the source's volume stays as it
+ * was.
  *
  * A transfer cannot be resumed: after any failure, the next `send` starts from scratch. All steps from
  * `takeIntoUse` on are durable when they resolve, and can be repeated after a power loss at any point.
@@ -89,7 +89,8 @@ export interface VolumeCopier {
   /**
    * Installs the move's incoming copies as this node's volumes. Does nothing if there are none. If any copy
    * is incomplete, rejects and installs none. An existing volume with the same name is kept as an old copy
-   * (see `setAside`). For a deployment's own volumes, `users` are recorded as the replicas that use them.
+   * (see `setAside`). For volumes that belong to one deployment, `users` are recorded as the replicas that
+   * use them.
    */
   takeIntoUse(move: string, users: readonly VolumeUser[], atMs: number): Promise<void>;
   /** Aborts and removes the move's incoming copies, complete or not. */

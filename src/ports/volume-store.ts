@@ -1,12 +1,12 @@
 /**
  * The port for host storage that containers mount, mainly the volume directories that the node manages for
- * deployments. A volume survives replicas, agent restarts, power loss and the deletion of its deployment. It
+ * deployments. A volume survives replicas, agent restarts, power loss and the deletion of its deployment, and
  * stays on this node until it is explicitly removed.
  *
  * `directory` is idempotent, and several replicas may call it concurrently for one volume. The caller may
- * write to the returned path, and no host user except root can reach it. The store records which replica used
- * a deployment's volumes and when, so that each replica can find its data again. Methods reject with
- * VolumeError.
+ * write to the returned path, which no host user except root can reach. The volume store records which
+ * replica used a deployment's volumes and when, so that each replica can find its data again. Methods reject
+ * with VolumeError.
  */
 import type { DeploymentId, PromiseId } from "../model/ids.ts";
 
@@ -28,9 +28,9 @@ export interface VolumeUser {
 }
 
 /**
- * The time at which a replica's latest promise first used its volumes on this node. It shows which of two
- * nodes has the newer data. A restart of the same promise after a crash or power loss does not update the
- * time, because another node may have written newer data in the meantime.
+ * The time at which a replica's latest promise first used its volumes on this node. Comparing the times shows
+ * which of two nodes has the newer data. A restart of the same promise after a crash or power loss does not
+ * update the time, because another node may have written newer data in the meantime.
  */
 export interface VolumeUse {
   /** Undefined if the volumes were created by a release that did not record which replica used them. */
@@ -52,8 +52,8 @@ export interface StoredVolume {
   /** Disk usage in bytes. Absent if measuring takes too long. */
   readonly bytes?: number;
   /**
-   * The time of the last `release` or, without one, the last time that a replica requested any of the
-   * deployment's volumes. In milliseconds since the Unix epoch.
+   * The time of the last `release`, in milliseconds since the Unix epoch. If there was no `release`, the last
+   * time that a replica requested any of the deployment's volumes.
    */
   readonly usedAtMs: number;
 }
@@ -61,7 +61,7 @@ export interface StoredVolume {
 export interface VolumeStore {
   /**
    * Returns the absolute path of a volume's directory, which is created empty on first use. `sinceMs` is when
-   * this promise first used the deployment's volumes.
+   * the promise in `user` first used the deployment's volumes.
    */
   directory(
     owner: VolumeOwner,
@@ -84,14 +84,17 @@ export interface VolumeStore {
    * Undefined if all are available.
    */
   firstMissingPath(paths: readonly string[]): Promise<string | undefined>;
-  /** Deletes a volume and its content. Returns false if it does not exist. No container may be using it. */
+  /**
+   * Deletes a volume and its content. Returns false if the volume does not exist. No container may be using
+   * the volume.
+   */
   remove(deployment: DeploymentId, volume: string): Promise<boolean>;
 }
 
 export type VolumeErrorInfo =
   /** The name is not a valid directory name. */
   | { readonly code: "bad-volume"; readonly volume: string }
-  /** The volume is shared, and another node has it. */
+  /** The volume is shared within a namespace, and is stored on another node. */
   | { readonly code: "elsewhere"; readonly volume: string }
   | { readonly code: "failed"; readonly volume: string; readonly detail: string };
 

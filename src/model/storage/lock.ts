@@ -10,11 +10,14 @@ export const waitersMax = 1_000;
 export const lockReadersMax = 1_000;
 /** Approximate interval between the status lines of a lock stream. */
 export const lockBeatMs = 2_000;
-/** For a holder that uses confirmations, the node stops renewing the lease this long after the last one. */
+/**
+ * For a holder that uses confirmations, the node stops renewing the lease this long after the last
+ * confirmation.
+ */
 export const lockConfirmMs = 3 * lockBeatMs;
 /**
- * The format of a lock holder's id, `CLAIM.NODE`: the id of its lock request, and the id of the node that
- * serves its stream.
+ * The format of a lock holder's id, `CLAIM.NODE`: the id of the holder's lock request, and the id of the node
+ * that serves the holder's stream.
  */
 export const lockHolderPattern = /^([\da-f]{24})\.([\da-f]{32})$/;
 
@@ -27,7 +30,7 @@ export interface Claim {
   readonly by: string;
 }
 
-/** Identifies one acquisition of a lock, as used in `If-Held` and in a release. */
+/** Identifies one acquisition of a lock. Used in the header `If-Held`, and to release the lock. */
 export interface Holding {
   readonly lock: string;
   readonly fence: number;
@@ -38,7 +41,7 @@ export interface Locks {
   readonly held: readonly (Claim & Holding)[];
   /** The last fencing token issued for any lock of the store. */
   readonly fence: number;
-  /** The cohort's epoch when that token was issued. */
+  /** The cohort's epoch when the token in `fence` was issued. */
   readonly epoch: number;
 }
 
@@ -59,7 +62,7 @@ export type Leaving = Holding | Pick<Claim, "lock" | "id">;
 
 /**
  * A message of a lock stream. `afterMs` is the time since the agent received the request. The lease ends
- * `afterMs + forMs` after that request, however late the client reads the message.
+ * `afterMs + forMs` after that request, even if the client reads the message late.
  */
 export type LockLine =
   | {
@@ -72,7 +75,10 @@ export type LockLine =
     }
   | { readonly held: false; readonly by?: string; readonly afterMs: number };
 
-/** Returns whether the acquisition is current. A recovery invalidates all earlier ones. */
+/**
+ * Returns whether the acquisition is current. A recovery after quorum loss invalidates all earlier
+ * acquisitions.
+ */
 export function isHeld(
   { locks, epoch }: { readonly locks?: Locks | undefined; readonly epoch: number },
   { lock, fence }: Holding,

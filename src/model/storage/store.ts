@@ -11,21 +11,19 @@ export const valueBytesMax = 128 * 1024;
 /** Limit on the total size of a store's values. */
 export const storeBytesMax = 4 * 1024 * 1024;
 export const storeKeysMax = 1_000;
-/** Limit per namespace. */
+/** Maximum number of stores per namespace. */
 export const storesMax = 100;
 export const writesPerSecond = 20;
 export const writeBurstMax = 100;
 export const valueKeyLengthMax = 255;
 
 /**
- * The key that asks a program with `api: namespace` to pause. It is the only key in that program's store that
- * editors may set and remove.
+ * The key that asks a program with `api: namespace` to pause. Editors may set and remove this key, but no
+ * other key in that program's store.
  */
 export const pauseKey = "muster.pause";
 
-/**
- * The key that `muster remove` writes to an add-on's store as its last write. Only operators may write it.
- */
+/** The key that `muster remove` writes last to an add-on's store. Only operators may write this key. */
 export const removalMarkerKey = "muster.removed";
 
 /** A key must be a URL path segment without escapes, and must not look like a command-line flag. */
@@ -35,7 +33,7 @@ export const valueKeyRule = `a key of at most ${valueKeyLengthMax} letters, digi
 /** Deployment names cannot contain a colon, so a store's cohort never collides with a deployment's. */
 export const storePrefix = "store:";
 
-/** Returns the store's name in the directory and in its cohort. */
+/** Returns the key under which the store's cohort and its directory record are known. */
 export function cohortKeyOf({ namespace, name }: StoreKey): StoreKey {
   return { namespace, name: `${storePrefix}${name}` };
 }
@@ -49,7 +47,7 @@ export function storeKeyOf({ namespace, name }: StoreKey): StoreKey {
   return { namespace, name: name.slice(storePrefix.length) };
 }
 
-/** `shop/settings`. */
+/** Formats a store's name, such as `shop/settings`. */
 export function storeName({ namespace, name }: StoreKey): string {
   return `${namespace}/${name}`;
 }
@@ -61,7 +59,7 @@ export function formatCohortName(cohort: StoreKey): string {
   return isStore(cohort) ? `${storeLabelPrefix}${storeName(storeKeyOf(cohort))}` : storeName(cohort);
 }
 
-/** A write is refused as `changed` unless all of these hold. */
+/** The conditions of a write. The write is refused as `changed` unless all given conditions hold. */
 export interface ValueConditions {
   readonly ifVersion?: number;
   readonly ifAbsent?: boolean;
@@ -80,8 +78,8 @@ export interface ValueView {
 
 export interface StoreFreshness {
   /**
-   * `steward`: the leader confirmed with a majority that nothing is newer. `member`: one node's last known
-   * state.
+   * `steward`: the leader confirmed with a majority that nothing is newer. `member`: the last known state of
+   * one member of the store's cohort.
    */
   readonly source: "steward" | "member";
   /** The name of the machine. */
@@ -97,12 +95,14 @@ export interface ReadValue {
   readonly bytes: Uint8Array;
   readonly version: number;
   readonly secret: boolean;
-  /** Whether the value came from a member without a quorum, and may be outdated. */
+  /**
+   * Whether the value was read from a cohort member while the store had no quorum, and so may be outdated.
+   */
   readonly isStale: boolean;
 }
 
 export interface ValueWritten {
-  /** The value's version or, after a removal, the store's. */
+  /** The value's new version. After a removal, the store's latest version. */
   readonly version: number;
   readonly changed: boolean;
 }
@@ -127,11 +127,11 @@ export function recoveryLoss({ voters }: { readonly voters: readonly string[] })
 export interface RecoveryConsent {
   /** The user confirms that the lost voters are powered off. */
   readonly lostAreOff?: boolean;
-  /** Recovers even if no live node has a copy. */
+  /** Recovers even if no live node has a copy of the store. */
   readonly evenEmpty?: boolean;
 }
 
-/** A store in a backup. Locks are omitted, because their holders do not outlive the fleet. */
+/** A store in a backup. Locks are omitted, because no lock holder survives the restore of a fleet. */
 export interface SavedStore extends StoreKey {
   readonly epoch: number;
   /** The last version that the store assigned. */

@@ -1,7 +1,7 @@
 /**
  * Protects unnamed data: files that a replica has written to a `VOLUME` of its image where no volume is
- * mounted. They are deleted with the replica, so a request that replaces the replica as a side effect is
- * refused unless `discardUnnamed` is set.
+ * mounted. Such files are deleted with the replica. A request that replaces the replica as a side effect is
+ * therefore refused, unless `discardUnnamed` is set.
  */
 import type { Problem } from "../problems/problem.ts";
 import { deploymentName } from "../deployment/spec.ts";

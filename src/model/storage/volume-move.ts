@@ -10,22 +10,25 @@ export interface MoveRequest extends DiscardOption {
   /** The name of a deployment. */
   readonly name?: string;
   /**
-   * Required if the deployment has data on several nodes. Replicas that share a volume with this one move
-   * too.
+   * Required if the deployment has data on several nodes. Other replicas that share a volume with this
+   * replica move too.
    */
   readonly replica?: number;
   /** A volume that the namespace shares. */
   readonly volume?: string;
-  /** Move only if the authoritative data is on this node. Another node may have an abandoned copy. */
+  /** Moves the data only if its current copy is on this node. Another node may have an abandoned copy. */
   readonly from?: NodeId;
   /** The target node's name or id prefix. Defaults to any suitable node. */
   readonly to?: string;
-  /** Downtime limit. The replicas are not stopped if the last live copy pass took longer than this. */
+  /**
+   * Downtime limit. The replicas are not stopped if the last copy pass made while they ran took longer than
+   * this limit.
+   */
   readonly withinMs?: number;
 }
 
 export interface MoveSetVolume {
-  /** Without a `name` the namespace shares the volume, and `deployment` is the volume's own id. */
+  /** Without a `name`, the volume is shared within the namespace, and `deployment` is the volume's own id. */
   readonly owner: { readonly deployment: DeploymentId; readonly namespace: string; readonly name?: string };
   readonly volume: string;
 }
@@ -59,8 +62,8 @@ export interface Move {
 }
 
 /**
- * `waiting` means waiting for an update or a run to finish. The replicas are down from `stopping` on. The
- * last two stages are final.
+ * The stages of a move. `waiting` means waiting for an update or a job's run to finish. The replicas are down
+ * from `stopping` on. `moved` and `given-up` are final.
  */
 export const moveStages = [
   "preparing",
@@ -92,7 +95,10 @@ export interface MoveView {
   readonly sentBytes: number;
   /** The number of copy passes that finished while the replicas were running. */
   readonly passes: number;
-  /** The duration of the last such pass. The final pass, during the downtime, is expected to take as long. */
+  /**
+   * The duration of the last pass made while the replicas were running. The final pass, during the downtime,
+   * is expected to take as long.
+   */
   readonly passMs?: number;
   /** Why the move is waiting or was aborted. */
   readonly reason?: string;
@@ -100,7 +106,7 @@ export interface MoveView {
 
 export interface MovesView {
   readonly moves: readonly MoveView[];
-  /** Names of the nodes that did not respond. Their moves are missing. */
+  /** Names of the nodes that did not respond. Moves from those nodes are missing from `moves`. */
   readonly unreachable: readonly string[];
 }
 
@@ -126,7 +132,7 @@ export function volumeLabel({ owner, volume }: MoveSetVolume): string {
   return owner.name === undefined ? volume : `${owner.name}/${volume}`;
 }
 
-/** Such as `shop/db/data`. */
+/** Formats a volume's full name, such as `shop/db/data`. */
 export function formatVolumeName(volume: MoveSetVolume): DeploymentName {
   return `${volume.owner.namespace}/${volumeLabel(volume)}`;
 }

@@ -13,7 +13,10 @@ export const pastSteps = 360;
  */
 export type Figures = readonly (number | null)[];
 
-/** Both lists have the same length, and end at the accompanying `untilMs`. Earlier steps are unknown. */
+/**
+ * CPU and memory samples. Both lists have the same length, and end at the `untilMs` of the enclosing object.
+ * Earlier steps are unknown.
+ */
 export interface PastFigures {
   /** Mean millicores over the step. */
   readonly cpuMillis: Figures;
@@ -38,14 +41,20 @@ export interface OwnPast {
   readonly ageMs: number;
   readonly machine: PastFigures;
   readonly containers: readonly ContainerPast[];
-  /** The number of further matching containers that did not fit into the response or the node's memory. */
+  /**
+   * The number of matching containers that are left out, because they did not fit into the response or the
+   * node's memory.
+   */
   readonly omitted: number;
 }
 
 export interface NodePastView extends Omit<OwnPast, "ageMs"> {
   readonly node: NodeId;
   readonly nodeName: string;
-  /** The end of the node's last step, in milliseconds since the Unix epoch on the responding node's clock. */
+  /**
+   * The end of the node's last step, in milliseconds since the Unix epoch, on the clock of the node that
+   * serves the API request.
+   */
   readonly untilMs: number;
   readonly stepMs: number;
 }
@@ -103,8 +112,8 @@ export function pastSeries(view: PastUsageView, subject: PastSubject): PastSerie
     figuresOf(node, subject).map((figures) => ({ figures, untilMs: node.untilMs })),
   );
   if (parts.length === 0) return undefined;
-  // End the series at the earliest of the nodes' last samples. Nodes sample at different moments, so a later
-  // step would lack some samples and look like a drop in usage.
+  // Take each node's latest sample, and end the series at the earliest of those. Nodes sample at different
+  // moments, so a later step would lack some samples and look like a drop in usage.
   const untilMs = Math.min(...parts.map((part) => part.untilMs));
   const sum = (kind: keyof PastFigures): Figures => {
     const sums = Array.from({ length: pastSteps }, (): number | null => null);
@@ -135,8 +144,8 @@ export function pastSeries(view: PastUsageView, subject: PastSubject): PastSerie
 }
 
 /**
- * Returns the names of the nodes whose data is incomplete at `atMs`. A node counts as measuring if it has a
- * sample of its total CPU usage for that time.
+ * Returns the names of the nodes whose data is incomplete at `atMs`. A node's data is complete if it omitted
+ * no container, and has a sample of its total CPU usage for that time.
  */
 function missingAt({ nodes, unreachable, lacking }: PastUsageView, atMs: number): readonly string[] {
   const blind = nodes.filter(({ machine: { cpuMillis }, untilMs, omitted }) => {

@@ -2,7 +2,10 @@
 import type { MetricLabels } from "./metric.ts";
 
 export interface Gauge {
-  /** Exported with `gaugePrefix`, so a program cannot imitate a series of the agent. */
+  /**
+   * The name is exported with `gaugePrefix` in front, so a program cannot imitate one of the agent's own
+   * metrics.
+   */
   readonly name: string;
   readonly labels?: MetricLabels;
   readonly value: number;

@@ -17,7 +17,10 @@ export interface ScrapePlace {
 }
 
 const portMax = 65_535;
-/** Prometheus escapes the path itself, so a query or a `%` would not arrive as it is written. */
+/**
+ * A port with an optional path. A query or a `%` is not allowed, because Prometheus escapes the path and
+ * would alter them.
+ */
 const placePattern = /^([1-9]\d{0,4})(\/[\w.~!$&'()*+,;=:@/-]*)?$/;
 
 /**

@@ -92,7 +92,8 @@ export function byReplica(containers: readonly ContainerRate[]): readonly Contai
           pids: sum.pids + one.pids,
           readBytes: sum.readBytes + one.readBytes,
           writtenBytes: sum.writtenBytes + one.writtenBytes,
-          // The containers share one network, so each already counts all of its traffic.
+          // The containers share one network namespace, so each container's counter already covers the whole
+          // replica's traffic.
           receivedBytes: Math.max(sum.receivedBytes, one.receivedBytes),
           sentBytes: Math.max(sum.sentBytes, one.sentBytes),
         }),

@@ -32,7 +32,7 @@ export interface ContainerUsageView extends ContainerCounters {
   readonly name: string;
   readonly replica: number;
   readonly container: string;
-  /** Identifies one run of the container. The counters restart when it changes. */
+  /** Identifies one run of the container. The counters restart when the id changes. */
   readonly id: string;
 }
 

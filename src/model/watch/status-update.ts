@@ -3,13 +3,13 @@ import type { HistoryEvent } from "../cohort/event.ts";
 import type { GroupId } from "../ids.ts";
 import type { WatchedDeployment } from "./stream.ts";
 
-/** One member's report on its cohort. */
+/** One cohort member's report on the state of its deployment. */
 export interface StatusUpdate {
   readonly group: GroupId;
   readonly epoch: number;
   /**
-   * The epoch at which a user created the deployment. Recovered lineages inherit it, and it ranks them
-   * against a deployment that was created again.
+   * The epoch at which a user created the deployment. Recovered lineages inherit this epoch, which ranks them
+   * against a deployment that was created again under the same name.
    */
   readonly firstEpoch: number;
   readonly index: number;
@@ -23,8 +23,8 @@ export interface StatusUpdate {
 }
 
 /**
- * Identifies one history event by its lineage and number. In a bookmark, it means that the watch client has
- * that lineage's events up to this one.
+ * Identifies one history event by its lineage and its number within that lineage. In a `Bookmark`, an entry
+ * means that the watch client has the lineage's events up to that event.
  */
 export interface LineId {
   readonly lineage: string;
@@ -32,16 +32,16 @@ export interface LineId {
   /** Whether this is the last event of a deleted deployment. */
   readonly isEnd: boolean;
   /**
-   * Short checksums of the latest events up to this one, newest first. Set if the event was read from a
-   * lineage that inherited it in a recovery, so that the original lineage can find where the histories
-   * diverged.
+   * Short checksums of the latest events up to this event, newest first. Set if the event was read from a
+   * lineage that inherited it in a recovery. The original lineage uses the checksums to find where the two
+   * histories diverged.
    */
   readonly trail?: string;
 }
 
 /**
- * A watch client's resume position in a history: one position for each lineage that it has read, in the order
- * in which it encountered them.
+ * A watch client's resume position in a history: one position for each lineage that the client has read, in
+ * the order in which the client first saw the lineages.
  */
 export type Bookmark = readonly LineId[];
 

@@ -19,18 +19,18 @@ export type WatchKind = (typeof watchKinds)[number];
 /** The default for a request that names no kinds. */
 export const usualWatchKinds: readonly WatchKind[] = ["deployment", "node", "namespace"];
 
-/** A node sends a line at least this often. */
+/** The heartbeat interval. A node sends a message on each watch stream at least this often. */
 export const watchBeatMs = 1_000;
-/** A reader fails over to another node after this long without a line. */
+/** A watch client fails over to another node after this long without a message. */
 export const watchSilenceMs = 4_000;
 
 /**
- * The `version` of the last line for each name. Versions are opaque: a reader stores them and never compares
- * them.
+ * The `version` of the last message for each object, by name. These versions are opaque: a client stores them
+ * and never compares them.
  */
 export type Versions = Readonly<Record<string, string>>;
 
-/** The versions that a reader has from earlier streams, from any node. */
+/** The object versions that a client already has from earlier streams, whichever node served them. */
 export interface Have {
   readonly deployment?: Versions;
   readonly node?: Versions;
@@ -42,8 +42,8 @@ export interface Have {
 
 export interface WatchRequest {
   /**
-   * The kinds of object to watch. `route` cannot be combined with other kinds: stopping a replica waits for
-   * route acks, so other messages must not delay them.
+   * The kinds of object to watch. `route` cannot be combined with other kinds: a replica's stop waits for
+   * route acks, so other messages must not delay route messages.
    */
   readonly kinds?: readonly (WatchKind | "route")[];
   /** The program whose routes to stream. Defaults to the calling replica's deployment. */
@@ -53,8 +53,8 @@ export interface WatchRequest {
   readonly have?: Have;
   /**
    * The number of past events to send for each history that is not in `have`. 0 sends only new events, and
-   * the default is all retained events. A reader that resumes after `synced` omits this, because everything
-   * that it lacks is new.
+   * the default is all retained events. A client that resumes after `synced` omits `tail`, because every
+   * event that the client lacks is new.
    */
   readonly tail?: number;
 }
@@ -83,12 +83,15 @@ export type NamespaceLine =
   | { readonly namespace: string; readonly version: string; readonly is: NamespaceView }
   | { readonly namespace: string; readonly gone: true };
 
-/** The reader stores each `version` in `have.event`, so that the next stream resumes after it. */
+/**
+ * A message about a history event. The client stores each `version` in `have.event`, so that the next stream
+ * resumes after that event.
+ */
 export type EventLine =
   | { readonly event: DeploymentName; readonly version: string; readonly is: HistoryEvent }
   /** Reports only the reader's position in a history for which no event is sent, as with `tail: 0`. */
   | { readonly event: DeploymentName; readonly version: string }
-  /** Events between the previous line and the next were lost. */
+  /** The client has missed events between the previous message and the next one. */
   | { readonly event: DeploymentName; readonly missed: true }
   /** The deployment and its history are deleted. The reader drops the name from `have.event`. */
   | { readonly event: DeploymentName; readonly gone: true };
@@ -110,8 +113,8 @@ export interface UsageLine {
 }
 
 /**
- * Marks the end of the initial state. The deployments in `unsure` have no reachable leader, so the reader
- * keeps its possibly outdated state for them. The line is repeated whenever that list changes.
+ * Marks the end of the initial state. The deployments in `unsure` have no reachable leader, so the client
+ * keeps its possibly outdated state for them. The message is sent again whenever `unsure` changes.
  */
 export interface SyncedLine {
   readonly synced: true;
