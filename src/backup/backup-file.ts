@@ -25,7 +25,10 @@ export type FleetKeys = Pick<IdentityFiles, "rootPem" | "issuingKeyPem" | "datag
 
 export interface Backup {
   readonly fleet: FleetKeys;
-  /** The members' addresses. A restore probes them to check that no member is still running. */
+  /**
+   * The addresses of the fleet's nodes. A restore probes the addresses to check that no node is still
+   * running.
+   */
   readonly members: readonly BackupMember[];
   readonly deployments: readonly SavedDeployment[];
   /** `NAMESPACE/NAME` of the deployments whose spec no node could provide. */
@@ -47,7 +50,7 @@ export interface BackupMember {
 }
 
 const format = "muster-backup";
-/** The format version. Increment it for every change that an older release would misread. */
+/** The version of the file format. Increment it for every change that an older release would misread. */
 const version = 1;
 /**
  * Maximum size of a backup file. This is far larger than the specs of a real fleet, yet small enough to read
@@ -114,8 +117,8 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
 }
 
 /**
- * Parses a backup. `name` is used in error messages. Throws ProblemError if the file is not a backup, is
- * damaged, or cannot be decrypted.
+ * Parses a backup. `name` is the file name for error messages. Throws ProblemError if the file is not a
+ * backup, is damaged, or cannot be decrypted.
  */
 export function readBackup(file: Uint8Array, name: string, passphrase: string | undefined): Backup {
   const end = file.subarray(0, headerBytesMax).indexOf(0x0a);
@@ -166,8 +169,8 @@ function jsonOf(bytes: Uint8Array): unknown {
 }
 
 /**
- * scrypt parameters: each passphrase guess costs 32 MiB and about a third of a second. They are not stored in
- * the file, so changing them changes the file format.
+ * scrypt parameters: each passphrase guess costs 32 MiB and about a third of a second. The parameters are not
+ * stored in the file, so changing them changes the file format.
  */
 const scryptCost = { N: 2 ** 15, r: 8, p: 3, maxmem: 64 * 1024 * 1024 };
 const tagBytes = 16;

@@ -1,7 +1,7 @@
 /**
- * `muster internal-restore`: makes this machine the first member of the fleet in a backup. The agent runs it
- * as a short-lived child process, so that the backup, its passphrase and the X.509 library do not stay in the
- * agent's memory.
+ * `muster internal-restore`: makes this machine the first node of the fleet that a backup describes. The
+ * agent runs this command as a short-lived child process, so that the backup, its passphrase and the X.509
+ * library do not stay in the agent's memory.
  */
 import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs";
 import * as v from "valibot";
@@ -16,7 +16,8 @@ import { backupBytesMax, readBackup, type BackupMember, type FleetKeys } from ".
 
 const requestSchema = v.object({
   /**
-   * If omitted, the child only checks that the backup is readable and that no member of its fleet is running.
+   * If omitted, the child only checks that the backup is readable and that no node of the backed-up fleet is
+   * running.
    */
   dataDirectory: v.exactOptional(v.string()),
   file: v.string(),
@@ -78,8 +79,8 @@ function readAll(path: string): Uint8Array {
 const probeTimeoutMs = 2_000;
 
 /**
- * Throws if a member of the backed-up fleet is still running. The restored fleet has the same keys, so the
- * two would merge, and the older specs from the backup would replace the running ones.
+ * Throws if a node of the backed-up fleet is still running. The restored fleet has the same keys, so the two
+ * fleets would merge, and the older specs from the backup would replace the running specs.
  */
 async function throwIfMembersAlive(
   file: string,
@@ -91,7 +92,7 @@ async function throwIfMembersAlive(
     dial(address, { fingerprint, request: new Uint8Array(), timeoutMs: probeTimeoutMs }).then(
       () => true,
       // `dial` sends the (empty, and therefore invalid) join request only after the peer has proved that it
-      // belongs to this fleet. A `refused` error thus comes from a live member.
+      // belongs to the backed-up fleet. A `refused` error thus comes from a live node of that fleet.
       (error: unknown) => error instanceof Error && "code" in error && error.code === "refused",
     );
   const probes = members.flatMap(({ name, addresses }) => addresses.map((address) => ({ name, address })));

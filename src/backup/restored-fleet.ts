@@ -1,6 +1,6 @@
 /**
- * Restores a fleet from a backup instead of creating a new one. A short-lived child process writes its keys
- * to disk (restore-child.ts).
+ * The agent's side of restoring a fleet from a backup. A short-lived child process (restore-child.ts) writes
+ * the fleet's keys to disk.
  */
 import { runProgram } from "../linux/run-program.ts";
 import { ProblemError, type Problem } from "../model/problems/problem.ts";
@@ -19,16 +19,16 @@ export class RestoredFleet {
   }
 
   /**
-   * Validates the backup without changing anything. Rejects with ProblemError if it cannot be read or if
-   * machines of its fleet are still running.
+   * Validates the backup without changing anything. Rejects with ProblemError if the backup cannot be read or
+   * if machines of the backed-up fleet are still running.
    */
   check(): Promise<void> {
     return this.#runChild(this.#source);
   }
 
   /**
-   * Resolves once the identity and the deployments to recreate are durably stored in the directory. Rejects
-   * with ProblemError.
+   * Writes the restored node identity and the list of deployments to recreate to `dataDirectory`, and
+   * resolves once both are durable. Rejects with ProblemError.
    */
   save(dataDirectory: string): Promise<void> {
     return this.#runChild({ ...this.#source, dataDirectory });
@@ -38,8 +38,8 @@ export class RestoredFleet {
     const { exitCode, stdout, stderr } = await runProgram([...this.#selfCommand, "internal-restore"], {
       input: JSON.stringify(request),
       timeoutMs: childTimeoutMs,
-      // After Ctrl-C the agent finishes starting and then shuts down cleanly, so the child must survive to
-      // write the complete identity.
+      // Keeps Ctrl-C from killing the child. After Ctrl-C the agent still finishes starting before it shuts
+      // down, so the child must write the complete node identity.
       detached: true,
       env: {},
     });

@@ -27,9 +27,9 @@ const limitOverrides: Readonly<Record<string, Limits>> = {
 const reserved: Limits = { cpuMillis: 10, memoryBytes: 64 * mib };
 
 /**
- * Returns the spec with a limit for each resource that the quota restricts. If the add-on already runs
- * (`before`) without a limit for a resource, none is added: a quota tolerates running containers without
- * limits, and adding one would replace the replicas.
+ * Returns the spec with a limit for each resource that the quota restricts. If the installed add-on
+ * (`before`) already runs without a limit for a resource, no such limit is added. Running containers are
+ * exempt from the quota's requirement for limits, and adding a limit would replace the replicas.
  */
 export function withLimits(
   addOn: string,

@@ -58,8 +58,8 @@ export interface AddonDeclaration {
 }
 
 /**
- * Builds an add-on's declaration. Its parameters are those of the installed spec (`before`), overridden by
- * the command line (`typed`). Throws if a required parameter is missing or a value is invalid.
+ * Builds an add-on's declaration. The parameters come from the installed spec (`before`), and the command
+ * line (`typed`) overrides them. Throws if a required parameter is missing or a value is invalid.
  */
 export function buildAddonDeclaration(
   program: Addon,

@@ -63,8 +63,8 @@ export function registerGitops(program: Program, context: CliContext): void {
         const next = "muster add lists the add-ons; the subcommands of gitops are pause and resume";
         throw new CommandFailure({ code: "not-found", message: error.message, next });
       });
-      // The add-on writes its status to its store, so it cannot report that this store has lost quorum. In
-      // that case, print the last known status and then fail with the quorum error.
+      // The add-on reports its status through its key-value store, so the status cannot say that the store
+      // has lost quorum. After quorum loss, print the last known status and then fail with the quorum error.
       const { status, lines } = await describe(client, self, false).catch(async (error: unknown) => {
         if (!(error instanceof ProblemError)) throw error;
         if (error.problem.code === "forbidden")
@@ -86,8 +86,8 @@ export function registerGitops(program: Program, context: CliContext): void {
 }
 
 /**
- * Returns the GitOps status and its lines of text. The pause state is read from the store's pause key, not
- * from the status: the add-on updates the status with a delay, and not at all while it is stopped.
+ * Returns the GitOps status, as data and as lines of text. The pause state is read from the store's pause
+ * key, because the add-on updates the status with a delay, and not at all while the add-on is stopped.
  */
 async function describe(client: MusterClient, self: Instance, stale: boolean) {
   const { pauseVersion: _copy, ...status } = (await readStatus(client, self, stale)).status;

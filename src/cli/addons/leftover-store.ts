@@ -1,6 +1,7 @@
 /**
- * Protects a new add-on from values that are already in its key-value store. Editors can write to a store
- * while no add-on owns it, and the add-on would then act on their values with its own, greater permissions.
+ * Protection of a new add-on from values that are already in its key-value store. Editors can write to a
+ * store while no add-on owns it, and the add-on would then act on their values with its own, greater
+ * permissions.
  *
  * `muster remove` therefore writes a removal marker under a key that only operators can write. If the marker
  * is still the newest value at the next `muster add`, the store was not changed in between.
@@ -29,7 +30,8 @@ export async function unmarkRemoval(client: MusterClient, store: StoreKey): Prom
 export async function refuseForeignStore(client: MusterClient, store: StoreKey): Promise<void> {
   const newest = (await valuesOf(client, store)).toSorted((a, b) => b.version - a.version)[0];
   if (newest === undefined || newest.key === removalMarkerKey) return;
-  // Only an operator can install an add-on. For other callers, let the agent report that error instead.
+  // Only an operator can install an add-on. Skip this check for other callers, so that they get the agent's
+  // permission error.
   if ((await client.self()).role !== "operator") return;
   const { access } = await client.access();
   if (!access.some((grant) => grant.role === "editor" && hasRoleIn(grant, "editor", store.namespace))) return;

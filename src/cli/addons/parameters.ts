@@ -84,8 +84,8 @@ async function valueOf({ name }: Parameter, text: string, console: Console): Pro
     await console.writeError(
       `note: ${name}: leading and trailing white space was removed; use ${name}=VALUE to keep it\n`,
     );
-  // Empty input often means that an earlier command in the pipeline failed, and that must not unset a
-  // password.
+  // Reject empty input: it often means that an earlier command in the pipeline failed, and an empty value
+  // would unset the parameter, such as a password.
   if (value === "")
     throw usageFailure(
       `${name}: ${text === "-" ? "standard input" : "the file"} is empty`,

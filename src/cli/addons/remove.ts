@@ -65,7 +65,8 @@ export function registerRemove(program: Program, context: CliContext): void {
       const hasStore = (await client.stores.list(key.namespace)).some(({ name }) => name === key.name);
       const response = await client.delete(key);
       await waitWithProgress(context, options.timeout, (wait) => waitUntilGone(client, key, response, wait));
-      // The store is deleted only after the deployment, because a running add-on would create it again.
+      // The store is deleted only after the deployment, because a running add-on would create the store
+      // again.
       const isDeleted = options.data === true && (await deleteStore(client, key));
       const store = isDeleted ? "deleted" : hasStore && options.data !== true ? "kept" : "none";
       if (store === "kept") await markRemoval(client, key);

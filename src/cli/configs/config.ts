@@ -212,8 +212,8 @@ function targetOf(text: string, namespace: string): DeploymentKey {
 const declinedHint = "set a working value, or retry this value with --again";
 
 /**
- * Waits until one deployment that uses the config or secret runs with `version`, and returns the lines to
- * print. Throws if the deployment rolls back to an earlier version of the value.
+ * Waits until the deployment `user` runs with `version` of the config or secret `key`, and returns the lines
+ * to print. Throws if the deployment rolls back to an earlier version of the config or secret.
  */
 async function waitForConsumer(
   client: MusterClient,

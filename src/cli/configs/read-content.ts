@@ -36,8 +36,8 @@ export async function readContent(
     interrupted,
   ).catch((error: unknown) => {
     if (error instanceof CommandFailure || !(error instanceof Error && "code" in error)) throw error;
-    // A user who mistook the file argument for the value has typed a password there, so the path of a secret
-    // is not printed.
+    // The path of a secret is not printed, because the user may have typed the password itself as the file
+    // argument.
     throw usageFailure(
       `cannot read ${kind === "secret" ? source : (path ?? source)}: ${String(error.code)}`,
       `the second argument is a file; pass the value itself on standard input: muster ${kind} set ${name} < FILE`,

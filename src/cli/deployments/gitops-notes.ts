@@ -13,8 +13,9 @@ import type { CliContext } from "../terminal/console.ts";
 export type NoteGitops = (writes: readonly Pick<Write, "key" | "response">[]) => Promise<void>;
 
 /**
- * Returns the function that prints the notes. Call this before the change: a deployment's `application` field
- * identifies the GitOps add-on that manages it, and a deletion or a manual apply removes that field.
+ * Returns the function that prints the notes. Call `prepareGitopsNotes` before changing the deployments: a
+ * deployment's `application` field identifies the GitOps add-on that manages the deployment, and a deletion
+ * or a manual apply removes that field.
  */
 export async function prepareGitopsNotes(
   context: CliContext,

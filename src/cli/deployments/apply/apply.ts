@@ -67,8 +67,8 @@ export function registerApply(program: Program, context: CliContext): void {
       await noteGitops(writes);
       await printOrphanNotes(context, flags, left);
       if (missed.length === 0) return showWrites(context, client, writes, { ...flags, outlastsJobs }, rest);
-      // `--prune` has already waited for these deployments, and that wait failed. Skip `--wait`, which would
-      // only double the timeout.
+      // `--prune` has already waited for the written deployments, and that wait failed. Skip `--wait`, which
+      // would only double the timeout.
       const { wait: _wait, ...unwaiting } = flags;
       if (flags.json !== true)
         await printCrashOutput(

@@ -42,8 +42,8 @@ export async function showManifests(
 }
 
 /**
- * Prints the manifests, and notes on standard error which secret files have no content in them. The user
- * needs to know that before applying them later.
+ * Prints the manifests, and lists on standard error the secret files whose content the manifests omit. The
+ * user needs to know about the omission before applying the manifests later.
  */
 export async function writeManifests(
   context: CliContext,

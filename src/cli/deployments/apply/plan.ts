@@ -53,7 +53,7 @@ export function registerPlan(program: Program, context: CliContext): void {
     });
 }
 
-/** Returns a change for JSON output. Its notes are formatted as text, as in the text output. */
+/** Converts a change for JSON output. Each note becomes the same string as in the text output. */
 function jsonOf({ kind: _kind, notes, ...change }: Change): object {
   return {
     ...change,

@@ -4,8 +4,9 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Console } from "../../terminal/console.ts";
 
 /**
- * Copies log lines to the console until `ended` resolves. A followed log stream never ends by itself, so it
- * is aborted then, and the log is read once more for the lines that were not yet printed.
+ * Copies log lines to the console until `ended` resolves. A followed log stream never ends by itself, so the
+ * stream is aborted when `ended` resolves. The log is then read once more for the lines that were not yet
+ * printed.
  */
 export async function copyLogs<End>(
   client: MusterClient,
