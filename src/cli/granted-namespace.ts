@@ -26,9 +26,9 @@ export async function useGrantedNamespace(
   const self = await connect(flags, context)
     .self()
     .catch((error: unknown) => {
-      // If a remote connection failed, fail now, because the command would log in again and prompt for the
-      // password a second time. Other failures are ignored: the command reports them itself if it needs the
-      // agent.
+      // If a remote connection failed, fail now. Otherwise the command would log in again and prompt for the
+      // password a second time. Other failures are ignored: a command that needs the agent reports them
+      // itself.
       if (isRemote && !args.includes("--manifest")) throw error;
       return undefined;
     });

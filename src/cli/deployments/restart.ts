@@ -138,8 +138,8 @@ async function restartNamespace(
 }
 
 /**
- * Returns whether the deployment has completed successfully. `restart --all` skips these: a migration would
- * run a second time, while its database is also restarting.
+ * Returns whether the deployment has completed successfully. `restart --all` skips completed deployments.
+ * Otherwise a database migration, for example, would run a second time while its database is also restarting.
  */
 function hasSucceeded({ desired, replicas, spec, job }: DeploymentView): boolean {
   if (spec.job !== undefined)

@@ -132,7 +132,7 @@ function returnedValueNotes(view: DeploymentView | undefined): readonly string[]
 
 /**
  * Returns whether a rollback was followed only by an automatic update to newer secrets or configs. In that
- * case the restored template is still the declared one, and the rollback counts as successful.
+ * case the template that the rollback restored is still declared, and the rollback counts as successful.
  */
 function hasNewerValues(
   { status, templateHash, spec, rollout }: DeploymentView,
@@ -237,8 +237,8 @@ function formatHistory(
           : "in progress",
     ...(isFailed ? { cause: failure.cause } : {}),
   };
-  // `former` is not always sorted by version: if update 3 is cancelled, it is added to the list before
-  // version 2, which is still running then.
+  // `former` is not always sorted by version: if the update to version 3 is cancelled, version 3 enters the
+  // list before version 2, which is still running.
   const formerVersions = former.map((one) => ({ ...one, images: one.contents ?? one.images }));
   const all = [...formerVersions.toSorted((a, b) => a.version - b.version), current];
   return formatTable(
@@ -253,8 +253,8 @@ function formatHistory(
 }
 
 /**
- * Formats the short digests of this version's images, but only for tags that resolved to a different digest
- * in another version.
+ * Formats the short digests of one version's images (`own`), but only for tags that resolved to a different
+ * digest in another version.
  */
 function formatDigests(own: readonly Pin[], versions: readonly { readonly pins?: readonly Pin[] }[]): string {
   const moved = own.filter(({ image, digest }) =>

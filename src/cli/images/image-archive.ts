@@ -92,7 +92,7 @@ async function writeAtomically(
 ): Promise<number> {
   const known = statSync(path, { throwIfNoEntry: false });
   const isFile = known?.isFile() ?? true;
-  // Resolve a symlink so that the rename does not replace it.
+  // Resolve a symlink so that the rename replaces the link's target and not the link.
   const real = known === undefined ? path : realpathSync(path);
   const target = isFile ? `${real}.${Bun.randomUUIDv7()}.part` : path;
   try {

@@ -1,6 +1,6 @@
 /**
- * `muster ingress release`. After a namespace stops declaring a host name, the name stays reserved for it
- * during a grace period. This command ends the reservation early.
+ * `muster ingress release`. After a namespace stops declaring a host name, the name stays reserved for that
+ * namespace during a grace period. This command ends the reservation early.
  */
 import { claimsOfSpec } from "../../model/ingress/claims.ts";
 import { wildcardOver, type Owners } from "../../model/ingress/owners.ts";
@@ -49,8 +49,8 @@ function hostOf(typed: string): string {
 }
 
 /**
- * Returns the namespace that owns `host`. Throws if there is none, or if one of its deployments still
- * declares the host.
+ * Returns the namespace that owns `host`. Throws if no namespace owns the host, or if a deployment of the
+ * owning namespace still declares the host.
  */
 function formerOwner(host: string, owners: Owners, views: readonly ListedDeployment[]): string {
   const owner = owners.get(host);
@@ -62,8 +62,8 @@ function formerOwner(host: string, owners: Owners, views: readonly ListedDeploym
         ? `a wildcard covers it: ${releaseCommand(wildcardOver(host))}`
         : "muster ingress lists the host names",
     });
-  // If a deployment's leader does not respond, its current hosts are unknown. Assume that it still declares
-  // the host if the ownership record lists it for one of the host's paths.
+  // If a deployment's leader does not respond, the deployment's current hosts are unknown. Assume that the
+  // deployment still declares the host if `owner.places` assigns one of the host's paths to the deployment.
   const user = views.find(
     (view) =>
       view.namespace === owner.namespace &&

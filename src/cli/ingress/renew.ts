@@ -64,13 +64,13 @@ async function read<K extends Kind>(stores: StoreClient, kind: K, host?: string)
   const key = keyOf(kind, host);
   const found = await stores.get(ingressKey, key);
   if (found === undefined || readStored(key, found.bytes) === undefined) return undefined;
-  // Parse the stored JSON directly, so that fields written by later releases are preserved.
+  // Parse the stored JSON without the schema, so that fields written by later releases are preserved.
   return { version: found.version, value: JSON.parse(Buffer.from(found.bytes).toString()) as Stored[K] };
 }
 
 /**
- * Changes a value in the ingress's store by compare-and-set, because the ingress controllers write it too.
- * Returns whether there was something to change.
+ * Changes a value in the ingress's store by compare-and-set, because the ingress controllers write the same
+ * keys. Returns whether there was something to change.
  */
 async function update<K extends Kind>(
   stores: StoreClient,

@@ -122,7 +122,7 @@ function backendsTable({ machines }: NameRow): string {
 function formatFooter({ notes, troubles: problems }: IngressReport): string {
   const lines = [
     ...notes.map((note) => `note: ${note}\n`),
-    // Consecutive problems with the same hint print it only once.
+    // If consecutive problems have the same hint, print the hint only once.
     ...problems.map(
       ({ what, next }, at) => `problem: ${what}\n${problems[at + 1]?.next === next ? "" : `next: ${next}\n`}`,
     ),

@@ -1,7 +1,7 @@
 /**
- * Runs the user's command for `muster lock`. The command is the child of a guard process (lock-guard.ts),
- * which kills it before the lock's lease expires. This class starts the guard, and sends it signals and lease
- * renewals.
+ * The runner of the user's command for `muster lock`. The command is the child of a guard process
+ * (lock-guard.ts), which kills the command before the lock's lease expires. `GuardedCommand` starts the
+ * guard, and sends the guard signals and lease renewals.
  */
 import { constants } from "node:os";
 import { Descendants, isInForeground } from "../../linux/descendants.ts";
@@ -51,13 +51,13 @@ export class GuardedCommand {
     for (const signal of others) process.on(signal, pass);
     held.signal.addEventListener("abort", () => this.#send("end"));
     let code = await guard.exited;
-    // A signal that the caller ignores can kill the guard only during its startup, before it ignores that
-    // signal too. The command has not started by then, so it is safe to start the guard again.
+    // A signal that the user's shell ignores can kill the guard only during startup, before the guard ignores
+    // that signal too. The command has not started at that point, so it is safe to start the guard again.
     while (typeof guard.signalCode === "string" && isIgnored(guard.signalCode) && !held.signal.aborted) {
       guard = startGuard();
       code = await guard.exited;
     }
-    // If the guard was killed, this process must kill the command.
+    // If the guard was killed, `muster lock` itself must kill the command.
     if (guard.signalCode !== null) while (descendants.signal("SIGKILL", guard.pid) > 0) await Bun.sleep(20);
     for (const signal of others) process.off(signal, pass);
     undivert?.();
@@ -65,8 +65,8 @@ export class GuardedCommand {
   }
 
   /**
-   * If Ctrl-C stopped the command, kills this process with SIGINT too. A shell aborts its script only if the
-   * child died from SIGINT, not if it exited with code 130.
+   * If Ctrl-C stopped the command, kills `muster lock` with SIGINT too. A shell aborts its script only if the
+   * child died from SIGINT, not if the child exited with code 130.
    */
   exitIfInterrupted(code: number): void {
     if (this.#sawControlC && code === 128 + constants.signals.SIGINT) terminateWithSignal("SIGINT");

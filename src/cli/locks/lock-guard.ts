@@ -1,7 +1,7 @@
 /**
- * The guard: the parent process of a command that runs under a lock. It is a separate process so that the
- * command is stopped in time even if `muster lock` is killed, suspended or hangs. It exits once all of the
- * command's processes have exited.
+ * The guard: the parent process of a command that runs under a lock. The guard is a separate process so that
+ * the command is stopped in time even if `muster lock` is killed, suspended or hangs. The guard exits once
+ * all of the command's processes have exited.
  */
 import { writeFileSync } from "node:fs";
 import { constants } from "node:os";
@@ -24,8 +24,8 @@ const pollIntervalMs = 100;
 /** The command gets SIGKILL at least this long before the lease expires. */
 const marginMs = 300;
 /**
- * Passed to `Descendants.signal` instead of the command's pid once its exit code is known, so that the
- * command is reaped like any other descendant.
+ * Passed to `Descendants.signal` instead of the command's pid once the command's exit code is known, so that
+ * the command is reaped like any other descendant.
  */
 const noProcess = 0;
 
@@ -37,8 +37,9 @@ export async function lockGuardMain([first = "", json = "", ...command]: readonl
   // Rename the process so that killing `muster` by name does not kill the guard.
   writeFileSync("/proc/self/comm", "lock-guard");
   const { ignored, fds } = JSON.parse(json) as Inheritance;
-  // The guard must survive these signals, and does not forward them. The command gets terminal signals from
-  // the terminal, and `muster lock` forwards the others in a `GuardMessage`.
+  // The guard must survive the signals below, and does not forward them when it receives them directly. The
+  // command gets terminal signals from the terminal, and `muster lock` sends all other signals in a
+  // `GuardMessage`.
   for (const signal of [...passedSignals, "SIGTSTP", "SIGTTIN", "SIGTTOU"] as const)
     if (!ignored.includes(constants.signals[signal])) process.on(signal, () => {});
   ignoreSignals(ignored);

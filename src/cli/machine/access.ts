@@ -20,8 +20,8 @@ import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 
 export function registerAccess(program: Program, context: CliContext): void {
-  // The global -n option keeps only its last value and has a default. These commands need every value that
-  // was typed, and no default.
+  // The global -n option keeps only its last value and has a default. The `access` subcommands need every
+  // value that was typed, and no default.
   const typed: string[] = [];
   program.on("option:namespace", () => void typed.push(program.opts().namespace));
   const access = program.command("access").helpCommand(false);
@@ -92,7 +92,7 @@ function parseRole(text: string): Outcome<Role, string> {
 
 /**
  * Throws if MUSTER_NAMESPACE is set. Without `-n`, a grant covers all namespaces, but a user who has set the
- * variable would expect it to cover only that one.
+ * variable would expect the grant to cover only the variable's namespace.
  */
 function refuseInherited({ env }: CliContext): void {
   const inherited = env["MUSTER_NAMESPACE"] ?? "";

@@ -27,7 +27,9 @@ export interface Progress {
   readonly state: string;
 }
 
-/** Returns the progress of a one-off. Throws if it cannot start or its node is lost. */
+/**
+ * Returns the progress of a one-off run. Throws if the run cannot start, or if its node is dead or has left.
+ */
 export async function progressOf(
   client: MusterClient,
   key: DeploymentKey,
@@ -54,8 +56,8 @@ export async function progressOf(
 }
 
 /**
- * Throws if the replica's node is dead or has left. This needs the node list: a one-off is never rescheduled,
- * so its deployment still shows the replica on the lost node.
+ * Throws if the replica's node is dead or has left. The check reads the node list: a one-off run is never
+ * rescheduled, so its deployment still shows the replica on that node.
  */
 async function throwIfNodeLost(
   client: MusterClient,

@@ -24,7 +24,9 @@ const signalNumbers = { SIGINT: 2, SIGKILL: 9, SIGTERM: 15 } as const;
 const progressDelayMs = 3_000;
 /** Interval for checking that the node of a running one-off is still alive. */
 const pollIntervalMs = 1_000;
-/** How long the fleet may be unreachable before the command fails. This does not limit an image pull. */
+/**
+ * How long the fleet may be unreachable before the command fails. The timeout does not limit an image pull.
+ */
 const unreachableTimeoutMs = 60_000;
 const deleteTimeoutMs = 5_000;
 
@@ -58,7 +60,10 @@ class OneOffRunner {
   #session: ExecSession | undefined;
   /** Set after a broken connection: whether the container's input or its output is incomplete. */
   #loss: "input" | "output" | undefined;
-  /** Whether an attach attempt lost its connection. The attempt may have started the program. */
+  /**
+   * Whether an attach attempt lost its connection. Attaching starts the container's process, so that attempt
+   * may have started the process.
+   */
   #mayHaveStarted = false;
   #hasSignalled = false;
   #seenMs = performance.now();
@@ -162,8 +167,8 @@ class OneOffRunner {
    * Connects the console to the session, and returns the replica once it has completed. The exit code comes
    * from the deployment's state, because a session cannot distinguish a failed start from an exit.
    *
-   * If the connection breaks, this attaches again. The process is killed only if it had not yet received all
-   * of its input.
+   * If the connection breaks, the method attaches again. The container's process is killed only if it had not
+   * yet received all of its input.
    */
   async #follow(first: ExecSession): Promise<ReplicaView> {
     const passesInput = mainContainer(this.#spec.template).stdin === true;
@@ -194,8 +199,8 @@ class OneOffRunner {
       const { replica, state } = await this.#pollProgress(true);
       if (this.#session === undefined && replica?.phase !== "completed") {
         this.#session = await this.#attach();
-        // An agent kills the process itself when its input breaks off. An agent of version 0.2.0 does not, so
-        // send SIGKILL here too.
+        // An agent kills the container's process when the input stream breaks. An agent of Muster 0.2.0 does
+        // not, so send SIGKILL here too.
         if (!input.isComplete) this.#session?.signal?.(signalNumbers.SIGKILL);
         if (this.#session !== undefined) joined = join(this.#session, false);
       }

@@ -1,6 +1,6 @@
 /**
- * Makes `muster run --from SOURCE` wait while a replica of SOURCE is starting. The one-off mounts that
- * replica's volumes, and their node is not known until the replica has started.
+ * The wait of `muster run --from SOURCE` while a replica of SOURCE is starting. The one-off run mounts that
+ * replica's volumes, and the node with the volumes is not known until the replica has started.
  */
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { keepsData } from "../../../model/deployment/template.ts";

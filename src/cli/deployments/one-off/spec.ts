@@ -113,8 +113,8 @@ async function specFromDeployment(
     ports: [],
     probes: {},
     mounts: chosen.mounts.filter(({ target }) => !taken.has(target)),
-    // Omit the content of secret files. The agent copies it from the source deployment and encrypts it for
-    // the one-off.
+    // Omit the content of secret files. The agent copies the content from the source deployment and encrypts
+    // it for the one-off run.
     files: chosen.files
       .filter(({ path }) => !taken.has(path))
       .map(({ content, ...file }) =>
@@ -157,9 +157,9 @@ async function specFromDeployment(
 }
 
 /**
- * Returns the placement rules of the one-off. With volumes (`hasHome`), it runs on the node that has them.
- * With `node`, it runs there. Otherwise it prefers a node that runs the source deployment, because that node
- * has the image.
+ * Returns the placement rules of the one-off run. A run that mounts volumes (`hasHome`) is placed on the node
+ * that has the volumes. Otherwise `node`, if given, is required. Otherwise a node that runs the source
+ * deployment is preferred, because that node has the image.
  */
 function placeOf(
   source: DeploymentView,

@@ -53,7 +53,7 @@ export async function manifestOf(line: RunLine, signal: AbortSignal): Promise<Wr
   return {
     ...fields,
     // `--replicas` conflicts with the autoscaling flags, so with those flags `replicas` holds only its
-    // default value. Drop it.
+    // default value. Drop that default.
     ...(fields["scale"] === undefined ? {} : { replicas: undefined }),
     name: fields["name"] ?? nameOfImage(image),
     image,
@@ -88,7 +88,8 @@ function writtenBy(one: Flag, texts: readonly string[]): Written | undefined {
 }
 
 /**
- * Validates `NAME=value` lines. For duplicate names the last line wins, whereas a manifest would reject them.
+ * Validates `NAME=value` lines, and keeps only the last line for each name, because a manifest rejects
+ * duplicate names.
  */
 function linesOf(one: Flag, lines: readonly string[]): readonly string[] {
   const last = new Map<string, string>();
@@ -112,8 +113,8 @@ export function checked(manifest: WrittenFields, namespace: string): DeploymentS
 }
 
 /**
- * Returns the prefix of a validation error. Each flag was already validated on its own, so the error is
- * usually a conflict between fields.
+ * Returns the prefix of a validation error, which names the flag or field. Each flag was already validated on
+ * its own, so the error is usually a conflict between fields.
  */
 function formatErrorPrefix(path: readonly PathKey[]): string {
   const [field, member] = path;

@@ -96,8 +96,8 @@ export function runCommand(program: Program) {
 }
 
 /**
- * Creates the Commander option for a flag. The option's value is the raw text, or a list of them if the flag
- * is repeatable.
+ * Creates the Commander option for a flag. The option's value is the raw text, or a list of raw texts if the
+ * flag is repeatable.
  */
 function optionOf({
   usage,

@@ -14,7 +14,9 @@ import type { CliContext } from "../../terminal/console.ts";
 
 const linesMax = 5;
 const lineLengthMax = 300;
-/** Total timeout for all log requests, so that fetching the output does not delay the error itself. */
+/**
+ * Total timeout for all log requests, so that fetching the output barely delays the command's error message.
+ */
 const logTimeoutMs = 3_000;
 
 function logTimeoutSignal({ console }: CliContext): AbortSignal {
@@ -128,7 +130,7 @@ async function excerpt(
       if (line.isNote !== true)
         text += `  ${withoutControlChars(stripVTControlCharacters(line.text).slice(0, lineLengthMax))}\n`;
   } catch {
-    // The caller reports the failure even without its output.
+    // The caller reports the failure even without the container's output.
   }
   return text;
 }

@@ -124,8 +124,8 @@ async function showAll(
       else if (wantsNodes) await console.write(jsonLine(one.event));
     }
   } catch (error) {
-    // If the agent rejects the watch because it has too many, fall back to querying each deployment. Without
-    // `--follow`, nothing has been printed at this point, so no event is printed twice.
+    // If the agent rejects the watch because too many watches are open, fall back to querying each
+    // deployment. Without `--follow`, nothing has been printed at this point, so no event is printed twice.
     const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
     if (!isFull) throw error;
     if (wantsNodes) await console.writeError("machine events are omitted: the agent has too many watchers\n");
@@ -137,8 +137,8 @@ async function showAll(
 }
 
 /**
- * How long `--follow` retries a lost connection. This covers an agent restart or upgrade, but does not block
- * a script forever when the fleet is down.
+ * How long `--follow` retries a lost connection. The timeout outlasts an agent restart or upgrade, but does
+ * not block a script forever when the fleet is down.
  */
 const reconnectTimeoutMs = 60_000;
 
@@ -199,7 +199,7 @@ async function printProblems(
     await console.writeError(`${name}: ${text.replace(controlCharPattern, " ")}\n`);
 }
 
-/** Parses a log index, either as `EPOCH.INDEX` (as the list prints it) or as `INDEX`. */
+/** Parses a Raft log index, either as `EPOCH.INDEX` (as `muster events` prints it) or as `INDEX`. */
 function parseIndex(text: string): Outcome<number, string> {
   const index = parseCount(text.replace(/^\d+\./, ""));
   return index.ok ? index : { ok: false, error: "is not a log index such as 12 or 1.12" };
@@ -211,7 +211,7 @@ function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): s
     event.node === undefined ? "" : `on ${names(event.node)}`,
   ].filter((part) => part !== "");
   const actor = event.actor === "user" ? (event.by ?? "user") : names(event.actor);
-  // The kind's column already says "recovered".
+  // The event-kind column already says "recovered", so remove that word from the cause.
   const cause = event.kind === "founded" ? formatCause(event).replace(/^recovered /, "") : formatCause(event);
   const columns = [
     new Date(event.atMs).toISOString(),

@@ -77,7 +77,8 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
         ? template.restart
         : `${template.restart}, at most ${template.restartLimit === 1 ? "once" : `${template.restartLimit} times`}`,
     ],
-    // Scripts parse this line, so its label and the position of the node's name must not change.
+    // Scripts parse this output line, so the label `steward` and the position of the node's name must not
+    // change.
     ["steward", view.steward === undefined ? "none" : `${names(view.steward)} (leader)`],
     ["epoch", `${view.epoch}`],
     ["source", formatSource(view.freshness, names(view.freshness.node))],

@@ -9,7 +9,8 @@ export type NodeNames = (id: NodeId) => string;
 /** Returns the node names that the connected agent knows. An unknown node is shown by a prefix of its ID. */
 export async function nodeNames(client: MusterClient): Promise<NodeNames> {
   const nodes = await client.nodes().catch((error: unknown) => {
-    // Ignore Ctrl-C here. The command's next request fails in the same way and reports it.
+    // Ignore Ctrl-C here. The command's next request also fails with `Interrupted`, and reports the
+    // interruption.
     if (error instanceof Interrupted) return [];
     // A program with `api: self` is not allowed to list nodes.
     if (error instanceof ProblemError && error.problem.code === "forbidden") return [];

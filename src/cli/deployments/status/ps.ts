@@ -37,8 +37,8 @@ export function registerPs(program: Program, context: CliContext): void {
 const namedMax = 5;
 
 /**
- * Names the namespaces that have deployments. A Compose project gets its own namespace, so users often look
- * for its services in the wrong one.
+ * Prints a note that lists the namespaces with deployments. A Compose project gets its own namespace, so
+ * users often look for its services in the wrong namespace.
  */
 async function printOtherNamespaces(
   { console }: CliContext,
@@ -91,7 +91,7 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
 
 /**
  * Formats the STATUS cell, including a note for each config or secret whose newest version was rolled back.
- * If the cell already reports the failed rollout, those notes omit the cause, which would be a repetition.
+ * If the cell already reports the failed rollout, the notes omit the cause, to avoid repeating it.
  */
 function statusCell(view: DiagnosedDeployment): string {
   const isFailureShown = view.troubles.some(({ kind }) => kind === "version-failed");

@@ -13,8 +13,8 @@ export function timelineOf(events: readonly HistoryEvent[], names: NodeNames): r
 }
 
 /**
- * Formats one incident: a headline, and one line per step. If there is only one step, it is omitted, because
- * it would repeat the headline.
+ * Formats one incident: a headline, and one line per step. An incident with a single step gets only the
+ * headline, which already describes that step.
  */
 export function formatIncident(
   { atMs, deployment, isBad, headline, tookMs, steps }: Incident,

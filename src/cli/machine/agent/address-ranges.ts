@@ -35,7 +35,8 @@ export function parseServiceRange(text: string): Outcome<string, string> {
 export function rangeConflict(replicaRange: string, serviceRange: string): string | undefined {
   const [replicas, services] = [parseIpv4Range(replicaRange), parseIpv4Range(serviceRange)];
   if (replicas === undefined || services === undefined) return undefined;
-  // A smaller service range is fine, because replica address blocks are allocated around it.
+  // A service range that is smaller than the replica range may overlap it, because replica address blocks are
+  // allocated around the service range.
   if (!overlaps(replicas, services) || services.size < replicas.size) return undefined;
   return `serviceRange (${serviceRange}) covers all of replicaRange (${replicaRange})`;
 }

@@ -11,7 +11,10 @@ import { selfCommand } from "../self-command.ts";
 import { joinedLine } from "../status.ts";
 
 const readyTimeoutMs = 30_000;
-/** When restoring, the agent recreates all deployments, possibly thousands, before it responds. */
+/**
+ * Readiness timeout with `--restore`: the agent recreates all deployments, possibly thousands, before it
+ * responds.
+ */
 const restoredTimeoutMs = 600_000;
 const pollIntervalMs = 5;
 /** How much of the log is shown if the agent exits during startup. */

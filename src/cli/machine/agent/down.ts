@@ -52,15 +52,15 @@ export function registerDown(program: Program, context: CliContext): void {
       }
       const [{ name, id }, nodes] = responses;
       if (isToForget) await checkKeys(directory, { name, id });
-      // If another machine is up, the agent itself hands over its votes in the stores' Raft groups, or
-      // refuses to leave. If none is up, the CLI checks which stores depend on this machine.
+      // If another machine is up, the agent has itself replaced as a voter of the key-value stores, or
+      // refuses to leave. If no other machine is up, the CLI checks which stores depend on this machine.
       const isAlone = !kept && nodes.every(({ self, status }) => self || status !== "alive");
       const stores = isAlone ? await storesNeeding(client, name) : [];
       if (stores.length > 0 && isToForget && options.force !== true) throw lastCopyError(name, stores);
       try {
         await client.down(kept, options.force === true);
       } catch (error) {
-        // The agent responded a moment ago, so the connection closed because it exited.
+        // The agent responded a moment ago, so a closed connection means that the agent has exited.
         if (!(error instanceof AgentUnreachable)) throw error;
       }
       if (isToForget) await forget(directory);
@@ -103,7 +103,7 @@ function lastCopyError(machine: string, stores: readonly string[]): ProblemError
   });
 }
 
-/** Returns whether other members exist but none of them is alive to be notified. */
+/** Returns whether the fleet has other nodes but none of them is alive to be notified. */
 function isNoPeerAlive(nodes: readonly NodeView[]): boolean {
   const others = nodes.filter(({ self, status }) => !self && status !== "left");
   return others.length > 0 && others.every(({ status }) => status !== "alive");
@@ -132,8 +132,8 @@ async function forget(directory: string): Promise<void> {
 }
 
 /**
- * Removes the keys of a stopped agent. Throws if containers remain, because nothing would track them
- * afterwards.
+ * Removes the fleet's keys from the data directory of a stopped agent. Throws if containers remain, because
+ * nothing would track the containers afterwards.
  */
 async function forgetStoppedAgent(directory: string): Promise<void> {
   const left = ["containers", "processes"].flatMap((runtime) => {

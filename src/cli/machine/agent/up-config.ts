@@ -95,7 +95,7 @@ function parseUsersDirectory(text: string): Outcome<string, string> {
 
 /**
  * The single definition of each setting. The file schema, environment variables, flags and --show-config
- * output are derived from it. Every setting is optional.
+ * output are derived from `entries`. Every setting is optional.
  */
 const entries = {
   name: scalarSetting("a name", parseNodeName, {
@@ -318,8 +318,8 @@ export function environmentConfig(
 }
 
 /**
- * Suggests the nearest known variable. The common prefix is ignored, because it would make all names look
- * similar.
+ * Suggests the most similar known variable. The `MUSTER_` prefix is ignored, because it would make all names
+ * look similar.
  */
 function unknownVariable(variable: string, known: readonly string[]): string {
   const bare = (name: string): string => name.slice("MUSTER_".length);
