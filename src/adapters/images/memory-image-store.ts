@@ -63,7 +63,9 @@ export class MemoryRegistry {
 const referencePattern =
   /^(?:(?:\[[0-9a-f:]+\]|[a-z0-9.-]+)(?::\d+)?\/)?[a-z0-9]+(?:[._-]+[a-z0-9]+)*(?:\/[a-z0-9]+(?:[._-]+[a-z0-9]+)*)*(?::[A-Za-z0-9_][A-Za-z0-9_.-]{0,127})?(?:@sha256:[0-9a-f]{64})?$/;
 
-/** A machine's images by reference. An image whose tag has moved is stored as `name@digest`. */
+/**
+ * A machine's images by reference. If a tag moves to another image, the old image is stored as `name@digest`.
+ */
 export type MemoryImages = Map<string, MemoryImage>;
 
 export interface MemoryImage extends Image {

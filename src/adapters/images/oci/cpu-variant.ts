@@ -26,7 +26,10 @@ const levels: Readonly<Record<string, readonly Level[]>> = {
     { variant: "v9", flags: "sve2" },
   ],
 };
-/** Reads only the start of /proc/cpuinfo: one CPU takes about 2 KB, and listing all CPUs can be slow. */
+/**
+ * Only this much of /proc/cpuinfo is read. The first CPU's entry takes about 2 KB, and listing all CPUs can
+ * be slow.
+ */
 const infoBytes = 8 * 1024;
 
 /** Returns the CPU's variant, or an empty string if the architecture has none or no known one matches. */

@@ -14,7 +14,7 @@ export interface DiskLimits {
 
 /**
  * A disk with this much free space counts as below the high watermark, whatever its usage in percent. A disk
- * with twice as much also counts as below the low watermark.
+ * with twice this much free space counts as below the low watermark.
  */
 const ampleFreeBytes = 10 * 1024 ** 3;
 

@@ -98,11 +98,11 @@ export class ImagePull {
   }
 
   /**
-   * Pulls an image. Its blobs and layers are durable and visible before `commit` is called, and are safe from
-   * garbage collection until it returns. Rejects with ImageError.
+   * Pulls an image. The blobs and layers are durable and visible before `commit` is called, and are safe from
+   * garbage collection until `commit` returns. Rejects with ImageError.
    */
   async pull(request: PullRequest, signal: AbortSignal): Promise<ImageRecord> {
-    // A failed layer aborts the others.
+    // The failure of one layer aborts the other layers.
     const controller = new AbortController();
     const both = AbortSignal.any([signal, controller.signal]);
     const releases: (() => void)[] = [];
@@ -194,8 +194,9 @@ export class ImagePull {
   }
 
   /**
-   * Checks that the disk has space for the missing blobs, and removes unused images if it has not. Each blob
-   * counts twice, since it is stored both compressed and unpacked. Throws ImageError `disk-full`.
+   * Checks that the disk has space for the missing blobs, and removes unused images if space is short. Each
+   * blob's size counts twice, because a layer is stored both compressed and unpacked. Throws ImageError
+   * `disk-full`.
    */
   async #requireSpace(blobs: readonly Descriptor[]): Promise<void> {
     const { disk, freeUpSpace } = this.#ports;
@@ -363,8 +364,8 @@ function layersOf(manifest: Manifest, parsed: ParsedConfig): readonly WantedLaye
 }
 
 /**
- * Sums download progress over all layers. A restarted transfer subtracts its bytes, but the reported total
- * never decreases.
+ * Sums download progress over all layers. A restarted transfer subtracts its bytes, but the reported byte
+ * count never decreases.
  */
 class ProgressCount {
   readonly bytesTotal: number;

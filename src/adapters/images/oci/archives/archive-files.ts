@@ -26,9 +26,9 @@ const entriesMax = 100_000;
 const linksMax = 8;
 
 /**
- * An archive in a directory. Paths and symlinks that escape the directory count as missing. The directory's
- * owner may change it concurrently, so the escape check uses the real path of the file after it is opened.
- * This avoids a time-of-check to time-of-use race.
+ * An archive in a directory. Paths and symlinks that escape the directory count as missing. Files may be
+ * replaced concurrently, so the escape check uses the real path of the opened file. Checking before the open
+ * would be a time-of-check to time-of-use race.
  */
 export class DirectoryFiles implements ArchiveFiles {
   readonly #root: string;

@@ -117,8 +117,8 @@ export class ImageArchive implements ImageSource {
 
   /**
    * Returns the images in `index.json`, and adds each visited digest to `seen`. `isDocker` means that the
-   * archive also has a `manifest.json`. Incomplete images are then skipped here, and read from that file
-   * instead.
+   * archive also has a `manifest.json`. In that case incomplete images are skipped here, and read from
+   * `manifest.json` instead.
    */
   async #layoutImages(
     seen: Set<string>,
@@ -163,7 +163,7 @@ export class ImageArchive implements ImageSource {
     const { config, layers } = parsed.manifest;
     const diffIds = diffIdsOf(await this.#bytes(this.#nameOf(config.digest), configBytesMax), this.#path);
     const sizes = await Promise.all(layers.map((layer) => this.#files.size(this.#nameOf(layer.digest))));
-    // The digest of an uncompressed layer equals its diff ID.
+    // An uncompressed layer's digest equals its diff ID, so its position can be checked against `diffIds`.
     const isInOrder = layers.every(
       (layer, at) => layer.digest === diffIds[at] || !diffIds.includes(layer.digest),
     );
@@ -172,7 +172,8 @@ export class ImageArchive implements ImageSource {
   }
 
   /**
-   * Visits a manifest or index recursively. Rejects with ImageError `bad-manifest` if the blob is neither.
+   * Adds a manifest or index, and the manifests and configs that it refers to, to `seen`. Rejects with
+   * ImageError `bad-manifest` if the blob is neither a manifest nor an index.
    */
   async #visit(digest: string, seen: Set<string>): Promise<void> {
     if (!isDigest(digest)) throw badManifest(this.#path, `"${digest}" is not a sha256 digest`);

@@ -111,8 +111,9 @@ export class OciImageExchange {
   }
 
   /**
-   * Maps each blob to another repository of the destination registry from which this node pulled the blob.
-   * The push can then ask the registry to mount the blob from there, instead of uploading it.
+   * Maps each blob to another repository of the destination registry, if a local image from that repository
+   * contains the blob. The push can ask the registry to mount the blob from that repository instead of
+   * uploading it.
    */
   async #repositories(
     destination: ImageReference,

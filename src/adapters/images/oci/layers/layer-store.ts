@@ -105,7 +105,8 @@ export class LayerStore {
 
   /**
    * Unpacks the blob unless the layer exists, and returns the layer's name. Concurrent calls for one layer
-   * are serialized. `lowerNames` may be slow, and is called only if the layer needs its lower layers.
+   * are serialized. `lowerNames` may be slow, and is called only if unpacking needs files of the lower
+   * layers.
    */
   async unpack(
     place: LayerIdentity,
@@ -185,7 +186,7 @@ export class LayerStore {
     }
   }
 
-  /** Syncs in a child process, because a sync can take long on a busy disk. */
+  /** Syncs the filesystem in a child process, because a sync can take long on a busy disk. */
   async #sync(): Promise<void> {
     const { directory } = this.#options;
     const { exitCode, stderr } = await runProgram(["sync", "-f", directory]);
