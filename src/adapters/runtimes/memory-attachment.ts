@@ -8,8 +8,8 @@ interface Chunk {
 }
 
 /**
- * An attach session to an in-memory container's main process: streams new output, and echoes input if the
- * program does.
+ * An attach session to an in-memory container's main process: streams new output, and echoes input if
+ * `echoesInput` is set.
  */
 export class MemoryAttachment implements ExecSession {
   readonly output: AsyncIterable<Chunk>;

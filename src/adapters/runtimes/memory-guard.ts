@@ -1,4 +1,4 @@
-/** Fake lease guard for a `MemoryMachine`. Like the machine's containers, it outlives the agent. */
+/** Fake lease guard for a `MemoryMachine`. The guard outlives the agent, as the machine's containers do. */
 import type { Clock } from "../../ports/clock.ts";
 import type { Guard } from "../../ports/guard.ts";
 import type { MemoryMachine } from "./memory-machine.ts";

@@ -1,6 +1,6 @@
 /**
- * The containers of a simulated machine. They outlive the agent, as on a real machine: the caller keeps this
- * object, and each agent run opens a new `MemoryRuntime` on it.
+ * The containers of a simulated machine. The containers outlive the agent, as on a real machine: the caller
+ * keeps this object, and each agent run opens a new `MemoryRuntime` on it.
  */
 import { assert } from "../../model/assert.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
@@ -55,7 +55,7 @@ export interface MemoryContainer {
   readonly lines: LogLine[];
   /** Archives copied in, by path. `copyOut` returns them unchanged. */
   readonly archives: Map<string, Uint8Array>;
-  /** Callbacks for a new log line or the container's removal. */
+  /** Callbacks that run when the container logs a line, exits or is removed. */
   readonly readers: Set<() => void>;
   cancelEnd: () => void;
 }

@@ -179,7 +179,7 @@ function badCommand(id: string, args: readonly string[]): RuntimeError {
   });
 }
 
-/** Resolves when the container logs a line or is removed, or when the signal aborts. */
+/** Resolves when the container logs a line, exits or is removed, or when the signal aborts. */
 function nextChange(container: MemoryContainer, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {

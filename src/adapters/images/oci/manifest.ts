@@ -72,7 +72,7 @@ export type Platform = v.InferOutput<typeof platformSchema>;
 
 export interface ParsedConfig {
   readonly platform: Platform;
-  /** Digests of the unpacked layers, lowest first. */
+  /** Digests of the uncompressed layer archives, lowest first. */
   readonly diffIds: readonly string[];
   readonly config: ImageConfig;
   readonly about: ImageMetadata;

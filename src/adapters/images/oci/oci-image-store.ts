@@ -7,8 +7,8 @@
  *     <root>/own/                   Muster's built-in image
  *     <root>/staging/               temporary files; emptied when the store opens
  *
- * Only the owner can access the root directory, because layers contain setuid programs and devices. Two
- * stores must never use the same root directory.
+ * `<root>` has mode 0700, because layers contain setuid executables and device nodes. Two image stores must
+ * never use the same `<root>`.
  */
 import type {
   Image,
@@ -351,7 +351,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   /**
    * Returns the canonical names that `references` protect from removal. A digest reference can match several
-   * names of one image. It protects all of them, unless another reference already protects one.
+   * names of one image, and protects all those names unless another reference already protects one of them.
    */
   #namesInUse(references: readonly ImageReference[]): ReadonlySet<string> {
     const names = new Set(references.map(formatReference));
@@ -363,8 +363,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
   }
 
   /**
-   * Returns whether none of this image's names is in the protected set `names`. If the image's digest is in
-   * use, the caller then protects all its names, so that the image is not removed.
+   * Returns whether none of this image's names is in the protected set `names`. In that case, if the image's
+   * digest is in use, the caller protects all of the image's names.
    */
   #isLastOf(record: ImageRecord, names: ReadonlySet<string>): boolean {
     const aliases = this.#index.all().filter(({ digest }) => digest === record.digest);
@@ -422,8 +422,8 @@ function registryOptionsOf(options: OciImageStoreOptions): RegistryOptions {
 }
 
 /**
- * Removes duplicate layers, which overlayfs rejects. Keeping only the highest occurrence gives the same tree,
- * because it covers everything in the lower one.
+ * Removes hidden layers, and duplicate layers, which overlayfs rejects. The highest occurrence of a layer
+ * covers every file of a lower occurrence, so keeping only the highest gives the same tree.
  */
 function distinctLayers(all: readonly string[]): readonly string[] {
   const names = visibleLayers(all);

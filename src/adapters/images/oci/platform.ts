@@ -26,9 +26,7 @@ const narrowerPlatforms: ReadonlyMap<string, Platform> = new Map([
   ["amd64", { os: "linux", architecture: "386", variant: undefined }],
   ["arm64", { os: "linux", architecture: "arm", variant: "v8" }],
 ]);
-/**
- * Added to the rank of a 32-bit image, so that every variant of the native architecture is preferred to it.
- */
+/** Added to the rank of a 32-bit image, so that any image of the native architecture ranks better (lower). */
 const narrowerRank = 100;
 
 /** Architecture aliases, as in containerd. */
@@ -79,7 +77,7 @@ interface Version {
   readonly minor: number;
 }
 
-/** Default versions for a platform without a variant. 64-bit ARM starts at v8. */
+/** The architecture version assumed for a platform without a variant. 64-bit ARM starts at v8. */
 const unstatedVersions: ReadonlyMap<string, number> = new Map([
   ["amd64", 1],
   ["arm64", 8],

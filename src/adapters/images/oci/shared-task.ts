@@ -16,7 +16,7 @@ export class SharedTask<Result, Progress> {
     this.#result.catch(() => {});
   }
 
-  /** Whether all waiters have cancelled or finished. A new caller must then start a new task. */
+  /** Whether all waiters have cancelled or finished. If so, a new caller must start a new task. */
   get isAbandoned(): boolean {
     return this.#isAbandoned;
   }

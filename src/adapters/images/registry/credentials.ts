@@ -1,6 +1,6 @@
 /**
  * Reads registry credentials from Docker's config.json (written by `docker login`) or from a credential
- * helper that it names.
+ * helper named in that file.
  */
 import { readFile } from "node:fs/promises";
 import * as v from "valibot";
@@ -60,7 +60,7 @@ export class DockerCredentials {
       return v.parse(configSchema, json);
     } catch (error) {
       const isAbsent = isErrno(error, "ENOENT");
-      // Do not log the error: it may quote the file, which contains passwords.
+      // Do not log the error, because its message may quote passwords from the file.
       if (!isAbsent)
         this.#log.warn("cannot read or parse the registry credentials file; continuing without credentials", {
           path: this.#path,

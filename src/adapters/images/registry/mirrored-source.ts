@@ -1,6 +1,6 @@
 /**
- * An image source that tries each mirror in order and then the registry. Digests are verified for all of
- * them.
+ * An image source that tries each mirror in order and then the registry. Digests are verified whichever
+ * source responds.
  */
 import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -76,7 +76,8 @@ export class MirroredSource implements ImageSource {
     try {
       return await request(reference);
     } catch (error) {
-      // A node with mirrors often has no route to the registry, so the mirrors' failures are the real cause.
+      // A node with mirrors often has no route to the registry, so the message also lists the mirrors'
+      // failures, which are the likely cause.
       const isUnreachable = error instanceof ImageError && error.info.code === "registry-unreachable";
       if (!isUnreachable || failures.length === 0) throw error;
       throw new ImageError(`${failures.join(", ")}, and ${error.message}`, error.info, { cause: error });

@@ -1,7 +1,8 @@
 /**
  * `muster internal-registry`: the child process that talks to registries while the agent pulls or pushes. A
  * separate process is used because the agent would never free the resources involved (an HTTP thread,
- * buffers, root CAs, transferred data). It also isolates the agent from a malicious registry's responses.
+ * buffers, root CAs, transferred data). The separation also isolates the agent from a malicious registry's
+ * responses.
  *
  * Takes its options as a JSON argument (registry-messages.ts). Commands and reports use the IPC channel that
  * the agent opens.
@@ -151,7 +152,10 @@ class ByteCount {
   }
 }
 
-/** Sends a report, unless the agent has disconnected and this process is about to exit. */
+/**
+ * Sends a message to the agent. Does nothing once the agent has disconnected, because this process is about
+ * to exit.
+ */
 function sendReport(report: Report): void {
   if (process.connected) process.send?.(report);
 }

@@ -56,7 +56,7 @@ export class RegistryClient implements ImageSource {
         badManifest(written, `its manifest is over ${manifestBytesMax} bytes`),
       );
       const digest = sha256(bytes);
-      // The registry may report the digest with a different algorithm, in which case it is ignored.
+      // The `Docker-Content-Digest` header is ignored unless it is a sha256 digest.
       const claimed = exchange.response.headers.get("docker-content-digest") ?? "";
       const expected = isDigest(version) ? version : claimed;
       if (isDigest(expected) && expected !== digest) throw digestMismatch(expected, digest);

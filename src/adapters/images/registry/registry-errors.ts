@@ -6,8 +6,8 @@ import { parseJson } from "../../../wire/encoding/json.ts";
 import { type Exchange, TransientFailure } from "./registry-http.ts";
 
 /**
- * See "Error Codes" in the distribution spec. Some servers send only `details`, which the reference client
- * also reads.
+ * See "Error Codes" in the distribution spec. Some servers send only `details`, a field that the distribution
+ * project's own client also reads.
  */
 const errorBodySchema = v.object({
   errors: v.optional(v.array(v.object({ message: v.nullish(v.string()), code: v.nullish(v.string()) })), []),

@@ -14,7 +14,10 @@ export interface RegistryHttpPorts {
 }
 
 export interface RegistryHttpOptions {
-  /** `host:port` (or `host`) of registries that use plain HTTP. Loopback addresses always do. */
+  /**
+   * `host:port` (or `host`) of registries that use plain HTTP. Registries on loopback addresses always use
+   * plain HTTP.
+   */
   readonly plainHttpRegistries: readonly string[];
   /** A request that transfers nothing for this long is aborted and retried. */
   readonly stallTimeoutMs: number;
@@ -55,8 +58,8 @@ export interface HttpRequest {
 
 const redirectsMax = 5;
 /**
- * The longest Retry-After to wait for. With a longer one the request fails immediately, so that the user sees
- * the reason.
+ * The longest Retry-After to wait for. If the registry asks for a longer wait, the request fails immediately,
+ * so that the user sees the reason.
  */
 const retryAfterMsMax = 30_000;
 /** Minimum upload rate, 64 KB/s. Slower connections count as broken. */
@@ -95,7 +98,7 @@ export class RegistryHttp {
     use: (exchange: Exchange) => Promise<T>,
   ): Promise<T> {
     // An upload shows no progress while its last bytes drain from the buffers. Extend the stall timeout by
-    // the time that this takes at the minimum upload rate.
+    // the time that draining takes at the minimum upload rate.
     const sendingMs = Math.min(request.body?.size ?? 0, bufferedBytesMax) / uploadBytesPerMsMin;
     const timeoutMs = this.#options.stallTimeoutMs + sendingMs;
     const guard = new StallGuard(this.#ports.clock, timeoutMs, request.signal);

@@ -64,7 +64,7 @@ export type RegistryTask = v.InferOutput<typeof taskSchema>;
 /** Commands from the agent to the child. The agent chooses `id` and never reuses it. */
 export const commandSchema = v.variant("kind", [
   v.object({ kind: v.literal("do"), id: v.number(), task: taskSchema }),
-  /** Cancels a task. The child still reports `failed`, once it has stopped writing. */
+  /** Cancels a task. The child still reports `failed` for the task, after it has stopped writing files. */
   v.object({ kind: v.literal("stop"), id: v.number() }),
 ]);
 

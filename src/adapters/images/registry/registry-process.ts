@@ -51,8 +51,8 @@ export class RegistryProcess {
   }
 
   /**
-   * Runs `work`, starting the process if needed. Rejects with ImageError if it cannot start, or with the
-   * error of `work`.
+   * Runs `work`, and starts the registry process first if needed. Rejects with ImageError if the process
+   * cannot start, or with the error of `work`.
    */
   async during<T>(work: (registries: Registries) => Promise<T>): Promise<T> {
     if (this.#child === undefined || this.#child.isClosed) this.#child = this.#start();
@@ -86,7 +86,7 @@ interface PendingCall {
 const stderrLengthMax = 4096;
 /** Idle time after which the process exits. */
 const idleTimeoutMs = 3_000;
-/** Timeout for the process to start or to cancel a task, after which it is killed. */
+/** Time allowed for the process to start or to cancel a task. On timeout the process is killed. */
 const killTimeoutMs = 10_000;
 
 class RegistryChild implements Registries {
@@ -116,7 +116,7 @@ class RegistryChild implements Registries {
     void this.#watch();
   }
 
-  /** Whether the process has exited or was disconnected. The next caller must then start a new process. */
+  /** Whether the process has exited or was disconnected. If so, the next caller must start a new process. */
   get isClosed(): boolean {
     return this.#isClosed;
   }
@@ -130,7 +130,7 @@ class RegistryChild implements Registries {
   leave(): void {
     this.#users -= 1;
     if (this.#users > 0 || this.#isClosed) return;
-    // An idle child must not keep the agent alive. It exits when the agent does.
+    // An idle child must not keep the agent alive. The child exits when the agent does.
     this.#process.unref();
     this.#idleTimer = setTimeout(() => {
       this.#isClosed = true;
@@ -212,8 +212,8 @@ class RegistryChild implements Registries {
   #onMessage(message: unknown): void {
     const parsed = v.safeParse(reportSchema, message);
     if (!parsed.success) {
-      // An invalid message means that the child runs another version: the executable was replaced while this
-      // agent was running.
+      // An invalid message means that the child runs another Muster release: the executable was replaced
+      // while this agent was running.
       this.#fail(failed("the registry client process is from another version: restart the agent"));
       this.#process.kill("SIGKILL");
       return;
@@ -260,8 +260,8 @@ function failed(detail: string): ImageError {
 }
 
 /**
- * Returns the agent's environment without `MUSTER_*`, which may contain an invite token. The child needs the
- * other variables for proxies, CAs and credential helpers.
+ * Returns the agent's environment without `MUSTER_*`, which may contain an invite token. The remaining
+ * variables are passed on for proxies, CAs and credential helpers.
  */
 function environmentOfChild(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("MUSTER_")));

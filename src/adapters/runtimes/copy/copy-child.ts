@@ -67,8 +67,8 @@ const keepPrivileges = 1 << 2;
 
 /**
  * Chroots into `root`. Returns a `mkfifo` function, which must be loaded here because libc cannot be opened
- * after the chroot. New files will belong to the host uid `owner`, because a mount in a user namespace
- * rejects files of users that the namespace does not map.
+ * after the chroot. New files will belong to the host uid `owner`, because a filesystem mounted in a user
+ * namespace refuses to create files for a uid that the namespace does not map.
  */
 function changeRoot(root: string, owner: number): (path: Buffer) => void {
   const { symbols, errno } = openLibc({

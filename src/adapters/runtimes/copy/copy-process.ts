@@ -60,7 +60,7 @@ export async function copyIn(target: CopyTarget, archive: AsyncIterable<Uint8Arr
       }
       if (!hasEnded) await child.stdin.end();
     } catch (error) {
-      // EPIPE means that the child failed. It reports the reason on stderr.
+      // EPIPE means that the child failed. The reason is read from the child's stderr below.
       if (!isErrno(error, "EPIPE")) throw error;
     }
     if ((await child.exited) !== 0) throw failureOf(target, await failure);

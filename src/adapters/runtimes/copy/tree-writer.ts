@@ -3,8 +3,8 @@
  * directories keep their owner and mode; other existing entries are replaced, as with cp and docker cp.
  *
  * If the destination is not an existing directory, the archive must have a single top-level entry, which gets
- * the destination's name. That is known only at the end, so the entry is written under a temporary name and
- * then renamed.
+ * the destination's name. The number of top-level entries is known only at the end of the archive, so the
+ * entry is written under a temporary name and renamed last.
  */
 import { randomBytes } from "node:crypto";
 import {
@@ -41,7 +41,10 @@ import { outsideId } from "./owner-ids.ts";
 export class TreeWriter implements TarSink {
   /** The directory for the archive's top-level entries, as a byte string. */
   readonly #directory: string;
-  /** The final and temporary names of the top-level entry; undefined if it keeps its name. */
+  /**
+   * The final and temporary names of the top-level entry. Undefined if the destination is an existing
+   * directory.
+   */
   readonly #renamed: { readonly target: Buffer; readonly name: string; readonly aside: Buffer } | undefined;
   readonly #ownerBase: number;
   readonly #makePipe: (path: Buffer) => void;
@@ -54,8 +57,8 @@ export class TreeWriter implements TarSink {
    */
   #pending: { readonly target: Buffer; readonly aside: Buffer } | undefined;
   /**
-   * Directories created so far. Their metadata is set last, because writing into one changes its mtime and
-   * its mode may forbid writing.
+   * Directories created so far. Their metadata is set last, because writing into a directory changes its
+   * mtime, and its final mode may forbid writing.
    */
   readonly #createdDirectories: { readonly path: Buffer; readonly entry: TarEntry }[] = [];
 
@@ -160,8 +163,8 @@ export class TreeWriter implements TarSink {
       this.#fd = openSync(aside, "wx", 0o600);
       this.#pending = { target, aside };
     } catch (error) {
-      // The directory is read-only, but the target may be a writable file that is mounted into it. Overwrite
-      // it in place.
+      // The directory is read-only, but the target may be a writable bind-mounted file. Overwrite the target
+      // in place.
       if (!isErrno(error, "EROFS") || !existsSync(target)) throw error;
       this.#fd = openSync(
         target,

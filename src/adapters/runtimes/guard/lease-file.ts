@@ -1,7 +1,7 @@
 /**
- * The lease file, through which the agent passes leases to the guard process, which kills instances whose
- * lease has expired. The file has one line per instance, with its expiry. A file is used because it survives
- * a restart of either process, and neither process blocks on the other.
+ * The lease file, with one line for each instance and its lease expiry. The agent writes the file, and the
+ * guard process reads it to kill instances whose lease has expired. A file is used because it survives a
+ * restart of either process, and neither process blocks on the other.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { readIfExists } from "../../../linux/files.ts";
@@ -10,7 +10,10 @@ import { sinceBootMs } from "../../../linux/since-boot.ts";
 /** Lease expiry by container ID prefix, in milliseconds since boot including suspend. */
 export type LeaseTimes = ReadonlyMap<string, number>;
 
-/** How long to keep guarding after expiry, since the agent may still be creating a container. */
+/**
+ * How long the guard keeps killing an instance's containers after its lease expires. The agent may still be
+ * creating a container at the moment of expiry.
+ */
 const lingerMs = 60_000;
 
 /**
@@ -21,7 +24,7 @@ export function isGuarded(until: number): boolean {
   return until > sinceBootMs() - lingerMs;
 }
 
-/** Reads the leases. A file from an earlier boot is ignored, since none of its instances are running. */
+/** Reads the leases. A file from an earlier boot is ignored, because no instance survives a reboot. */
 export function readLeases(path: string): LeaseTimes {
   const [boot, ...lines] = (readIfExists(path) ?? "").trimEnd().split("\n");
   if (boot !== bootId()) return new Map();

@@ -1,6 +1,6 @@
 /**
- * The agent's side of the guard, the process that kills instances whose lease has expired. Starts that
- * process, restarts it if it exits, and writes the lease expiries for it.
+ * The agent's side of the guard, the process that kills instances whose lease has expired. This class starts
+ * the guard, restarts it if it exits, and writes the lease file.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -71,8 +71,8 @@ export class ProcessGuard implements Guard {
   }
 
   /**
-   * Starts a guard process. The guard is a child, so the agent notices its exit immediately. It is also
-   * detached, so it outlives the agent. An older guard exits once the new one starts.
+   * Starts a guard process. The guard is a child process, so the agent notices immediately if the guard
+   * exits. The guard is detached, so it outlives the agent. An older guard exits once the new one starts.
    */
   async #start(): Promise<void> {
     const { command, directory, cgroupParent } = this.#options;

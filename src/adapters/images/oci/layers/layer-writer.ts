@@ -4,8 +4,8 @@
  *
  * Invariant: no archive can read or change anything outside the root. Each entry is created relative to a
  * file descriptor of its parent, opened by openat2 with RESOLVE_IN_ROOT. Symlinks in the path of a parent or
- * hard link target thus resolve as they would in the container, which merged-usr images and `/var/run ->
- * /run` need. The last path component is never followed.
+ * hard link target thus resolve as they would in the container. Images with a merged /usr, or with a symlink
+ * from /var/run to /run, rely on that. The last path component is never followed.
  */
 import { fstatSync } from "node:fs";
 import { constants } from "node:os";
@@ -171,8 +171,8 @@ export class LayerWriter implements TarSink {
    * of that name, the entry stays.
    */
   #hide(parent: number, place: LayerPath, name: string): void {
-    // A file that was copied from a lower layer as a hard link target still counts as part of that layer, so
-    // the whiteout removes it. Other hard links to the file remain.
+    // A file that was copied up as a hard link target still counts as part of the lower layer, so the
+    // whiteout removes the copy. Other hard links to the file remain.
     if (this.#copiedUp.size > 0 && this.#copiedUp.delete(this.#realPath(place, name)))
       this.#libc.unlink(parent, name);
     try {
@@ -306,8 +306,8 @@ export class LayerWriter implements TarSink {
       this.#closeParent();
       const again = this.#openParent(place, shown);
       this.#libc.makeDirectory(again, place.name);
-      // The directory replaces a file or whiteout that hid this path in the lower layers. Mark it opaque, so
-      // that their contents stay hidden.
+      // The directory replaces a file or whiteout that hid this path in the lower layers. Mark the directory
+      // opaque, so that the lower layers' entries stay hidden.
       this.#libc.setAttribute(again, place.name, opaqueAttribute);
     }
   }
@@ -393,7 +393,7 @@ export class LayerWriter implements TarSink {
 
   /**
    * Creates a parent directory that the archive omits. If the lower layers have a directory or symlink at
-   * that path, it is copied with its metadata.
+   * that path, that entry is copied up with its metadata.
    */
   #makeImplied(place: LayerPath, isHidden: boolean, shown: string): void {
     const lower = isHidden ? undefined : this.#lowerLayers.find(place.full);

@@ -1,8 +1,8 @@
 /**
  * Looks up paths that a layer's archive refers to but does not contain: an omitted parent directory (`a/b`
  * without `a/`), a parent that is a symlink (`bin/b`, where `bin` points to `usr/bin`), or a hard link's
- * target. These come from the lower layers, so a layer that uses them is valid only on top of exactly those
- * layers.
+ * target. Such entries are taken from the lower layers, so the unpacked layer is valid only on top of exactly
+ * those layers.
  */
 import { type BigIntStats, fstatSync } from "node:fs";
 import { constants } from "node:os";
@@ -41,12 +41,12 @@ export class LowerLayers {
     this.#roots = roots;
   }
 
-  /** Whether `find` has searched the lower layers, which makes the unpacked layer depend on them. */
+  /** Whether `find` has searched the lower layers. If so, the unpacked layer depends on the lower layers. */
   get wasQueried(): boolean {
     return this.#wasQueried;
   }
 
-  /** Whether the layer hides all lower layers. */
+  /** Whether the layer being unpacked hides all lower layers. */
   get isHidden(): boolean {
     return this.#isHidden;
   }

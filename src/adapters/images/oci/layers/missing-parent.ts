@@ -12,7 +12,9 @@ export interface ResolvedPath {
   /** The path with symlinks resolved. If `isMissing`, it ends at the first missing component. */
   readonly path: string;
   readonly isMissing: boolean;
-  /** True if a whiteout also hides the missing component in the lower layers. */
+  /**
+   * True if this layer has a whiteout at the missing component, which hides that path in the lower layers.
+   */
   readonly isHidden: boolean;
 }
 

@@ -1,10 +1,11 @@
 /**
- * `muster internal-unpack`: unpacks one layer in a child process. This keeps the agent's event loop free,
- * returns the memory to the system afterwards, and allows a chroot into the layer's directory before the
- * archive is read.
+ * `muster internal-unpack`: unpacks one layer in a child process. A separate process keeps the agent's event
+ * loop free, returns its memory to the system on exit, and can chroot into the layer's directory before it
+ * reads the archive.
  *
  * Takes an UnpackRequest as a JSON argument and prints an UnpackReport as one line of JSON. Exits with 0 if
- * the layer is complete, otherwise 1. The caller syncs the result, so that one sync can cover many layers.
+ * the layer is complete, otherwise 1. The agent syncs the filesystem afterwards, so that one sync can cover
+ * many layers.
  */
 import { createReadStream, openSync, readSync, writeSync } from "node:fs";
 import { constants, setPriority } from "node:os";
@@ -93,8 +94,8 @@ async function readArchive(blob: number, writer: LayerWriter, bytesMax: number):
   const hasher = new Bun.CryptoHasher("sha256");
   const reader = new TarReader(writer);
   let archiveBytes = 0;
-  // Limit on the size of the tar stream. The margin allows for headers and padding, and the limit stops an
-  // archive that consists only of those.
+  // Limit on the size of the tar stream, which stops an archive that consists of endless headers or padding.
+  // The limit exceeds `bytesMax` to allow for the headers and padding of a normal archive.
   const archiveBytesMax = bytesMax * 2 + chunkBytes;
   for await (const chunk of decompress(blob)) {
     archiveBytes += chunk.length;

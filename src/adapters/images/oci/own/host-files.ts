@@ -17,7 +17,8 @@ export async function librariesOf(executable: string): Promise<readonly string[]
   });
   const linked = [...stdout.matchAll(/(?:^\s*|=> )(\/.*) \(0x[0-9a-f]+\)$/gm)].map(([, path = ""]) => path);
   const libc = linked.find((path) => path.endsWith("/libc.so.6"));
-  // glibc before 2.34 loads these lazily, at the first name lookup.
+  // glibc before 2.34 loads the NSS and resolver libraries at the first name lookup, so the loader does not
+  // list them.
   const lazyLibraries = ["libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2"];
   const lazyLibraryPaths = libc === undefined ? [] : lazyLibraries.map((name) => join(dirname(libc), name));
   return [...new Set([...linked, ...lazyLibraryPaths.filter((path) => existsSync(path))])];

@@ -1,7 +1,7 @@
 /**
- * Muster's built-in image. Its only layer holds the shared libraries and CA certificates (a few MiB); the
- * executable is bind-mounted from the host. The digest is computed from file sizes, mtimes and inodes, so no
- * large file is read.
+ * Muster's built-in image. The image's only layer holds the shared libraries and CA certificates (a few MiB);
+ * the executable is bind-mounted from the host. The digest is computed from file sizes, mtimes and inodes, so
+ * no large file is read.
  *
  *     <directory>/<hex>/layer/       the layer
  *     <directory>/<hex>/executable   a copy, only if the host's file cannot be used
@@ -88,7 +88,7 @@ export class OwnImage {
     };
   }
 
-  /** Builds the image, and removes those of earlier builds that no container uses. */
+  /** Builds the image, and removes the images of earlier Muster builds that no container uses. */
   async #build(): Promise<Recipe> {
     const recipe = await recipeOf(this.#executable, this.#main);
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
@@ -104,8 +104,8 @@ export class OwnImage {
   }
 
   /**
-   * Returns the path of the executable to mount: the host's file, or a copy of the running executable if that
-   * file was replaced by another build or is not world-executable.
+   * Returns the path of the executable to mount. Normally this is the host's file. If the host's file was
+   * replaced by another build or is not world-executable, returns a copy of the running executable.
    */
   async #runnable(home: string): Promise<string> {
     const running = await stat(this.#executable);
