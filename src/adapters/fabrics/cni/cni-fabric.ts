@@ -52,12 +52,15 @@ export interface CniFabricOptions {
 }
 
 /**
- * `namespace` distinguishes a network namespace from a later one at the same path. `result` is missing until
- * ADD has succeeded for all plugins.
+ * The on-disk record of one endpoint. `namespace` distinguishes its network namespace from a later one at the
+ * same path. `result` is missing until ADD has succeeded for all plugins.
  */
 const recordSchema = v.object({
   namespace: v.string(),
-  /** The plugin list at the time of ADD. DEL uses this copy, because the file may have changed since. */
+  /**
+   * The plugin list at the time of ADD. DEL uses this list, because the configuration file may have changed
+   * since.
+   */
   network: networkSchema,
   result: v.exactOptional(v.record(v.string(), v.unknown())),
 });
@@ -153,7 +156,7 @@ export class CniFabric implements Fabric {
     rmSync(this.#path(id), { force: true });
   }
 
-  /** Runs DEL for an endpoint that was lost in a reboot or power failure. */
+  /** Runs DEL for an endpoint whose network namespace no longer exists, as after a reboot. */
   async #sweep(id: string): Promise<void> {
     await this.#serialize(id, () => this.#remove(id, undefined)).catch((error: unknown) => {
       this.#ports.log.warn("could not release the CNI resources of a lost endpoint", {
@@ -183,8 +186,8 @@ export class CniFabric implements Fabric {
   }
 
   /**
-   * Returns undefined if the record is missing or was corrupted by a power failure, which also destroyed the
-   * namespace.
+   * Returns undefined if the record is missing or corrupt. Only a power failure corrupts a record, and it
+   * destroys the network namespace too.
    */
   #read(id: string): CniRecord | undefined {
     try {

@@ -60,14 +60,14 @@ export function readCniNetwork(path: string, directories: readonly string[]): Cn
   const common = [network.cniVersion, ...known].filter((one) =>
     supported.every((all) => all?.includes(one) ?? true),
   );
-  // If no version is common to all plugins, keep the file's `cniVersion`. A plugin that rejects it then lists
-  // its supported versions in the error.
+  // If no CNI version is common to all plugins, keep the file's `cniVersion`. A plugin that rejects that
+  // version lists the supported ones in its error.
   return { ...network, cniVersion: common.toSorted(Bun.semver.order).at(-1) ?? network.cniVersion };
 }
 
 /**
- * Returns the plugin types, including IPAM plugins, which get the same version from the plugins that call
- * them.
+ * Returns the plugin types. IPAM plugins are included, because the calling plugin passes its `cniVersion` on
+ * to them.
  */
 function typesOf({ plugins }: CniNetwork): ReadonlySet<string> {
   const delegates = plugins.flatMap(({ ipam }) => (v.is(pluginSchema, ipam) ? [ipam] : []));

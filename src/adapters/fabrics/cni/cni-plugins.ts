@@ -8,8 +8,8 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 export interface CniTarget {
   readonly id: string;
   /**
-   * Undefined if the namespace is gone. Plugins then release only the resources outside it, such as
-   * addresses.
+   * Undefined if the network namespace is gone. In that case, plugins release only external resources, such
+   * as addresses.
    */
   readonly networkNamespace: string | undefined;
 }

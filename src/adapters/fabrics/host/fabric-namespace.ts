@@ -1,7 +1,7 @@
 /**
- * The fabric: a network namespace between the host and its replicas. It contains the node's end of every
- * replica's veth pair, so traffic between replicas bypasses the host firewall, and the agent may repair
- * anything in it.
+ * The fabric: a network namespace between the host and its replicas, which contains the node's end of every
+ * replica's veth pair. Traffic between replicas therefore bypasses the host firewall. Only the agent
+ * configures the fabric, so it may repair anything there.
  *
  * A bind mount keeps the namespace alive while the node needs it. Removing the namespace destroys its
  * contents and the veth pair to the host.
@@ -40,9 +40,9 @@ const settings: readonly (readonly [string, string])[] = [
   ["ipv6/conf/default/addr_gen_mode", "1"],
   ["ipv4/ip_forward", "1"],
   ["ipv6/conf/all/forwarding", "1"],
-  // A TCP reset or ICMP error inherits the fwmark of the packet that it rejects, so it is routed back to the
-  // sending node. Without the mark, this node may have no route to a remote replica that it never connects
-  // to.
+  // A TCP reset or ICMP error inherits the fwmark of the rejected packet, and the mark routes the error back
+  // to the sending node. Without the mark, there may be no route to the sender: this node has routes only to
+  // the remote replicas that it connects to.
   ["ipv4/fwmark_reflect", "1"],
   ["ipv6/fwmark_reflect", "1"],
   // The nftables rules validate source addresses instead. `rp_filter` would drop packets whose return path is
@@ -75,8 +75,8 @@ export class FabricNamespace implements FabricSide {
   readonly #ports: FabricNamespacePorts;
   readonly path: string;
   /**
-   * Generation of the namespace, incremented each time it is created. Sockets opened in an earlier generation
-   * are unusable.
+   * Generation of the network namespace, incremented whenever the namespace is recreated. Sockets opened in
+   * an earlier generation are unusable.
    */
   number = 0;
   #inside: Inside | undefined;
@@ -120,8 +120,8 @@ export class FabricNamespace implements FabricSide {
   }
 
   /**
-   * Creates the namespace and its veth pair to the host, or the missing parts. Returns a description of each
-   * repair.
+   * Creates the network namespace and its veth pair to the host, or whichever parts are missing. Returns a
+   * description of each repair.
    */
   ensure(mtuBytes: number): readonly string[] {
     const { veth, namespaces } = this.#ports;
@@ -136,7 +136,9 @@ export class FabricNamespace implements FabricSide {
     return isNew ? [] : repairs;
   }
 
-  /** Resolves when the fabric's nftables table is written. Each agent run writes it again. */
+  /**
+   * Resolves when the fabric's nftables table is written. The table is rewritten after each agent restart.
+   */
   async ensureFilter(): Promise<void> {
     this.#isWritten ??= defined(this.#open(), "a fabric")
       .table.write(fabricTableRules())

@@ -1,9 +1,10 @@
 /**
- * The nftables table of the fabric namespace, as an `nft` script. It does not depend on which replicas exist.
+ * The nftables table of the fabric namespace, as an `nft` script. The table does not depend on which replicas
+ * exist.
  *
  * Replicas reach their node at one IPv4 address (`replicaGateway`). The host has a different address on its
- * link to the fabric, and NAT maps between the two. This lets the fabric answer DNS queries itself at the
- * gateway address.
+ * link to the fabric, and NAT maps between the two. The fabric can therefore keep port 53 of the gateway
+ * address for its own DNS server.
  */
 import { replicaGateway } from "../../../ports/fabric.ts";
 import { replaceRulesScript } from "./nft-table.ts";
@@ -13,8 +14,8 @@ export const fabricTable = "muster";
 /** The fabric's end of the veth pair to the host. */
 export const uplink = "up0";
 /**
- * Addresses on the veth pair between host and fabric. They are the source of the host's packets to replicas,
- * and of the fabric's rejections.
+ * Addresses on the veth pair between host and fabric. `machine` is the source of the host's packets to
+ * replicas, and `fabric` is the source of the fabric's ICMP errors.
  */
 export const vethIpv4 = { machine: "169.254.1.2", fabric: "169.254.1.3" } as const;
 /**
@@ -34,8 +35,8 @@ export const dockerResolver = "127.0.0.11";
  */
 export const internalGroup = 2;
 /**
- * Matches the fleet address of any node's host (`nodeAddress`, `machineIpv4`), using the bits that they all
- * share.
+ * Matches the overlay address of any node's host (`nodeAddress`, `machineIpv4`), using the bits that all such
+ * addresses share.
  */
 const machinesOfFleet = [
   "ip daddr & 0.0.1.255 == 0.0.0.2",
@@ -52,16 +53,16 @@ export function fabricTableRules(): string {
     `${from} ip6 saddr != { ::, fe80::/10 } fib saddr . iif oif missing drop`,
     "}",
     "chain way_back { type filter hook prerouting priority mangle; policy accept;",
-    // Replies must pass through the host to reverse its NAT, even if two replicas on this node connect
-    // through a published port.
+    // Replies must pass through the host so that the host can reverse the NAT. This holds even for two
+    // replicas on this node that connect through a published port.
     `iifname "${uplink}" ct state new ct mark set ${machineMark}`,
-    // A TCP connection that conntrack first sees in mid-stream predates this table. The host routed it then
-    // and may have applied NAT, so its replies must also pass through the host.
+    // A TCP connection that conntrack first sees in mid-stream is older than this table. The host routed its
+    // earlier packets and may have applied NAT, so replies must pass through the host too.
     `${from} ct state new tcp flags & (fin | syn | rst | ack) == ack ct mark set ${machineMark}`,
     `iifname != "${uplink}" ct mark ${machineMark} meta mark set ${machineMark}`,
     "}",
-    // ICMP errors inherit the fwmark of the packet that caused them. If that packet was a reply, its mark
-    // would route the error to the client instead of the reply's sender, so clear it.
+    // An ICMP error inherits the fwmark of the packet that caused it. For a reply packet, that mark would
+    // route the error to the client instead of the reply's sender, so clear the mark.
     "chain to_sender { type route hook output priority mangle; policy accept;",
     "icmp type destination-unreachable icmp code frag-needed meta mark set 0",
     "icmp type time-exceeded meta mark set 0",

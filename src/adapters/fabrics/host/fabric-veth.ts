@@ -44,12 +44,12 @@ export interface FabricVethPorts {
 const hop = { machine: "fe80::2", fabric: "fe80::3" } as const;
 const loopbackIndex = 1;
 
-/** Route metric that gives precedence to the kernel's own route to the same address, which has metric 0. */
+/** A high route metric, so that the kernel's own route to ::1 (metric 0) takes precedence. */
 const metricLast = 4_096;
 /**
- * Metric of the host's routes into the fabric. Muster's first release routed directly to replicas, with a
- * lower metric. After a downgrade, its routes therefore neither clash with leftovers of these nor lose to
- * them.
+ * Metric of the host's routes into the fabric. Muster's first release routes directly to replicas, with a
+ * lower metric. After a downgrade, that release's routes therefore take precedence over any leftover routes
+ * into the fabric.
  */
 const fabricMetric = 2_048;
 const createOrAppend = netlinkFlag.create | netlinkFlag.append;
@@ -138,8 +138,8 @@ export class FabricVeth {
   }
 
   /**
-   * Deletes the host's IPv4 address from the node's previous block, which may now belong to another node. The
-   * kernel also deletes the routes that use it as their source.
+   * Deletes the host's IPv4 address in the node's previous block, because another node may now own that
+   * block. The kernel also deletes the routes that have this address as their source.
    */
   releaseAddress({ machine: { ipv4 } }: OverlayAddresses): void {
     if (this.exists) deleteAddress(this.#ports.machine, { address: `${ipv4}/32`, link: this.#index() });

@@ -80,10 +80,7 @@ export class HostFabric implements Fabric {
   readonly #records: EndpointRecords;
   readonly #place: OverlayAddressesFile;
   readonly #allocator: EndpointAllocator;
-  /**
-   * Creates, repairs and removes the fabric namespace. Replicas attach to that namespace, and the overlay is
-   * built on it.
-   */
+  /** Creates, repairs and removes the fabric namespace, which both the replicas and the overlay use. */
   readonly managed: ManagedFabric;
 
   constructor(ports: HostFabricPorts, options: HostFabricOptions) {

@@ -1,11 +1,11 @@
 /**
  * Forwarding for replicas with host networking. Such a replica has an ordinary endpoint with its own
- * addresses, and the endpoint's namespace forwards all incoming traffic to the host. DNS, probes, services
- * and isolation rules need no special case.
+ * addresses, and the endpoint's network namespace forwards all incoming traffic to the host. DNS, probes,
+ * services and isolation rules need no special case.
  *
- * The host sees the replica's address as the client, because replies must return through this namespace. The
- * replica's DNS queries also pass through here to the node's DNS server, which identifies the replica by that
- * address.
+ * Forwarded traffic is masqueraded so that replies return through the endpoint. The host therefore sees the
+ * endpoint's address as the client. The replica's DNS queries also pass through the endpoint, and the node's
+ * DNS server identifies the replica by that address.
  */
 import { replicaGateway } from "../../../ports/fabric.ts";
 import { vethIpv4 } from "./fabric-table.ts";
@@ -43,7 +43,8 @@ export function hostNetworkRules(key: string): string {
     "ct status dnat masquerade",
     "}",
     "chain said { type filter hook output priority filter; policy accept;",
-    // Packets leave on the link they arrived on, which would trigger redirects that bypass this namespace.
+    // Forwarded packets leave on the link they arrived on. The kernel would send ICMP redirects, which tell
+    // the sender to bypass this network namespace.
     "icmpv6 type nd-redirect drop",
     "}",
   ]);

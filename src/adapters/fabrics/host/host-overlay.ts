@@ -2,9 +2,9 @@
  * The overlay network between machines: a tunnel to the replicas of other nodes, and a load balancer for
  * services.
  *
- * All of its kernel objects, except one link and a few routes and nftables tables, are in the fabric
- * namespace, so the host firewall sees only external traffic. The fabric's periodic repair loop (`Upkeep`)
- * also repairs the overlay.
+ * The overlay's kernel objects are in the fabric namespace, except one link and a few routes and nftables
+ * tables. The host firewall therefore sees only external traffic. The fabric's periodic repair loop
+ * (`Upkeep`) also repairs the overlay.
  */
 import { join } from "node:path";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -55,7 +55,8 @@ export interface HostOverlayOptions {
   /** UDP port, the same on all machines of a fleet. */
   readonly port: number;
   /**
-   * WireGuard encryption. `auto` uses it if the kernel supports it, and `on` also falls back to wireguard-go.
+   * WireGuard encryption. `auto` encrypts only if the kernel supports WireGuard. `on` falls back to
+   * wireguard-go otherwise.
    */
   readonly encryption: "auto" | "on" | "off";
   /** IPv4 range for service addresses. If undefined, the node chooses one. */
@@ -142,8 +143,8 @@ export class HostOverlay implements Overlay {
     const { deployment } = service;
     const before = this.#services.get(deployment)?.replicas ?? [];
     this.#services.set(deployment, service);
-    // Add routes before the balancer uses a replica, and keep them for a while after it stops using the
-    // replica.
+    // A replica must be routable before the balancer sends it connections, and for a while after the balancer
+    // has dropped it.
     this.#linger(deployment, before);
     const { balancer, rules } = this.#joined();
     await rules.setService(service);
@@ -221,7 +222,7 @@ export class HostOverlay implements Overlay {
     const { fabric } = this.#ports;
     if (!fabric.isInOverlay) return;
     this.#place = undefined;
-    // Remove each part explicitly, because the fabric remains as long as it has a replica.
+    // Remove each part explicitly, because the fabric namespace stays while the node has a replica.
     await this.#parts?.tunnel.remove();
     await this.#parts?.balancer.remove();
     await this.#parts?.gate.remove();
@@ -365,9 +366,9 @@ export class HostOverlay implements Overlay {
       () => parts.rules.repair(),
       () => this.#repairTunnel(parts, place),
       () => parts.balancer.reconcile(),
-      // The gate is a routing rule that drops traffic unless the nftables tables have marked it. Repair it
-      // last, and check the isolation tables again first: their repair may have failed, or they may have been
-      // flushed again.
+      // The gate is a routing rule that drops traffic unless the nftables tables have marked it. Repair the
+      // gate last, right after checking the isolation tables again: their earlier repair may have failed, or
+      // they may have been flushed since.
       async () => [
         ...(await this.#ports.fabric.kernel().space.repairFilter()),
         ...(await parts.rules.repair()),

@@ -17,8 +17,8 @@ export function tableName(key: string): string {
 }
 
 /**
- * Returns the interface group number of the agent's links. It is positive, because tools parse it as signed,
- * and non-zero, because 0 is the default group.
+ * Returns the interface group ID of the agent's links. The top bit is clear, because tools parse the ID as
+ * signed. The ID is never 0, which is the default group.
  */
 export function interfaceGroup(key: string): number {
   return (Number.parseInt(key, 16) & 0x7fff_ffff) | 1;

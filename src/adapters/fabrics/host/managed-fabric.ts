@@ -20,7 +20,7 @@ import { uplinkMtuBytes } from "./kernel/uplink.ts";
 import { repairEach } from "./repair-steps.ts";
 import { Upkeep } from "./upkeep.ts";
 
-/** The DNS server for replicas. It listens in the fabric namespace while that exists. */
+/** The DNS server for replicas, which listens in the fabric namespace while the fabric exists. */
 export interface FabricDns {
   /** Starts serving in the namespace, and returns true if queries are being answered. Idempotent. */
   serveIn(within: <T>(open: () => T) => T): Promise<boolean>;
@@ -52,8 +52,8 @@ export interface ManagedFabricPorts {
 /** How long the uplink MTU is cached. */
 const uplinkMtuTtlMs = 2_000;
 /**
- * Interval of the full resync. It catches external changes whose netlink notifications were discarded
- * together with those of the agent's own repairs.
+ * Interval of the full resync. Discarding the netlink notifications of the agent's own repairs may also
+ * discard one for an external change. The resync catches such changes.
  */
 const resyncIntervalMs = 600_000;
 /** Index of the loopback interface in every namespace. */
@@ -111,7 +111,7 @@ export class ManagedFabric {
     }
   }
 
-  /** Creates the fabric for the overlay, and keeps it until `settle` decides whether it stays. */
+  /** Creates the fabric for the overlay. The fabric is kept at least until `settle` is called. */
   async prepare(): Promise<void> {
     const kernel = this.kernel();
     this.prepareMachine();
@@ -123,8 +123,8 @@ export class ManagedFabric {
   }
 
   /**
-   * Sets or clears the node's overlay addresses. While they are set, replicas get addresses from the block
-   * (running replicas get an additional one), and the fabric exists even without replicas.
+   * Sets or clears the node's overlay addresses. While they are set, the fabric exists even without replicas,
+   * and replicas get addresses from the node's block. Running replicas get an additional address.
    */
   async settle(place: OverlayAddresses | undefined): Promise<void> {
     const before = this.#ports.place.place;
@@ -170,8 +170,8 @@ export class ManagedFabric {
   }
 
   /**
-   * Starts the DNS server in the fabric, then assigns the gateway address to the fabric. Until then, that
-   * address is routed to the host.
+   * Starts the DNS server in the fabric, then assigns the gateway address to the fabric. Before the
+   * assignment, packets for that address are routed to the host.
    */
   async serveDns({ space }: KernelHandles): Promise<void> {
     const { log, names } = this.#ports;
@@ -240,8 +240,8 @@ export class ManagedFabric {
     const { space, table } = kernel;
     // A full comparison is slow with hundreds of replicas, and usually nothing has changed.
     const isDue = kernel.hasChanged() || this.#ports.clock.now() >= this.#compareAt || !space.exists;
-    // The kernel sends each notification only once, so keep the comparison due until it has completed, in
-    // case a repair throws.
+    // Keep the comparison due until it has completed. A repair may throw, and the kernel does not repeat a
+    // notification.
     if (isDue) this.#compareAt = 0;
     const namespaceRepairs = isDue ? space.ensure(this.#mtuBytes(kernel)) : [];
     return repairEach([
@@ -249,8 +249,8 @@ export class ManagedFabric {
       () => this.#restoreSettings(kernel),
       () => space.repairFilter(),
       () => table.repair(),
-      // Repair the overlay before the replicas' links: in a recreated fabric, its isolation rules must be in
-      // place before any replica is reachable.
+      // Repair the overlay before the replicas' links: in a recreated fabric, the overlay's isolation rules
+      // must be in place before any replica is reachable.
       () => this.#extension?.repair() ?? [],
       async () => {
         if (this.#isNeeded) await this.serveDns(kernel);

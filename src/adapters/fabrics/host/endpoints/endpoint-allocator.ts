@@ -11,8 +11,8 @@ export interface EndpointAllocatorPorts {
   readonly records: EndpointRecords;
   readonly pool: Ipv4Pool;
   /**
-   * Returns the node's block of IPv4 addresses. Until the node has one, returns undefined, and replicas get
-   * addresses that are valid only on this node.
+   * Returns the node's block of IPv4 addresses, or undefined if the node has no block yet. Without a block,
+   * replicas get addresses that are valid only on this node.
    */
   readonly block: () => string | undefined;
 }
@@ -44,8 +44,8 @@ export class EndpointAllocator {
   }
 
   /**
-   * Gives each endpoint that has no address in `block` an additional one from it. Returns the affected
-   * records.
+   * Assigns an additional address from `block` to each endpoint that has none in that block. Returns the
+   * affected records.
    */
   assignBlockAddresses(block: string): readonly EndpointRecord[] {
     const { records } = this.#ports;

@@ -17,8 +17,8 @@ export interface EndpointRecord extends Omit<Endpoint, "network"> {
   readonly owner: string;
   readonly countsAs?: string;
   /**
-   * IPv4 address from the node's block, which other machines can reach. It differs from `ipv4` only if the
-   * replica was already running when the node got the block; the replica then has both addresses.
+   * IPv4 address from the node's block, reachable from other machines. Differs from `ipv4` only if the
+   * replica was already running when the node got the block. Such a replica has both addresses.
    */
   readonly fleetIpv4?: string;
 }
@@ -43,8 +43,8 @@ export class EndpointRecords {
   }
 
   /**
-   * Loads the records of a previous agent run. Files corrupted by a power failure are deleted, because the
-   * kernel has lost those endpoints too.
+   * Loads the records of a previous agent run. Corrupt files are deleted: the power failure that corrupted
+   * them also destroyed their endpoints.
    */
   load(): void {
     mkdirSync(this.#directory, { recursive: true, mode: 0o700 });

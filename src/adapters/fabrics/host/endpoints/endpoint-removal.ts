@@ -8,7 +8,10 @@ import { type Clock, pause } from "../../../../ports/clock.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
 import type { KernelHandles } from "../kernel-handles.ts";
 
-/** Time allowed for the kernel to destroy a namespace. After that, its link is deleted explicitly. */
+/**
+ * Time allowed for the kernel to destroy a network namespace, after which the veth pair is deleted
+ * explicitly.
+ */
 const linkGoneTimeoutMs = 100;
 const deleteTimeoutMs = 30_000;
 const pollMinMs = 2;

@@ -43,7 +43,8 @@ const replicaSettings: readonly (readonly [string, string])[] = [
   // Addresses are computed and unique, so duplicate address detection would only waste a second.
   ["ipv6/conf/default/accept_dad", "0"],
   ["ipv6/conf/default/router_solicitations", "0"],
-  // A private namespace needs no privileged ports, and `ping` should work without capabilities.
+  // A replica has its network namespace to itself, so any user may bind ports below 1024 and run `ping`
+  // without capabilities.
   ["ipv4/ip_unprivileged_port_start", "0"],
   ["ipv4/ping_group_range", "0 2147483647"],
 ];
@@ -73,8 +74,8 @@ export class EndpointWiring {
   }
 
   /**
-   * Returns true if the node's end of the endpoint's veth pair exists. Checks the host namespace as well as
-   * the fabric, because Muster's first release created it there.
+   * Returns true if the node's end of the endpoint's veth pair exists. Also checks the host namespace, where
+   * Muster's first release created that end.
    */
   hasLink(endpoint: string): boolean {
     const name = this.linkName(endpoint);
@@ -101,8 +102,8 @@ export class EndpointWiring {
   }
 
   /**
-   * Creates the namespace, veth pair, addresses and routes. The fabric must exist. If this throws, some of
-   * them may remain.
+   * Creates the network namespace, veth pair, addresses and routes. The fabric must exist. A failure may
+   * leave a partial setup behind.
    */
   wire(record: EndpointRecord, mtuBytes: number): void {
     const { libc, namespaces } = this.#ports;
@@ -163,8 +164,8 @@ export class EndpointWiring {
       this.#connect(record, replica, mtuBytes);
       return "the link";
     }
-    // Muster's first release put this link in the host namespace. Moving it into the fabric drops its host
-    // routes, but keeps its peer and all connections.
+    // Muster's first release put this link in the host namespace. Moving the link into the fabric deletes the
+    // host's routes over it, but keeps the veth peer and all connections.
     moveLink(machine, old.index, space.path);
     this.#wireNode(record);
     for (const route of veth.routesTo(record)) addIfMissing(() => addRoute(machine, route));
@@ -183,8 +184,8 @@ export class EndpointWiring {
   }
 
   /**
-   * Adds `fleetIpv4` to a replica that started before its node had an address block, and makes it the source
-   * address for new connections. The replica also keeps its original address.
+   * Adds `fleetIpv4` to a replica that started before its node had an address block. New connections use
+   * `fleetIpv4` as their source. The replica also keeps its original address.
    */
   #addFleetAddress({ id, ipv4, fleetIpv4, networkNamespace }: EndpointRecord): void {
     if (fleetIpv4 === undefined || fleetIpv4 === ipv4 || this.#added.has(`${id} ${fleetIpv4}`)) return;

@@ -36,7 +36,7 @@ export class Ipv4Pool {
   allocate(held: ReadonlySet<string>, block: string | undefined): string {
     const range = block === undefined ? (this.#range ??= this.#chooseRange()) : rangeOf(block);
     const first = range.base + (block === undefined ? 0 : reservedInBlock);
-    // Host routes inside the range belong to another agent on this machine.
+    // An address that already has a /32 route may belong to another agent on this machine, so skip it.
     const isRouted = ipv4HostRoutes();
     const isTaken = (address: string): boolean =>
       ipv4Bytes(address).readUInt32BE(0) < first || held.has(address) || isRouted(address);

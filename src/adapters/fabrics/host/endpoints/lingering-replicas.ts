@@ -35,8 +35,8 @@ export class LingeringReplicas {
   }
 
   /**
-   * Records the replicas that left, and drops expired entries. `before` and `present` are the deployment's
-   * previous and current replicas.
+   * Records the replicas that were removed from the deployment's service, and drops expired entries. `before`
+   * and `present` are the previous and current replicas.
    */
   update(
     deployment: DeploymentId,

@@ -41,7 +41,7 @@ export class PortClaims {
 
   /**
    * Throws FabricError if a port or address in `spec` is already in use. Addresses must be in canonical form.
-   * If `isBalanced`, replicas of one deployment may share a published port, because it is load-balanced
+   * If `isBalanced`, replicas of one deployment may share a published port, whose traffic is load-balanced
    * across them.
    */
   rejectConflicts(spec: EndpointSpec, records: readonly EndpointRecord[], isBalanced: boolean): void {
@@ -112,8 +112,8 @@ export class PortClaims {
   }
 
   /**
-   * Checks the nftables tables of other fleets' agents on this machine. Their published ports have no
-   * listening socket.
+   * Checks the nftables tables of other fleets' agents on this machine. Those agents publish ports with DNAT,
+   * so there is no listening socket to find.
    */
   #otherFleet(place: HostPort): string | undefined {
     const { packetFilter } = this.#ports;

@@ -2,13 +2,15 @@
  * Detection and workaround for NICs with broken checksum offload.
  *
  * The kernel offloads checksums to the NIC, including those of tunnelled packets if the NIC claims to support
- * the tunnel type. Some NICs compute them incorrectly, especially in virtual machines. ICMP echo between
- * replicas then works, because the kernel computes its checksums, but connections fail, and replies that need
- * reverse NAT, as from a service address, are not translated. The receiver drops such packets silently, so
- * the sender must probe. It sends two UDP datagrams to a closed port, one with an offloaded checksum and one
- * with a checksum computed here. Only an intact datagram causes an ICMP port unreachable.
+ * the tunnel type. Some NICs compute them incorrectly, especially in virtual machines. Ping between replicas
+ * still works, because the kernel computes ICMP checksums. But connections fail, and replies that need
+ * reverse NAT, as from a service address, are not translated.
  *
- * Disabling offload halves the throughput between machines, so it is done only on affected nodes.
+ * The receiver drops corrupt packets silently, so the sender must probe. The probe is two UDP datagrams to a
+ * closed port, one with an offloaded checksum and one with a checksum computed here. Only an intact datagram
+ * causes an ICMP port unreachable.
+ *
+ * Disabling offload halves the throughput between machines, so only affected nodes disable it.
  */
 import { FFIType, ptr } from "bun:ffi";
 import { openLibc, SystemCallError } from "../../../../linux/libc.ts";
@@ -82,7 +84,7 @@ export class ChecksumOffload {
       const sendOffloaded = () => send(udpSocket, ptr(offloadedPayload), offloadedPayload.length, 0);
       if (await this.#isRefused(udpSocket, sendOffloaded)) return false;
       const computed = withChecksum(this.#nameOf(udpSocket), to, Buffer.from("kernel"));
-      // A raw socket takes the port from the UDP header, and rejects a socket address that has one.
+      // A raw socket takes the port from the UDP header, and requires port 0 in the socket address.
       to.writeUInt16BE(0, 2);
       const sendComputed = () => sendto(rawSocket, ptr(computed), computed.length, 0, ptr(to), to.length);
       if (!(await this.#isRefused(udpSocket, sendComputed))) return undefined;

@@ -68,8 +68,8 @@ export const isSynSent = (connection: Buffer): boolean =>
   ofTcp(connection, tcpParts.state) === states.synSent;
 
 /**
- * Returns true if the connection is closed. The kernel keeps the entry for a while, and replaces it with the
- * next connection from the same port.
+ * Returns true if the connection is closed. The kernel keeps the conntrack entry for a while, and replaces it
+ * when the same port opens a new connection.
  */
 export function isClosed(connection: Buffer): boolean {
   const state = ofTcp(connection, tcpParts.state);
@@ -77,9 +77,9 @@ export function isClosed(connection: Buffer): boolean {
 }
 
 /**
- * Returns true if the replica has failed to acknowledge data. The timeout alone is not enough: it is equally
- * short while the client has data to acknowledge, or while a slow reader on either side has closed its
- * window.
+ * Returns true if the replica has failed to acknowledge data. A short conntrack timeout alone does not prove
+ * this: the timeout is equally short while the client has data to acknowledge, or while a slow reader on
+ * either side has closed its TCP window.
  */
 export function isStalled(connection: Buffer): boolean {
   const isAwaitingReplica =
@@ -91,8 +91,8 @@ export function isStalled(connection: Buffer): boolean {
 
 /**
  * Returns the reply tuple, which contains the replica's address and so identifies the entry in a delete
- * request. The original tuple is unsafe for that: by then, it may belong to a new connection to another
- * replica. The conntrack ID is no safer, because it is only a hash of the original tuple and a memory
+ * request. The original tuple is unsafe: when the request arrives, that tuple may belong to a new connection
+ * to another replica. The conntrack ID is no safer, being only a hash of the original tuple and a memory
  * address.
  */
 export const replyTupleOf = (connection: Buffer): Buffer =>

@@ -2,13 +2,13 @@
  * Detection of host firewalls that block forwarded traffic of replicas, based on the kernel's nftables rules.
  * A packet must pass every base chain of the forward hook, so a drop or reject in any of them is final.
  *
- * A chain counts as blocking if its policy is to drop, or if an unconditional drop rule is reached in it or
- * in a chain that it always jumps to. Earlier rules that accept outbound traffic and its replies override
- * this. Other conditions are not evaluated: published ports count as allowed if any rule accepts by port,
- * address or DNAT status.
+ * A chain counts as blocking if its policy is to drop, or if every packet reaches a drop rule, directly or
+ * through a jump. The chain does not count if earlier rules accept outbound traffic and its replies. Other
+ * conditions are not evaluated: published ports count as allowed if any rule accepts by port, address or DNAT
+ * status.
  *
  * The rules are read through netlink, because the JSON output of `nft` omits the conntrack states of iptables
- * rules. A rule that accepts replies would then look like a rule that accepts published ports.
+ * rules. In that output, a rule that accepts replies looks like a rule that accepts published ports.
  */
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import { findAttribute } from "./netlink.ts";
@@ -72,9 +72,9 @@ export function blockingChains(
     const stops = (direction: Direction): boolean =>
       (chainVerdict(chain, { byChain, interfaces, direction, depth: 0 }) ?? policy) === "drop";
     const stopsOut = stops("from") || stops("to");
-    // A rule that accepts traffic from a named interface could mean the uplink, or something unrelated such
-    // as docker0. Count it as allowing published ports only if the firewall also allows the replicas'
-    // outbound traffic, which suggests that it was configured for Muster.
+    // A rule may accept traffic from a named interface, which could be the uplink or an unrelated one such as
+    // docker0. Assume the uplink only if the firewall also allows the replicas' outbound traffic, which
+    // suggests that the firewall was configured for Muster.
     const stopsIn = stops(stopsOut ? "in" : "in by a link");
     return stopsOut || stopsIn ? { chain, stopsOut, stopsIn } : [];
   });

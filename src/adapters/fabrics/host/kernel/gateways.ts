@@ -1,8 +1,7 @@
 /**
- * Reachability check for the default gateways. When no peer responds, it shows whether this machine itself is
- * disconnected: the gateway is then unresponsive too. The state comes from the kernel's neighbour table, and
- * `probeGateways` refreshes it with ARP probes. IPv4 only. A gateway without a neighbour entry does not count
- * as unresponsive.
+ * Reachability check for the default gateways. If no peer responds and no gateway does either, this machine
+ * itself is disconnected. The state comes from the kernel's neighbour table, which `probeGateways` refreshes
+ * with ARP probes. IPv4 only. A gateway without a neighbour entry does not count as unresponsive.
  */
 import type { NetworkCalls } from "./network-syscalls.ts";
 import { attribute, netlinkFlag, NetlinkSocket, netlinkType } from "./netlink.ts";
@@ -56,8 +55,8 @@ export function probeGateways(libc: NetworkCalls): void {
       const header = Buffer.alloc(12);
       header.writeUInt8(familyIpv4, 0);
       header.writeInt32LE(index, 4);
-      // NUD_PROBE is unicast to the last known MAC address. Without one, NTF_USE triggers a broadcast, as
-      // sending a packet would.
+      // NUD_PROBE sends a unicast probe to the last known MAC address. If no MAC address is known, NTF_USE
+      // triggers a broadcast, as sending a packet would.
       if (isUnresponsive(gateway, neighbours)) header.writeUInt8(flagUse, 10);
       else header.writeUInt16LE(stateProbe, 8);
       try {

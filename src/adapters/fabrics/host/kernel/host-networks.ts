@@ -6,7 +6,7 @@ import { areGatewaysUnresponsive, probeGateways } from "./gateways.ts";
 import { openNetworkCalls } from "./network-syscalls.ts";
 import { readIpv4Routes, type Ipv4Route } from "./uplink.ts";
 
-/** Returns the machine's IPv4 networks, without host routes and routes on Muster's links. */
+/** Returns the machine's IPv4 networks, without /32 routes and routes on Muster's links. */
 function networks(): readonly Ipv4Route[] {
   return readIpv4Routes().filter(({ link, size }) => size > 1 && !link.startsWith("mstr"));
 }
@@ -34,8 +34,9 @@ async function lookUp(host: string): Promise<string | undefined> {
 }
 
 /**
- * Returns true if an interface with one of the `own` addresses has a carrier. If no interface has them, as
- * behind NAT, returns true if the machine has any address other than loopback and link-local ones.
+ * Returns true if an interface with one of the `own` addresses has a carrier. Behind NAT, no interface may
+ * have such an address. In that case, returns true if the machine has any address that is not loopback or
+ * link-local.
  */
 function isLinked(own: readonly string[]): boolean {
   const links = Object.entries(networkInterfaces())

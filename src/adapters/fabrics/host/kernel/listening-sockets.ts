@@ -38,8 +38,8 @@ function formatProcAddress(address: string): string {
  * port is free. Processes of the endpoint `except` are ignored.
  */
 export function listenerName(libc: NetworkCalls, place: HostPort, except?: string): string | undefined {
-  // Reading the tables takes milliseconds, so try bind(2) first. A failed bind is not conclusive: a closing
-  // connection also causes one, and is not a conflict.
+  // Reading the /proc/net tables takes milliseconds, so try bind(2) first. A failed bind does not prove a
+  // conflict, because a closing connection also makes bind fail.
   if (isBindable(libc, place)) return undefined;
   for (const version of ["", "6"])
     for (const inode of findListeners(tableText(`/proc/net/${place.protocol}${version}`), place)) {

@@ -23,8 +23,8 @@ export class NetworkNamespaces {
   }
 
   /**
-   * Creates a namespace, mounts it on `path` and calls `inside` in it. `inside` must be synchronous, so that
-   * no other agent code runs while the thread is in that namespace.
+   * Creates a network namespace, mounts it on `path` and calls `inside` there. `inside` must be synchronous,
+   * so that no other agent code runs while the thread is in that namespace.
    */
   create<T>(path: string, inside: () => T): T {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
@@ -44,8 +44,8 @@ export class NetworkNamespaces {
   }
 
   /**
-   * Calls `inside` in the namespace at `path`. Netlink sockets that it opens and processes that it starts
-   * (`runNft`) stay in that namespace.
+   * Calls `inside` in the network namespace at `path`. Netlink sockets that `inside` opens and processes that
+   * it starts (`runNft`) stay in that namespace.
    */
   within<T>(path: string, inside: () => T): T {
     const namespace = openSync(path, "r");
@@ -74,8 +74,8 @@ export class NetworkNamespaces {
   }
 
   /**
-   * Returns true if a namespace is mounted on `path`, which is then on a different device (nsfs) than its
-   * directory.
+   * Returns true if a network namespace is mounted on `path`. A mounted namespace is on a different device
+   * (nsfs) than the parent directory.
    */
   exists(path: string): boolean {
     const file = statSync(path, { throwIfNoEntry: false });

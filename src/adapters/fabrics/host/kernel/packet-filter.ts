@@ -141,7 +141,7 @@ export class PacketFilter {
   /**
    * Deletes the conntrack entries of UDP flows to a local port, such as flows that began before the port was
    * published. A sender that never pauses would otherwise keep its old destination forever. Forwarded flows
-   * to the same port on other hosts are kept, because conntrack holds their only NAT state.
+   * to the same port on other hosts are kept, because deleting their entries would break their NAT.
    */
   deleteUdpConntrack(port: number, ownAddresses: ReadonlySet<string>): void {
     const number = attribute(1, Buffer.from([protocolNumbers.udp]));

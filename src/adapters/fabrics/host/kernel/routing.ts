@@ -52,8 +52,8 @@ export interface Route {
   /** Preferred source address for locally generated packets. */
   readonly source?: string;
   /**
-   * `local` delivers packets from that link locally. `blackhole` drops packets silently. `throw` continues
-   * with the next routing rule.
+   * `local` delivers packets that arrive on `link` to this namespace. `blackhole` drops packets silently.
+   * `throw` continues with the next routing rule.
    */
   readonly type?: keyof typeof routeTypes;
   /** Routes with a lower metric are preferred. */
@@ -63,14 +63,14 @@ export interface Route {
 }
 
 /**
- * A policy routing rule, which applies to packets that meet all its conditions. Without `table` and `goto`,
- * it is a no-op that serves as a goto target.
+ * A policy routing rule, which applies to packets that meet all its conditions. A rule with neither `table`
+ * nor `goto` is a no-op that serves as a goto target.
  */
 export interface RoutingRule {
   readonly version: 4 | 6;
   /** Rules are evaluated in ascending order. The main table's rule has 32766. */
   readonly preference: number;
-  /** Matches the fwmark under `mask`. Without a mask, matches if these bits are set. */
+  /** Matches the fwmark under `mask`. Without `mask`, matches if all bits of `mark` are set. */
   readonly mark?: number;
   readonly mask?: number;
   /** Name of the incoming interface, or `lo` for locally generated packets. */

@@ -57,8 +57,8 @@ export function readIpv4Routes(): readonly Ipv4Route[] {
 }
 
 /**
- * Returns a function that tests whether an address has a host route. It searches the text instead of parsing
- * it, because the table grows with the replica count and few addresses are tested.
+ * Returns a function that tests whether an address has a /32 route. The function searches the table's text
+ * without parsing it, because the table grows with the replica count and few addresses are tested.
  */
 export function ipv4HostRoutes(table = tableText("route")): (address: string) => boolean {
   return (address) => {

@@ -42,9 +42,8 @@ export function addVethPair(socket: NetlinkSocket, { name, group, mtuBytes, peer
 }
 
 /**
- * Derives a locally administered unicast MAC address (IEEE 802: the two lowest bits of the first byte). If
- * the kernel chose the address, systemd-udevd would replace it a moment later, after neighbours have cached
- * it.
+ * Derives a locally administered unicast MAC address (IEEE 802: the two lowest bits of the first byte).
+ * systemd-udevd would replace a kernel-chosen address a moment later, when neighbours have already cached it.
  */
 function macAddress(name: string): Buffer {
   const bytes = Buffer.from(new Bun.CryptoHasher("sha256").update(name).digest().subarray(0, 6));
