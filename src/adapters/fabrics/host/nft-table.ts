@@ -24,7 +24,10 @@ export type Publication = Pick<Endpoint, "ipv4" | "ipv6"> & {
   readonly ports: readonly PortSpec[];
 };
 
-/** Names and types of the sets and maps. Agents of other fleets read them to detect port conflicts. */
+/**
+ * Names and types of the sets and maps. Other fleets' agents on this machine read these sets to detect port
+ * conflicts.
+ */
 const sets = {
   publish4: "map TABLE publish4 { type inet_proto . inet_service : ipv4_addr . inet_service; }",
   publish6: "map TABLE publish6 { type inet_proto . inet_service : ipv6_addr . inet_service; }",
@@ -54,9 +57,9 @@ export async function runNft(script: string): Promise<void> {
 /**
  * Returns a script that replaces all rules of the table. Set elements and open connections are kept.
  *
- * A packet to a published port on any local address is forwarded to the replica. Its source is masqueraded
- * only if replies could not otherwise return: for loopback sources and hairpin connections. Ports in the set
- * `local` are forwarded only for the host's own packets.
+ * A packet to a published port on any local address is forwarded to the replica. The source address is
+ * masqueraded only if replies could not otherwise return: for loopback sources and hairpin connections. Ports
+ * in the set `local` are forwarded only for the host's own packets.
  */
 export function nodeTableRules(options: NftTableOptions): string {
   const from = `iifgroup ${options.interfaceGroup}`;

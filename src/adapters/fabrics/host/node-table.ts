@@ -2,9 +2,8 @@
  * Lifecycle of the host's nftables table for published ports: written for the first replica, deleted with the
  * last, and restored after external changes.
  *
- * A marker file exists from before the table is written until after it is deleted. An agent that starts
- * without replicas runs `nft` to clean up only if it finds that file, because a crash may then have left the
- * table behind.
+ * A marker file is created before the table and deleted after it. An agent that starts without replicas and
+ * finds the marker runs `nft` to delete the table, which a crash may have left behind.
  */
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -65,7 +64,7 @@ export class NodeTable {
     if (this.#written === undefined) rmSync(this.#marker, { force: true });
   }
 
-  /** Publishes an endpoint's ports. Its record must already be stored. */
+  /** Publishes an endpoint's ports. `record` must already be stored. */
   async publish(record: EndpointRecord): Promise<void> {
     this.#withdrawn.delete(record.id);
     await this.#ensure();
@@ -150,7 +149,7 @@ export class NodeTable {
 
   /**
    * Logs a warning if a firewall blocks forwarding. A firewall may start at any time, and Muster's tables
-   * cannot override it.
+   * cannot accept a packet that the firewall drops.
    */
   #warnAboutFirewall(): void {
     const { interfacePrefix } = this.#options;

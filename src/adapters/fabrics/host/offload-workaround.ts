@@ -58,8 +58,8 @@ export class OffloadWorkaround {
     const areDamaged = await this.#checksums.isCorrupting(peer);
     if (areDamaged === undefined || this.#next === Infinity) return;
     this.#next = this.#ports.clock.now() + resultTtlMs;
-    // If the workaround is already on, keep it: checksums are then computed in software, so the probe reveals
-    // nothing about the NIC.
+    // Never turn the workaround off. While it is on, checksums are computed in software, so a successful
+    // probe reveals nothing about the NIC.
     if (!areDamaged || this.#isNeeded) return;
     this.#isNeeded = true;
     this.#apply();

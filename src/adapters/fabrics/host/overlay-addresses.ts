@@ -11,7 +11,7 @@ const schema = v.object({
   block: v.string(),
   /** The host's addresses, as seen by replicas on all nodes. */
   machine: v.object({ ipv4: v.string(), ipv6: v.string() }),
-  /** Networks that the host routes through the fabric, in addition to its own replicas. */
+  /** Networks that the host routes through the fabric, in addition to the addresses of local replicas. */
   networks: v.array(v.string()),
 });
 
@@ -34,7 +34,8 @@ export class OverlayAddressesFile {
     try {
       this.#place = v.parse(schema, JSON.parse(readFileSync(this.#path, "utf8")));
     } catch {
-      // The file is missing or was corrupted by a power failure, in which case the kernel state is gone too.
+      // The file is missing or corrupt. Only a power failure corrupts it, and that erases the kernel state
+      // too.
       this.#place = undefined;
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Background probing of tunnel peers. Measures the path MTU to each, checks whether it is reachable over
- * WireGuard, and stores the results in `PeerTable`.
+ * Background probing of tunnel peers. Measures the path MTU to each peer, checks whether the peer is
+ * reachable over WireGuard, and stores the results in `PeerTable`.
  */
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
@@ -17,7 +17,7 @@ export interface PeerDiscoveryPorts {
 }
 
 export interface DiscoveryCallbacks {
-  /** Returns the tunnel's current prefix and MTU. */
+  /** Returns the fleet's IPv6 prefix and the tunnel's current MTU. */
   size(): { readonly fleetPrefix: string; readonly mtuBytes: number };
   /** Called when new path results are available. */
   onMeasured(): void;

@@ -48,7 +48,9 @@ export class EchoSocket {
   readonly #source = Buffer.alloc(addressBytes);
   readonly #sourceLength = Buffer.alloc(4);
 
-  /** Opens the socket in the thread's current network namespace. It receives only messages of `type`. */
+  /**
+   * Opens the socket in the thread's current network namespace. The socket receives only messages of `type`.
+   */
   constructor(type: keyof typeof echoTypes) {
     const { socket, setsockopt } = this.#libc.symbols;
     this.#fd = socket(familyV6, rawNotBlocking, protocolIcmp);

@@ -3,8 +3,8 @@
  * of peers, least recently probed first, so traffic does not grow with the fleet. `PeerDiscovery` retries
  * unresponsive peers.
  *
- * Incoming echo requests show which direction is blocked: if an unresponsive peer's requests arrive here,
- * then this node's packets do not arrive there.
+ * Incoming echo requests show which direction is blocked: if an unresponsive peer's requests reach this node,
+ * the blocked direction is from this node to the peer.
  */
 import type { Instant } from "../../../../core/machine.ts";
 import { commandName } from "../../../../model/problems/advice-text.ts";
@@ -173,7 +173,7 @@ export class PeerLiveness {
     const requestSocket = (this.#requestSocket ??= within(() => new EchoSocket("request")));
     const sources = new Set<string>();
     const type = Buffer.alloc(1);
-    // Bound the loop, because a replica may send faster than this reads.
+    // Bound the loop, because a replica may send requests faster than the loop reads them.
     for (let count = 0; count < readsMax; count += 1) {
       const received = requestSocket.receive(type);
       if (received === undefined) break;

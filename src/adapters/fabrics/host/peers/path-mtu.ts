@@ -40,8 +40,8 @@ export class PeerPaths {
 
   check(peer: OverlayPeer, { fleetPrefix, block }: OverlayPlace): PathCheck {
     const { name, address } = peer;
-    // Both nodes have claimed the same IPv4 block. This is temporary, because one of them will choose
-    // another.
+    // The peer and this node have claimed the same IPv4 block. The conflict is temporary, because one of the
+    // two will choose another block.
     if (peer.block === block)
       return { problem: `${name} has claimed the same IPv4 block as this node, ${block}` };
     const bytes = addressBytes(address);
@@ -69,7 +69,10 @@ export class PeerPaths {
     return { mtuBytes, source: path.source };
   }
 
-  /** Returns the peers that reply over WireGuard, which proves that both sides have each other's key. */
+  /**
+   * Returns the peers that reply over WireGuard. A reply proves that the peer and this node have each other's
+   * key.
+   */
   async secured(fleetPrefix: string, peers: readonly OverlayPeer[]): Promise<readonly OverlayPeer[]> {
     const echoes = new Map(
       peers.map((peer) => [peer, { address: securedAddress(fleetPrefix, peer.node), bytes: smallestBytes }]),
@@ -97,7 +100,7 @@ export class PeerPaths {
   }
 
   /**
-   * Runs `exchange` after all earlier ones have finished, because they share one socket. Resolves with
+   * Runs `exchange` after all earlier exchanges have finished, because they share one socket. Resolves with
    * undefined after `close`.
    */
   #serialize<T>(exchange: (echo: PeerEcho) => Promise<T>): Promise<T | undefined> {
@@ -129,8 +132,8 @@ export class PeerPaths {
       if (replied.has(full)) found.set(peer, mtuBytes);
       else if (replied.has(small.get(peer) ?? full)) lossy.push(peer);
       else found.set(peer, undefined);
-    // These peers reply only to small packets. The cause is often one link near this node, so search for the
-    // MTU with the first peer, and try that size on the others before searching again.
+    // The peers in `lossy` reply only to small packets. The cause is often one link near this node, so search
+    // for the first peer's MTU, and try that size on the remaining peers before searching again.
     for (let bytes = mtuBytes; lossy[0] !== undefined;) {
       const passes = await this.#narrow(echo, { address: addressOf(lossy[0]), bytes });
       found.set(lossy[0], passes);

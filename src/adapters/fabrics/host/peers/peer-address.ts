@@ -5,8 +5,8 @@
 import type { OverlayPeer } from "../../../../ports/overlay.ts";
 
 /**
- * Returns the peer with the next usable address after `last`, wrapping around. Returns it unchanged if no
- * address is usable.
+ * Returns the peer with the next usable address after `last`, wrapping around. Returns `advertised` unchanged
+ * if no address is usable.
  */
 export function atNextAddress(
   advertised: OverlayPeer,

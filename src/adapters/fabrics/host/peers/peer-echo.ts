@@ -1,9 +1,10 @@
 /**
  * ICMPv6 echo requests through the tunnel to the fabrics of other nodes, whose kernels reply.
  *
- * Besides testing reachability, the first request updates the neighbour and MAC tables of machines and
- * switches on the path, which otherwise takes many seconds after a start or an address change. A full-size
- * request detects a path that silently drops large packets, which the kernel's path MTU discovery cannot.
+ * Besides testing reachability, the first request updates the neighbour and MAC tables of the machines and
+ * switches on the path. Without it, that update takes many seconds after a start or an address change. A
+ * full-size request detects a path that silently drops large packets, which the kernel's path MTU discovery
+ * cannot detect.
  */
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import { EchoSocket, echoTypes } from "./echo-socket.ts";
@@ -55,7 +56,7 @@ export class PeerEcho {
     const replied = new Map<Echo, number>();
     const token = Buffer.from(crypto.getRandomValues(new Uint8Array(tokenBytes)));
     this.#socket.filterByPrefix(token);
-    /** Keyed by attempt and echo number, because a reply may belong to an earlier attempt. */
+    /** Keyed by attempt and index in `echoes`, because a reply may belong to an earlier attempt. */
     const sent = new Map<string, { readonly echo: Echo; readonly atMs: number }>();
     let waiting = [...echoes.entries()];
     for (const [attempt, milliseconds] of pausesMs.entries()) {

@@ -1,7 +1,7 @@
 /**
- * Allocation of the numbers that identify peers in this node's conntrack marks. A connection keeps its mark
- * for its lifetime, so numbers must be stable: a restarted agent recovers them from the kernel's routing
- * tables, and a freed number is reused as late as possible.
+ * Allocation of peer numbers: the numeric IDs that identify peers in this node's conntrack marks. A
+ * connection keeps its mark for its lifetime, so peer numbers must be stable. A restarted agent recovers them
+ * from the kernel's routing tables, and a freed number is reused as late as possible.
  */
 import type { NodeId } from "../../../../model/ids.ts";
 import type { KernelEntry } from "../tunnel/kernel-entry.ts";

@@ -34,8 +34,8 @@ interface KnownPeer {
 }
 
 /**
- * How long a peer's unencrypted packets are still accepted, because it may switch to WireGuard later than
- * this node.
+ * How long a peer's unencrypted packets are still accepted after this node has switched to WireGuard. The
+ * peer may switch later.
  */
 const plainGraceMs = 60_000;
 
@@ -66,7 +66,7 @@ export class PeerTable {
     this.#pathsChanged = pathsChanged;
   }
 
-  /** Replaces all peers. Returns the removed ones, and the new or changed ones. */
+  /** Replaces all peers. Returns the removed peers as `gone`, and the new or changed peers as `fresh`. */
   set(
     wanted: ReadonlyMap<NodeId, OverlayPeer>,
     place: OverlayPlace,

@@ -1,8 +1,8 @@
 /**
  * A fail-closed gate: the fabric forwards nothing while its nftables rules are missing. Without those rules,
- * every replica could reach every other, regardless of namespace isolation. Routing rules therefore send
- * packets to a blackhole unless the gate's nftables table has marked them, and that table is written only
- * after the isolation tables.
+ * every replica could reach every other, even across Muster namespaces. Routing rules therefore send packets
+ * to a blackhole unless the gate's nftables table has marked them. That table is written only after the
+ * isolation tables.
  *
  * While the gate is closed, packets are dropped silently. Connections stall, and resume once the tables are
  * restored.
@@ -35,8 +35,8 @@ export function isGateRule(preference: number): boolean {
 }
 
 const routes: readonly Route[] = [
-  // Exempt the gateway address. Proxy ARP needs a successful route lookup for it, and ARP packets bypass the
-  // nftables table that sets the mark.
+  // Exempt the gateway address. Proxy ARP needs a successful route lookup for that address, and ARP packets
+  // bypass the nftables table that sets the mark.
   { to: `${replicaGateway.ipv4}/32`, link: 0, type: "throw", table: closedTable },
   { to: "0.0.0.0/0", link: 0, type: "blackhole", table: closedTable },
   { to: "::/0", link: 0, type: "blackhole", table: closedTable },
@@ -45,9 +45,9 @@ const routes: readonly Route[] = [
 /**
  * The gate's routing rules, in the order in which they are added: the rule that blocks traffic comes last.
  *
- * That rule refers to a table with blackhole routes instead of dropping packets itself, to allow a downgrade.
- * A 0.1.0 agent does not maintain the gate's nftables table, but it does delete unknown rules that refer to a
- * routing table, which removes the gate.
+ * To allow a downgrade, the blocking rule points to a table of blackhole routes instead of dropping packets
+ * itself. A 0.1.0 agent does not maintain the gate's nftables table, so the gate would stay closed. But that
+ * agent deletes unknown rules that point to a routing table, and so removes the gate.
  */
 const rules = ([4, 6] as const).flatMap((version): readonly RoutingRule[] => [
   { version, preference: preferences.passed },
@@ -73,8 +73,9 @@ export class Gate {
   constructor(fabric: NetfilterAccess, { table, rules }: { readonly table: string; readonly rules: string }) {
     this.#table = new ManagedTable(fabric, { table, sets: [] });
     this.#routing = fabric.openNetlink(netlinkFamily.route);
-    // The first line adds a chain that already exists in the isolation table. It changes nothing, but makes
-    // the whole script fail if that table was just deleted, so the gate stays closed.
+    // The script's first line adds a chain that already exists in the isolation table. That line is a no-op,
+    // unless the isolation table was just deleted: in that case the whole script fails and the gate stays
+    // closed.
     this.#text = `add chain inet ${rules} ${refusingChain}\n${replaceRulesScript(table, [
       "chain pass { type filter hook prerouting priority 300; policy accept;",
       `meta mark set meta mark or ${passMark}`,

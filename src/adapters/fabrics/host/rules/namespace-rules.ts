@@ -69,8 +69,8 @@ export class NamespaceRules {
   }
 
   /**
-   * Returns true if the service is private or has an `allow` list. Packets from its permitted callers must
-   * then get a special packet mark.
+   * Returns true if the service is private or has an `allow` list. Packets from the permitted callers of such
+   * a service need `allowedMark`.
    */
   #isSelective(service: OverlayService | undefined): boolean {
     if (service === undefined) return false;
@@ -122,8 +122,8 @@ export class NamespaceRules {
   }
 
   /**
-   * Returns true if the set's desired contents are fully known. Until then, elements from the previous agent
-   * run stay in effect.
+   * Returns true if the set's desired contents are fully known. While they are not, elements from the
+   * previous agent run stay in effect.
    */
   #isKnown(set: string): boolean {
     if (allowedSets.has(set)) return this.#isSettled;

@@ -13,8 +13,8 @@ import { markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-tabl
 export interface LocalReplica {
   readonly deployment: DeploymentName;
   /**
-   * Another deployment whose identity this replica also has when it connects to others, so that it may reach
-   * whatever that deployment may.
+   * A second deployment whose identity this replica has for outgoing connections. The replica may reach
+   * everything that deployment may reach.
    */
   readonly countsAs?: DeploymentName | undefined;
   readonly ipv6: string;

@@ -2,11 +2,11 @@
  * The nftables table that isolates Muster namespaces from each other, as an `nft` script. The rules are
  * static, and replicas and namespaces are set elements.
  *
- * The first packet of a connection gets a packet mark with the number of the sender's namespace. The tunnel
- * carries that number in the VXLAN group policy field. The destination node can therefore decide alone,
- * whichever address the client used, and needs to know only its own replicas. If a deployment allows the
- * sender explicitly, the sender's node also sets an "allowed" bit. Traffic from published ports and from
- * hosts has no mark and is accepted.
+ * The first packet of a connection gets a packet mark with the numeric ID (`namespaceNumberOf`) of the
+ * sender's Muster namespace. The tunnel carries that ID in the VXLAN group policy field. The destination node
+ * can therefore decide alone, whichever address the client used, and needs to know only its own replicas. If
+ * a deployment allows the sender explicitly, the sender's node also sets `allowedMark`. Traffic from
+ * published ports and from hosts has no mark and is accepted.
  */
 import type { DeploymentName } from "../../../../model/ids.ts";
 import { namespaceNumberOf } from "../../../../wire/encoding/digest.ts";
@@ -16,7 +16,7 @@ import { interfacePrefix } from "../kernel-names.ts";
 import { tunnelLinks } from "../tunnel/kernel-entry.ts";
 import { allowedMark, senderMark } from "./sender-mark.ts";
 
-/** The mark bits that the VXLAN header carries: the namespace number and the allowed flag. */
+/** The mark bits that the VXLAN header carries: the Muster namespace's numeric ID and `allowedMark`. */
 const headerMask = 0xffff | allowedMark;
 
 /** Set names, one for each address family, IPv4 first. */
@@ -32,7 +32,7 @@ export const ruleSets = {
    * to the packet mark that grants access.
    */
   allowed: ["rule_allowed4", "rule_allowed6"],
-  /** The local replicas in open namespaces, which are not isolated from each other. */
+  /** The local replicas in open Muster namespaces. Open namespaces are not isolated from each other. */
   open: ["rule_open4", "rule_open6"],
 } as const;
 
@@ -83,7 +83,8 @@ export function ruleTable(table: string): string {
     `oifname != "${interfacePrefix}*" accept`,
     ...forEach((ip, version) => `meta mark . ${ip} daddr @${ruleSets.reached[version]} accept`),
     ...forEach((ip, version) => `meta mark @${openSenders} ${ip} daddr @${ruleSets.open[version]} accept`),
-    // Reject only known replicas, because the sets may not be filled yet right after the table is written.
+    // Reject only packets to replicas in the `guarded` set, because the sets may still be empty right after
+    // the table is written.
     ...forEach((ip, version) => `${ip} daddr @${ruleSets.guarded[version]} goto ${refusingChain}`),
     "}",
     `chain ${refusingChain} {`,

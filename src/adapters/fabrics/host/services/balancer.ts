@@ -1,10 +1,10 @@
 /**
  * The service load balancer of one node. Connections to a service's address or published port go to one of
- * its replicas.
+ * the service's replicas.
  *
  * The balancer has its own nftables tables, one in the fabric and one in the host namespace, so rewriting
  * other tables does not affect services. Deployment changes update only set elements, through netlink. A
- * restarted agent adopts the existing elements. It keeps those of unknown services until `settled` signals
+ * restarted agent adopts the existing elements. Elements of unknown services stay until `settled` signals
  * that all services have been set.
  */
 import { join } from "node:path";
@@ -49,11 +49,11 @@ export const serviceRanges = ["10.223.0.0/16", "172.29.0.0/16", "192.168.224.0/2
 /** The node's identity and addresses, and the link between its host and fabric. */
 export interface BalancerNode {
   readonly node: NodeId;
-  /** The fleet's prefix, as returned by `fleetPrefix`. */
+  /** The fleet's IPv6 prefix, as returned by `fleetPrefix`. */
   readonly fleetPrefix: string;
   /** The machine's end of the link to the fabric. */
   readonly link: string;
-  /** The host's address in the node's block. Its IPv6 address is computed (`nodeAddress`). */
+  /** The host's IPv4 address in the node's block. The IPv6 address is computed (`nodeAddress`). */
   readonly ipv4: string;
 }
 
@@ -156,7 +156,7 @@ export class Balancer {
     if (replicas.length > 0) await this.#connections.abandon(new Set(replicas.flatMap(hexPair)));
   }
 
-  /** Signals that all services have been set, and removes any others. */
+  /** Signals that all services have been set, and removes leftover services of the previous agent run. */
   async settled(): Promise<void> {
     this.#isSettled = true;
     this.#connections.scanSoon();

@@ -6,13 +6,14 @@
  * - A UDP entry is deleted immediately, because a flow has no end to wait for. The sender moves to another
  *   replica.
  * - A TCP entry is kept while the replica responds, because the replica may be finishing a request. Otherwise
- *   it is deleted: the next packet reaches another replica, which resets the connection, so the client does
- *   not hang.
- * - An entry in the middle of its handshake is kept briefly. Without it, the SYN-ACK would come from the
- *   replica's own address, which the client does not expect.
+ *   the entry is deleted. The next packet reaches another replica, which resets the connection, so the client
+ *   does not hang.
+ * - An entry in the middle of its handshake is kept briefly. Without the entry, the SYN-ACK would come from
+ *   the replica's own address, which the client does not expect.
  *
  * There is no list of removed replicas: an entry is stale if its destination is not a current backend. This
- * also catches entries from a previous agent run, and UDP flows that began while the rules were missing.
+ * rule also catches entries from a previous agent run, and UDP flows that began while the nftables rules were
+ * missing.
  */
 import type { Instant } from "../../../../core/machine.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";

@@ -88,14 +88,14 @@ export class ManagedElements {
   }
 
   /**
-   * Sends changes to the kernel. `replaced` is the subset of `due` that already exists there. Up to
-   * `elementsPerRequest` changes are applied atomically.
+   * Sends changes to the kernel. `replaced` lists the changes in `due` whose keys the kernel already has. Up
+   * to `elementsPerRequest` changes are applied atomically.
    */
   #send(what: string, due: readonly ElementChange[], replaced: readonly ElementChange[]): Changed {
     const added = due.filter(({ value }) => value !== undefined);
     const requests = [...this.#requests(deleteElement, replaced), ...this.#requests(newElement, added)];
-    // Larger batches are split into several transactions. They occur only at startup or in a repair, where
-    // atomicity does not matter.
+    // Larger batches are split into several transactions. Such batches occur only at startup or in a repair,
+    // where atomicity does not matter.
     const isOne = due.length <= elementsPerRequest;
     const size = isOne ? Math.max(requests.length, 1) : requestsPerTransaction;
     let transactions = 0;

@@ -29,7 +29,7 @@ export class ManagedTable {
   readonly #table: string;
   readonly #elements: ManagedElements;
   #texts: readonly string[] = [];
-  /** Hash of the rules right after they were written. Undefined if they must be written. */
+  /** Hash of the table's rules, taken right after writing them. Undefined if the rules must be written. */
   #rules: string | undefined;
   #hasAdopted = false;
   /**
@@ -69,8 +69,8 @@ export class ManagedTable {
   }
 
   /**
-   * Applies element changes, and repairs the table if they fail. If the repair fails too, a later repair
-   * applies them.
+   * Applies element changes, and repairs the table if the kernel rejects them. If that repair fails too, a
+   * later repair applies the changes.
    */
   async change(what: string, changes: readonly ElementChange[]): Promise<void> {
     try {
@@ -170,8 +170,8 @@ export class ManagedTable {
   }
 
   /**
-   * Returns a hash of the chains and rules, or undefined if there are no rules. It includes the handles, so a
-   * recreated rule counts as a change.
+   * Returns a hash of the chains and rules, or undefined if there are no rules. The hash covers the rule
+   * handles, so a recreated rule counts as a change.
    */
   #rulesNow(): string | undefined {
     const name = cString(this.#table);

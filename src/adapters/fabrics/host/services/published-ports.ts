@@ -19,8 +19,8 @@ export interface HostNetfilterAccess extends NetfilterAccess {
 }
 
 /**
- * The nftables sets whose contents follow from the services alone, unlike `machineSets.held`, which follows
- * the host's listening sockets.
+ * The nftables sets whose contents depend only on the services. `machineSets.held` is left out, because it
+ * also depends on the host's listening sockets.
  */
 const portSets = [...machineSets.port, ...Object.values(machineSets.at).flat(), machineSets.local];
 
@@ -70,8 +70,8 @@ export class PublishedPorts {
   async repair(): Promise<readonly string[]> {
     const repairs = await this.#table.repair();
     await this.#table.change("update the ports held by host processes", this.#held());
-    // UDP flows that began while the table was broken went to the host itself, and conntrack would keep
-    // sending them there.
+    // UDP flows that began while the table was broken went to the host instead of the service. Their
+    // conntrack entries would keep that destination.
     if (repairs.length > 0)
       for (const { ports } of this.#publications.values())
         for (const port of udpPorts(ports)) this.#side.deleteUdpConntrack(port);

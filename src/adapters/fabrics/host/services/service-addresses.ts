@@ -1,10 +1,10 @@
 /**
- * On-disk allocation of this node's IPv4 service addresses. Addresses must be stable, because a client may
- * cache a DNS response for as long as it runs, even across agent restarts. The first line of the file names
- * the range, and each other line assigns an address to a deployment.
+ * On-disk allocation of this node's IPv4 service addresses. Addresses must be stable even across agent
+ * restarts, because a client may cache a DNS response indefinitely. The first line of the file names the
+ * range, and each other line assigns an address to a deployment.
  *
- * A deleted deployment keeps its address, because it may come back. Only when the range is exhausted is the
- * oldest address without a service reassigned.
+ * A deleted deployment keeps its address, in case the deployment is created again. Once the range is
+ * exhausted, the oldest address without a service is reassigned.
  */
 import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
@@ -65,7 +65,7 @@ export class ServiceAddresses {
   }
 
   #applyLine(line: string): void {
-    // A power failure may have truncated the line, in which case the kernel has lost that service too.
+    // Skip a line that a power failure truncated. The failure also erased that service from the kernel.
     const [, ipv4, deployment] = /^(\d+\.\d+\.\d+\.\d+) ([0-9a-f]{32})$/.exec(line) ?? [];
     if (ipv4 === undefined || deployment === undefined) return;
     const before = this.#owners.get(ipv4);

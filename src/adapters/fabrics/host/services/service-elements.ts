@@ -20,7 +20,7 @@ export function hexPair({ ipv4, ipv6 }: AddressPair): readonly [string, string] 
   return [ipv4Bytes(ipv4).toString("hex"), ipv6Bytes(ipv6).toString("hex")];
 }
 
-/** Returns the replica addresses in a service's slots, in slot order. */
+/** Returns the replica addresses in a service's backend slots, in slot order. */
 export function slotsIn(of: ElementsOf, service: string): readonly string[] {
   const version = service.length === 8 ? 0 : 1;
   const count = parseMark(of(fabricSets.count[version]).get(service) ?? "00000000");
@@ -30,10 +30,11 @@ export function slotsIn(of: ElementsOf, service: string): readonly string[] {
 }
 
 /**
- * Returns the element changes that put these replicas into a service's backend slots.
+ * Returns the element changes that put the replicas in `slots` into a service's backend slots.
  *
- * A slot that becomes unused is deleted only by the next change. The kernel first looks up the replica count
- * and then the slot, so deleting it between the two lookups would leave a packet without a backend.
+ * A backend slot that becomes unused is deleted only by the next change. The kernel first looks up the
+ * replica count and then the slot, so a deletion between the two lookups would leave a packet without a
+ * backend.
  */
 export function replicaChanges(
   of: ElementsOf,
@@ -66,8 +67,8 @@ export function replicaChanges(
 }
 
 /**
- * Returns the element changes that send all traffic from the host to `nearest`, or to any replica if it is
- * undefined.
+ * Returns the element changes that send all of the host's traffic for a service to the replica `nearest`.
+ * Without `nearest`, that traffic goes to any replica.
  */
 export function nearestChanges(
   service: AddressPair,
@@ -82,7 +83,7 @@ export function nearestChanges(
 
 /**
  * Returns deletions for the fabric table's elements that belong to no service. `slots` maps both addresses of
- * each service to its slot count.
+ * each service to its number of backend slots.
  */
 export function strayElements(
   of: ElementsOf,

@@ -9,7 +9,7 @@
  *
  * In the host, DNAT maps a published port to the service address, unless a host process listens on that port.
  * For external connections, a socket match detects such a process. For the host's own connections, the agent
- * lists these ports in the set `service_held`.
+ * lists the ports that have a listener in the set `service_held`.
  */
 import { nodeAddress } from "../../../../model/network/address.ts";
 import type { NodeId } from "../../../../model/ids.ts";
@@ -24,7 +24,7 @@ export const slotsMax = 64;
 export const fabricSets = {
   /** Maps a service address to its replica count. */
   count: ["service_count4", "service_count6"],
-  /** Maps a service address and slot to a replica. */
+  /** Maps a service address and backend slot to a replica. */
   slot: ["service_slot4", "service_slot6"],
   /** Maps a service address to the local replica that receives all traffic from the host. */
   nearest: ["service_nearest4", "service_nearest6"],
@@ -44,8 +44,8 @@ export const machineSets = {
 } as const;
 
 /**
- * These priorities run before Muster's other tables, regardless of write order. The first NAT rule that
- * matches a connection wins.
+ * With these priorities, the chains run before those of Muster's other tables, whichever table was written
+ * first. The first NAT rule that matches a connection wins.
  */
 const hooks = {
   inbound: "nat hook prerouting priority -101",
@@ -61,7 +61,7 @@ const acceptEstablished = "ct state established,related accept";
 export interface FabricTableOptions {
   readonly table: string;
   readonly node: NodeId;
-  /** The fleet's prefix, as returned by `fleetPrefix`. */
+  /** The fleet's IPv6 prefix, as returned by `fleetPrefix`. */
   readonly fleetPrefix: string;
   /** The IPv4 service range. */
   readonly range: string;
@@ -114,7 +114,8 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
         name: "service_zone",
         hook: "filter hook prerouting priority raw",
         // A replica may use one source port to reach a service both by address and by published port. The
-        // connection through the host needs its own entry, because the host must reverse its NAT.
+        // second connection passes through the host, which must reverse its NAT. A separate zone gives that
+        // connection its own conntrack entry.
         rules: services.map(
           (service) => `iifname "${uplink}" ${service} ct original zone set ${machineZone}`,
         ),
@@ -214,15 +215,15 @@ export function machineTable(options: MachineTableOptions): string {
 
 const halfClosedSeconds = 86_400;
 /**
- * Conntrack timeout after three unanswered retransmissions. It is below the 300 s for unacknowledged data, so
- * that the two cases can be distinguished (see `isStalled` in kernel/conntrack.ts).
+ * Conntrack timeout after three unanswered retransmissions. The value is below the 300 s for unacknowledged
+ * data, so that `isStalled` in kernel/conntrack.ts can distinguish the two cases.
  */
 const retransmitTimeoutSeconds = 200;
 
 /**
  * Returns a script that raises the conntrack timeout for half-closed connections to one day. By default the
  * entry expires 60 s after one side's FIN, and a later response would not be translated. Append the script to
- * the fabric's or the host's table. Not every kernel supports it.
+ * the fabric's or the host's table. Not every kernel supports `ct timeout` objects.
  */
 export function conntrackTimeoutRules(
   { table, fleetPrefix, range }: FabricTableOptions,

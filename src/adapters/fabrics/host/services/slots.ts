@@ -1,14 +1,14 @@
 /**
  * Selection of a service's backends on one node, and their assignment to the load balancer's numbered backend
- * slots. These are unrelated to a deployment's replica slots.
+ * slots. Backend slots are unrelated to a deployment's replica slots.
  */
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
 import { slotsMax } from "./service-tables.ts";
 
 /**
- * Returns all replicas, or `slotsMax` of them if there are more. Local replicas are then preferred, and the
- * rest are chosen by a hash that differs from node to node, so that the load spreads over all replicas.
+ * Returns at most `slotsMax` replicas. If there are more, local replicas come first. The rest are chosen by a
+ * hash that differs from node to node, so that the load spreads over all replicas.
  */
 export function replicasFor(node: NodeId, replicas: readonly OverlayReplica[]): readonly OverlayReplica[] {
   if (replicas.length <= slotsMax) return replicas;
@@ -22,8 +22,9 @@ export function replicasFor(node: NodeId, replicas: readonly OverlayReplica[]): 
 }
 
 /**
- * Returns the new slot order. Replicas keep their slots, except that the last ones fill gaps, so adding or
- * removing one replica changes at most two slots. `before` holds the keys of the previous order.
+ * Returns the new order of the backend slots. Replicas keep their slots, except that replicas from the end
+ * fill gaps, so adding or removing one replica changes at most two slots. `before` holds the keys of the
+ * previous order.
  */
 export function arrangeSlots<T>(
   before: readonly string[],

@@ -42,8 +42,8 @@ const dropped =
   "a rule on the path drops the packet: check firewalls, rules inside the replica, and namespace isolation";
 
 /**
- * Returns the request without `from` if that replica uses host networking, because its packets start at the
- * host.
+ * Drops `from` from the request if the sending replica uses host networking. Such a replica's packets start
+ * in the host namespace.
  */
 function withHostAsSender(request: PacketTraceRequest): PacketTraceRequest {
   const isSender = request.part === "leaving" || request.part === "whole";
@@ -132,8 +132,8 @@ export class PacketTrace {
   }
 
   /**
-   * Fails if the service does not route to the replica. This runs last, because earlier steps usually show
-   * the cause.
+   * Fails if the service does not route to the replica. This check runs last, because earlier steps usually
+   * show the cause.
    */
   #serviceSkipsReplica({ service, to }: RequestPart<"leaving">): PacketStep | undefined {
     if (service === undefined) return undefined;

@@ -113,7 +113,8 @@ export class ReplicaChecks {
   ): T {
     const { machineSide, namespaces } = this.#kernel;
     const open = (): NetlinkSocket => machineSide.openNetlink(family);
-    // With host networking, the replica's addresses are in its namespace, but its sockets are in the host's.
+    // With host networking, the replica's addresses are in the endpoint's network namespace, but its sockets
+    // are in the host namespace.
     const isOfMachine = networkMode === "host" && family === sockDiagFamily;
     const socket = isOfMachine ? open() : namespaces.within(networkNamespace, open);
     try {

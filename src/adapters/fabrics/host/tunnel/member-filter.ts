@@ -1,5 +1,5 @@
 /**
- * Two nftables tables that restrict the tunnel to fleet members and mark each connection with the node it
+ * Two nftables tables that restrict the tunnel to the fleet's nodes and mark each connection with the node it
  * came from.
  */
 import type { NodeId } from "../../../../model/ids.ts";
@@ -33,8 +33,8 @@ export class MemberFilter {
   }
 
   /**
-   * Writes both tables. Call this first, and again whenever the options change. Members admitted by a
-   * previous agent run are kept.
+   * Writes both tables. Call this first, and again whenever the options change. Nodes admitted by a previous
+   * agent run stay admitted.
    */
   async write(options: TunnelTableOptions): Promise<void> {
     await Promise.all([
@@ -68,8 +68,8 @@ export class MemberFilter {
       [blockSet]: new Map(blocks.map((block) => [networkBytes(block), ""])),
     };
     const what = "update the tunnel's member sets";
-    // Compute each diff just before it is applied, because a later call may overtake this one during a table
-    // repair.
+    // Compute each diff just before applying it. While this call waits for a table repair, a later call may
+    // replace `#wanted`.
     await this.#machine.change(what, this.#changes(this.#machine, Object.values(memberSets)));
     await this.#fabric.change(what, this.#changes(this.#fabric, [entrySet, blockSet]));
   }

@@ -18,8 +18,8 @@ const headerBytes = 16;
  */
 const groups = 0x1 | 0x4 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x4_0000;
 /**
- * Interval of the full resync. It catches external changes whose notifications `ignoring` discarded together
- * with the agent's own.
+ * Interval of the full resync. When `ignoring` discards the notifications of the agent's own changes, it may
+ * also discard one for an external change. The resync catches such changes.
  */
 const resyncIntervalMs = 120_000;
 const newRoute = 24;

@@ -10,7 +10,7 @@ import { machineIpv4, vniOf } from "./tunnel-entries.ts";
 
 /** Maps a node's tunnel MAC address to the mark for connections from that node. */
 export const entrySet = "tunnel_entry";
-/** The network address of each other member's block. */
+/** The network address of every other node's block. */
 export const blockSet = "tunnel_blocks";
 const blockMask = "255.255.254.0";
 /** The addresses that may send VXLAN packets. */
@@ -60,13 +60,13 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
       // to that node. The lowest eight bits are left to the load balancer.
       "chain way_back { type filter hook prerouting priority mangle; policy accept;",
       `iifname ${links} ct state new ct mark set ether saddr map @${entrySet}`,
-      // A sender that is not in the map is not a current member.
+      // A sender that is not in the map is not a current node of the fleet.
       `iifname ${links} ct state new ct mark 0 drop`,
       "ct direction reply ct mark != 0 meta mark set ct mark",
       "}",
-      // Clear the packet mark before encapsulation, or it would also select the route of the outer packet if
-      // that is routed in this namespace. A mark with `senderMark` stays: VXLAN must carry it, and it does
-      // not affect routing.
+      // Clear the packet mark before encapsulation. Otherwise the mark would also select the route of an
+      // outer packet that is routed in the fabric. A mark with `senderMark` stays: VXLAN must carry it, and
+      // it does not affect routing.
       "chain unmark { type filter hook postrouting priority mangle; policy accept;",
       `oifname ${links} meta mark and ${senderMark} == 0 meta mark set 0`,
       "}",
@@ -96,8 +96,8 @@ export function machineTunnelTable(options: TunnelTableOptions): string {
   ];
   return replaceRulesScript(options.table, sets, [
     "chain tunnel_in { type filter hook prerouting priority raw; policy accept;",
-    // Accept VXLAN packets only from other nodes. This also drops those sent by local replicas, which other
-    // nodes would mistake for this machine's after masquerading.
+    // Accept VXLAN packets only from other nodes. The rule also drops VXLAN packets from local replicas:
+    // after masquerading, other nodes would accept those as coming from this machine.
     `${ours} ip saddr != @${memberSets[4]} drop`,
     `${ours} ip6 saddr != @${memberSets[6]} drop`,
     // Tracking outer packets would waste two conntrack entries for each inner connection.
@@ -110,8 +110,8 @@ export function machineTunnelTable(options: TunnelTableOptions): string {
 }
 
 /**
- * Returns a match for this fleet's VXLAN packets. It includes the VNI, which follows the UDP header and four
- * bytes of flags, because another fleet may share the port.
+ * Returns a match for this fleet's VXLAN packets. Another fleet may share the port, so the match includes the
+ * VNI, which follows the UDP header and four bytes of flags.
  */
 function outerPacket({ port, place }: TunnelTableOptions): string {
   return `udp dport ${port} @th,96,24 ${vniOf(place.fleetPrefix)}`;

@@ -1,7 +1,7 @@
 /**
- * A node's VXLAN devices. They are in the fabric namespace and their UDP sockets are in the host namespace,
- * so outer packets use the host's routes and inner packets bypass the host firewall. The device for encrypted
- * traffic has its socket in the fabric, next to the WireGuard device.
+ * A node's VXLAN devices. The devices are in the fabric namespace and their UDP sockets are in the host
+ * namespace, so outer packets use the host's routes and inner packets bypass the host firewall. The device
+ * for encrypted traffic has its socket in the fabric, next to the WireGuard device.
  *
  * MAC learning is off: the agent installs all FDB entries from the fleet's membership, and a learned entry
  * would hide a missing one.
@@ -44,10 +44,7 @@ const vxlan = {
 } as const;
 
 export interface VxlanConfig {
-  /**
-   * MAC address in hexadecimal. It is set explicitly, because systemd-udevd replaces one that the kernel
-   * chose.
-   */
+  /** MAC address in hexadecimal. Set explicitly, because systemd-udevd replaces a kernel-chosen address. */
   readonly mac: string;
   /** The 24-bit VXLAN network identifier (VNI). */
   readonly network: number;
@@ -128,7 +125,7 @@ export class TunnelDevices {
       attribute(vxlan.network, uint32(config.network)),
       attribute(vxlan.learning, Buffer.from([0])),
       attribute(vxlan.port, netUint16(config.port)),
-      // VXLAN-GBP carries the lower 16 bits of the packet mark, which identify the sender's namespace.
+      // VXLAN-GBP carries the lower 16 bits of the packet mark, which identify the sender's Muster namespace.
       attribute(vxlan.groupPolicy),
       // An unspecified local address makes this an IPv6 device, and lets the host's routes choose the source.
       ...(isV6 ? [attribute(vxlan.local6, Buffer.alloc(16))] : []),
