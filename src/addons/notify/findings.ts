@@ -8,7 +8,7 @@ import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/timeline/causes.ts";
 import { incidentsOf } from "../../format/timeline/incidents.ts";
 import { problemsOfWatched, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
-import type { DeploymentView, NodeView } from "../../model/views.ts";
+import type { NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";
 
 export interface Finding {
@@ -63,7 +63,7 @@ export function findingsOf(
       view === undefined
         ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
         : problemsOfWatched(view, source, { nowMs, others });
-    found.set(name, deploymentFinding(name, problems, view?.job));
+    found.set(name, deploymentFinding(name, problems));
   }
   const deaths = [...state.histories.values()].flatMap((history) => history.filter(isDeath));
   const byNode = Map.groupBy(deaths, ({ node }) => node);
@@ -74,11 +74,7 @@ export function findingsOf(
   return found;
 }
 
-function deploymentFinding(
-  deployment: DeploymentName,
-  all: readonly DeploymentProblem[],
-  job: DeploymentView["job"],
-): Finding {
+function deploymentFinding(deployment: DeploymentName, all: readonly DeploymentProblem[]): Finding {
   const problems = all.filter((one) => !(one.kind === "paused" && one.needs === "attention"));
   const serious = problems.filter(
     (one) => one.needs !== "time" && !(one.kind === "restarted" && one.restarts < restartsReportedMin),
@@ -89,7 +85,7 @@ function deploymentFinding(
     return {
       ...plain,
       state: problems.length > 0 ? "unsettled" : "well",
-      headline: formatRecovery(deployment, job),
+      headline: `${deployment} is healthy again`,
     };
   const [namespace = "", name = ""] = deployment.split("/");
   const hintsFor = (problem: DeploymentProblem): string[] => {
@@ -107,12 +103,6 @@ function deploymentFinding(
       ...rest.flatMap(({ what, problem }) => [what, ...hintsFor(problem)]),
     ],
   };
-}
-
-function formatRecovery(deployment: DeploymentName, job: DeploymentView["job"]): string {
-  if (job === undefined) return `${deployment} is healthy again`;
-  const run = job.last?.result === "ok" ? `: run ${job.last.number} succeeded` : "";
-  return `${deployment} has recovered${run}`;
 }
 
 function markOf(problem: DeploymentProblem): string {

@@ -50,5 +50,5 @@ test("nothing is reported when no other machine responds", async () => {
 
 test("a request from a machine with a different identity is refused", () => {
   const { twins } = machine("a:1", 1, () => new Uint8Array());
-  expect(() => twins.respond("b".repeat(32), new Uint8Array())).toThrow("the same identity");
+  expect(() => twins.respond("b".repeat(32), new Uint8Array())).toThrow("this node's own identity");
 });
