@@ -17,7 +17,7 @@ const cause: Table = {
   "it was ready before the old one went": "it replaces an old replica",
   "less important replicas make room": "preempts lower-priority replicas",
   "its data is there": "the node has its data",
-  "its node is back, and it goes on in place": "its node is back, and the replica keeps running",
+  "its node is back, and it goes on in place": "its node is back, and the replica stays on it",
   "it ran already, and goes on": "adopted while running",
   "its containers are well": "all containers are ready",
   "its probes have not answered yet": "waiting for its probes",
@@ -336,6 +336,11 @@ export function formatCause(event: Pick<HistoryEvent, "kind" | "cause">): string
  */
 export function formatReason(text: string): string {
   return reword(text, cause);
+}
+
+/** Like `formatReason`, for an exit cause that may begin with the name of a container. */
+export function formatExitReason(text: string): string {
+  return reword(text, nested.exit);
 }
 
 /** Joins and rewords the stored reasons why a deployment or its update is not scheduled. */

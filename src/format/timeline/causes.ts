@@ -5,7 +5,7 @@
  */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { requestedRestartCause, haltCause } from "../../model/cohort/promise.ts";
-import { formatCause, formatReason } from "../event-cause.ts";
+import { formatCause, formatExitReason } from "../event-cause.ts";
 
 export function isDeath({ kind, heardMs, cause }: HistoryEvent): boolean {
   return (
@@ -49,6 +49,6 @@ export function causeDetail(event: HistoryEvent): string {
 
 /** Joins a subject and an exit cause into a sentence, such as `replica 0 exited with 1`. */
 export function formatExit(who: string, cause: string): string {
-  const shown = formatReason(cause);
+  const shown = formatExitReason(cause);
   return `${who}${/^(exited|ended|was) /.test(shown) ? "" : " failed:"} ${shown}`;
 }
