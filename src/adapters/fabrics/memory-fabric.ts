@@ -71,7 +71,8 @@ export class MemoryFabric implements Fabric {
   }
 
   /**
-   * Assigns an address from the node's block. The endpoint keeps it even if the node later loses the block.
+   * Assigns an address from the node's block. The endpoint keeps that address even if the node later loses
+   * the block.
    */
   #placed(attachment: Attachment): Endpoint {
     const { endpoint, host } = attachment;

@@ -10,7 +10,7 @@ import type {
 } from "../../ports/overlay.ts";
 import type { PacketTraceRequest, PacketStep } from "../../ports/overlay.ts";
 
-/** Simulated kernel state. It survives an agent restart but not a power failure. */
+/** Simulated kernel state, which survives an agent restart but not a power failure. */
 export class MemoryRoutes {
   place: OverlayPlace | undefined;
   peers: readonly OverlayPeer[] = [];
@@ -21,7 +21,7 @@ export class MemoryRoutes {
   readonly silent = new Set<NodeId>();
   /** Notifies the running agent that a peer became unresponsive or recovered. */
   pathsChanged = (): void => {};
-  /** Each service's IPv4 address. This simulates disk state, so `clear` keeps it. */
+  /** Each service's IPv4 address. The map simulates on-disk state, so `clear` keeps it. */
   readonly addresses = new Map<DeploymentId, string>();
 
   /** Called on a power failure, or when the node leaves its fleet. */

@@ -14,8 +14,8 @@ const idleSeconds = 10;
 const unsentBytesMax = 1024 * 1024;
 
 /**
- * Listens for TCP queries, binding synchronously. `reply` must not reject. If it gives no response, the
- * connection is closed.
+ * Listens for TCP queries, binding synchronously. `reply` must not reject. If `reply` resolves with
+ * undefined, the connection is closed.
  */
 export function listenTcp(
   address: { readonly hostname: string; readonly port: number },

@@ -37,8 +37,8 @@ export class DnsSockets {
       // The socket that buffers queries during an agent restart (query-holder.ts) is bound to the same port.
       reuseAddr: true,
       recvBufferSize: bufferBytes,
-      // A synchronous lookup makes `bind` run inside the namespace. Otherwise it would run later, in the host
-      // namespace.
+      // A synchronous lookup makes `bind` run inside the fabric's network namespace. With an asynchronous
+      // one, `bind` would run later, in the host namespace.
       lookup: (address, _options, found) => found(null, address, 4),
     });
   }
@@ -50,8 +50,8 @@ export class DnsSockets {
     datagrams.on("message", (packet, from) => sockets.respond({ packet, ...from }));
     const listening = once(datagrams, "listening");
     within(() => {
-      // Allow binding to an address that the namespace does not have yet. The address is assigned only after
-      // this server listens; before that, it is routed to the host.
+      // Allow binding to an address that the network namespace does not have yet. The fabric gets the address
+      // only after this server listens, and until then routes it to the host.
       writeFileSync("/proc/sys/net/ipv4/ip_nonlocal_bind", "1");
       datagrams.bind(port, hostname);
     });

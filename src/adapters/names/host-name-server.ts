@@ -1,8 +1,8 @@
 /**
  * The DNS server for a machine's replicas, on port 53 of an address that all of them can reach.
  *
- * The server listens in the fabric's network namespace, which exists only while the node has replicas. The
- * fabric therefore calls `serveIn` when it has the namespace, and `leave` when it removes it.
+ * The server listens in the fabric's network namespace, which is created and removed on demand. The fabric
+ * therefore calls `serveIn` once the namespace exists, and `leave` before removing the namespace.
  */
 import { replicaGateway } from "../../ports/fabric.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
@@ -23,7 +23,7 @@ export interface HostNameServerPorts {
 }
 
 export interface HostNameServerOptions {
-  /** File that identifies the process that buffers queries during an agent restart. */
+  /** Path of the file that identifies the holder process, which buffers queries during an agent restart. */
   readonly holderPath: string;
   readonly hostname: string;
   readonly port: number;

@@ -21,8 +21,8 @@ export const machineResolversDefaults: MachineResolversOptions = { file: "/etc/r
 /** The resolver to use if resolv.conf is missing, as resolv.conf(5) specifies. */
 const ownResolver = "127.0.0.1";
 /**
- * The number of resolvers used, as in C libraries. Three timeouts of 1.5 s end before a client's C library
- * retries after 5 s.
+ * Maximum number of resolvers used, as in C libraries. Three timeouts of 1.5 s take less than the 5 s after
+ * which a client's C library retries.
  */
 const resolversMax = 3;
 const responseTimeoutMs = 1_500;
@@ -47,8 +47,8 @@ export class MachineResolvers {
   }
 
   /**
-   * Returns the response to a query, or undefined if no resolver responds. `isStream` means that the client
-   * uses TCP: a truncated response is then fetched again over TCP. A UDP client gets the truncated response
+   * Returns the response to a query, or undefined if no resolver responds. If the client uses TCP
+   * (`isStream`), a truncated response is fetched again over TCP. A UDP client gets the truncated response
    * and retries over TCP itself. `resolvers` overrides the machine's resolvers.
    */
   async query(

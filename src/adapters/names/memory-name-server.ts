@@ -4,7 +4,7 @@ import { servfailFor } from "./dns-header.ts";
 
 type Reply = (question: NameQuestion) => Promise<NameReply>;
 
-/** The entry point for a simulated machine's DNS queries. It outlives the agent. */
+/** The entry point for a simulated machine's DNS queries. The object outlives the agent. */
 export class MemoryDnsQueries {
   /** Resolves when an agent is running. */
   #server = Promise.withResolvers<Reply>();

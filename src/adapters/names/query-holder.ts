@@ -1,6 +1,6 @@
 /**
- * Buffers DNS queries while no agent is running. Otherwise the kernel would reject them, and clients would
- * conclude that the name does not exist.
+ * A buffer for DNS queries that arrive while no agent is running. Without it, the kernel would reject the
+ * queries, and clients would conclude that the name does not exist.
  *
  * A second socket is bound to the DNS port on the wildcard address. The holder, a `sleep` process that
  * outlives the agent, keeps this socket open as its standard input. The kernel delivers each datagram to the

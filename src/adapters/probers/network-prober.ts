@@ -57,8 +57,8 @@ function withinSignal(attempt: Promise<Attempt>, signal: AbortSignal): Promise<A
 }
 
 /**
- * How much of a response body is read, as in the kubelet. The body is read at all because a server that is
- * disconnected mid-response would log an error for each probe.
+ * How much of a response body is read, as in the kubelet. Closing without reading would disconnect the server
+ * mid-response, and make it log an error for each probe.
  */
 const bodyBytesMax = 10 * 1024;
 

@@ -1,10 +1,10 @@
 /**
- * Disk space that the node's local database reserves, so that it can still commit when other processes fill
+ * Disk space that the node's local database reserves, so that commits still succeed when other processes fill
  * the disk.
  *
- * SQLite appends each commit to the WAL. At a thousand pages, it checkpoints them into the database and
- * restarts the WAL. With a preallocated WAL and free pages in the database, commits therefore succeed on a
- * full disk, and the workload that filled it can still be stopped and deleted.
+ * SQLite appends each commit to the WAL. At a thousand pages, SQLite checkpoints the WAL into the database
+ * and restarts the WAL. With a preallocated WAL and free pages in the database, commits therefore need no new
+ * space. The workload that filled the disk can still be stopped and deleted.
  *
  * A ballast file (one that is deleted when space runs out) would not work: the container that filled the disk
  * would use the freed space within milliseconds. On copy-on-write file systems (btrfs, ZFS), preallocation
@@ -55,8 +55,8 @@ export function keepFreePages(database: Database): void {
 }
 
 /**
- * Keeps the WAL file after close if the disk is nearly full, so that another process cannot take its space.
- * Reading it adds a few milliseconds to the next start.
+ * Keeps the WAL file after close if the disk is nearly full, so that another process cannot take the WAL's
+ * space. Reading the kept WAL adds a few milliseconds to the next start.
  */
 export function keepWalIfLowOnSpace(database: Database, directory: string): void {
   if (!hasFree(directory, lowSpaceBytes)) database.fileControl(constants.SQLITE_FCNTL_PERSIST_WAL, 1);

@@ -8,7 +8,7 @@ export class MemoryDisk {
   readonly logs = new Map<string, Map<number, Uint8Array>>();
   /** While true, every commit fails with `full`. */
   isFull = false;
-  /** The store that has this disk open. */
+  /** The `MemoryStore` that has this disk open. */
   holder: MemoryStore | undefined;
 
   /** Returns a copy of the current contents, like a snapshot of a VM's disk. */

@@ -1,8 +1,8 @@
 /**
  * The node's local database (the `Store` port): one SQLite file, in WAL mode with an fsync on every commit.
- * Commits from one turn of the event loop share a transaction and an fsync (group commit), which makes many
- * Raft groups on one node cheap. The fsync runs on the main thread, because it takes a fraction of a
- * millisecond, which is less than a round trip to a worker thread.
+ * Commits from one iteration of the event loop share a transaction and an fsync (group commit), which makes
+ * many Raft groups on one node cheap. The fsync runs on the main thread: it takes a fraction of a
+ * millisecond, less than a round trip to a worker thread.
  */
 import { Database, SQLiteError } from "bun:sqlite";
 import {
@@ -65,14 +65,15 @@ export class SqliteStore implements Store {
     let database: Database | undefined;
     try {
       mkdirSync(directory, { recursive: true, mode: 0o700 });
-      // Specs contain secrets, and other users may have access to the directory. The WAL inherits this mode.
+      // Restrict the file to its owner: specs contain secrets, and other users may have access to the
+      // directory. The WAL inherits the file mode.
       closeSync(openSync(path, "a", 0o600));
       chmodSync(path, 0o600);
       database = new Database(path, { create: true, strict: true });
       const tables = new SqliteTables(database);
       const pidPath = join(directory, pidFileName);
-      // The PID file is written after the first directory fsync, so if it exists, the database file's
-      // directory entry is already durable.
+      // The PID file is written only after the directory's fsync. If the PID file exists, the database file's
+      // directory entry is therefore already durable.
       if (!existsSync(pidPath)) syncDirectory(directory);
       writeFileSync(pidPath, `${process.pid}\n`);
       return new SqliteStore(path, database, tables);
@@ -153,7 +154,7 @@ export class SqliteStore implements Store {
     try {
       this.#wipe();
     } catch {
-      // Ignore the error: the next call of `setAside` wipes again, and reports it.
+      // Ignore the error. The next call of `setAside` retries the wipe, and throws if that fails too.
     }
   }
 
@@ -224,7 +225,8 @@ function holderOf(pidPath: string): number | undefined {
 }
 
 /**
- * Returns when the database was locked. That is the PID file's mtime, because the file is written only then.
+ * Returns when the database was locked: the mtime of the PID file, which is written once, right after
+ * locking.
  */
 function sinceOf(pidPath: string): string {
   return `${statSync(pidPath).mtime.toISOString().slice(0, 19)}Z`;

@@ -33,8 +33,8 @@ export class SqliteTables {
 
   /** Locks the file for this process, and creates the tables if they are missing. */
   constructor(database: Database) {
-    // Set exclusive mode before WAL mode. There is then no shared-memory file, and the lock is held until
-    // close or process exit.
+    // Set exclusive mode before WAL mode. In this order, SQLite creates no shared-memory file, and holds the
+    // lock until close or process exit.
     database.run("PRAGMA locking_mode = EXCLUSIVE");
     database.run("PRAGMA journal_mode = WAL");
     database.run("PRAGMA synchronous = FULL");

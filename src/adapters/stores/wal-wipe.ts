@@ -27,8 +27,8 @@ export function wipeWal(database: Database, path: string): void {
 }
 
 /**
- * Zeroes the file from `start`. Blocks that are already zero are skipped, so this writes no more than the
- * commits since the last wipe did.
+ * Zeroes the file from `start`. Blocks that are already zero are skipped, so a wipe writes no more bytes than
+ * were committed since the last wipe.
  */
 function zeroFrom(path: string, start: number): void {
   const log = openSync(path, "r+");

@@ -2,8 +2,8 @@
  * Log rotation for an agent started with `--detach`, whose log file is not managed by anything else. At the
  * size limit, the log is copied to `NAME.1`, replacing the previous copy, and truncated.
  *
- * The file is not renamed, because standard error stays open for the life of the process, and child processes
- * append to it too.
+ * Renaming the file would not work: standard error stays open for the life of the process, so the agent and
+ * its child processes would keep appending to the renamed file.
  */
 import { copyFileSync, fstatSync, ftruncateSync, readlinkSync, realpathSync, rmSync } from "node:fs";
 import { dirname } from "node:path";

@@ -24,8 +24,9 @@ export interface LineLoggerOptions {
 /** Field names whose values are always redacted. */
 const secretName = /token|secret|password|passwd|credential|authorization|invite$|private/i;
 /**
- * Secrets that may appear inside a text such as an error message: invites, PEM keys, URL credentials and
- * `Authorization` values. This is only a safety net, and callers must still never log secrets.
+ * Patterns for secrets that may appear inside a text such as an error message: invites, PEM keys, URL
+ * credentials and `Authorization` values. Redaction is only a safety net, and callers must still never log
+ * secrets.
  */
 const secretTexts: readonly (readonly [RegExp, string])[] = [
   [/\bmuster[12]\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+/g, "[hidden]"],

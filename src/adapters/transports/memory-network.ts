@@ -42,7 +42,7 @@ export const perfectLink: LinkConditions = {
 };
 
 /**
- * The state of a simulated machine. With `agent-down`, it refuses connections. With `off`, it does not
+ * The state of a simulated machine. In `agent-down`, the machine refuses connections. In `off`, it does not
  * respond.
  */
 export type HostState = "up" | "agent-down" | "off";
@@ -52,7 +52,7 @@ export const streamBreakMs = 1_000;
 
 export class Host {
   /**
-   * The machine's name in this network, which keys its links and state. This is the node ID, unless two
+   * The machine's name in this network, which keys its links and state. The name is the node ID, unless two
    * machines have the same node ID, as after cloning a disk.
    */
   readonly machine: string;
@@ -98,7 +98,7 @@ export class Link {
     const { clock } = this.#network.ports;
     this.#lastArrival = Math.max(this.#lastArrival, clock.now() + this.delayMs());
     this.#inFlight.push(deliver);
-    // Timers with equal deadlines may fire in any order, so each one delivers the oldest message.
+    // Timers with equal deadlines may fire in any order, so each timer delivers the oldest message.
     clock.at(this.#lastArrival, this.#deliverOldest);
   }
 
@@ -130,8 +130,8 @@ export class Link {
 }
 
 /**
- * The outcome of routing a message to a peer. `refused`: its agent is down. `stranger`: a different node has
- * its address. `silent`: nothing responds.
+ * The outcome of routing a message to a peer. `refused`: the peer's agent is down. `stranger`: a different
+ * node has the peer's address. `silent`: nothing responds.
  */
 export type Route =
   | { readonly kind: "up"; readonly host: Host; readonly link: Link }
@@ -158,8 +158,8 @@ export class MemoryNetwork {
   }
 
   /**
-   * Returns a new transport for a node. Starting it brings the node up, including after a crash or with
-   * different addresses.
+   * Returns a new transport for a node. Starting the transport brings the node up, including after a crash or
+   * with different addresses.
    */
   transport(options: MemoryHostOptions): MemoryTransport {
     return new MemoryTransport(this, options);
@@ -186,8 +186,8 @@ export class MemoryNetwork {
   }
 
   /**
-   * Simulates a power failure, without notifying peers. The transport is dead permanently, and a new one
-   * brings the node back.
+   * Simulates a power failure, without notifying peers. The node's transport stops permanently. Start a new
+   * transport to bring the node back.
    */
   powerOff(id: NodeId): void {
     const host = this.#hostOf(id);
@@ -238,8 +238,8 @@ export class MemoryNetwork {
   }
 
   /**
-   * Returns the route to the first address where the peer is up. Otherwise prefers a refusal, then a
-   * different node, then no response.
+   * Returns the route to the first address where the peer is up. If there is none, returns `refused`,
+   * `stranger` or `silent`, in that order of preference.
    */
   route(from: Host, to: PeerAddress): Route {
     let fallback: Route = { kind: "silent" };

@@ -2,8 +2,8 @@
  * One end of a stream over any ordered link, with credit-based flow control, half-close and abort.
  *
  * The reader grants credit in bytes, and the writer spends it. A chunk may be sent while any credit is left,
- * even if it is larger. Chunks therefore keep their boundaries, and the reader buffers at most one window
- * plus one chunk.
+ * even if the chunk is larger than that credit. Chunks therefore keep their boundaries, and the reader
+ * buffers at most one window plus one chunk.
  */
 import { TransportError, frameBytesMax, type Duplex } from "../../ports/transport.ts";
 

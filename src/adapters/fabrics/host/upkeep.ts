@@ -1,5 +1,5 @@
 /**
- * The reconciliation loop of the replica network. It runs every few seconds, undoes changes that other
+ * The reconciliation loop of the replica network. The loop runs every few seconds, undoes changes that other
  * processes made, and keeps a history of these repairs. Operations on the whole network run one at a time.
  */
 import { type Clock } from "../../../ports/clock.ts";

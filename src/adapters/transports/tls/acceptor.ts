@@ -1,9 +1,8 @@
 /**
  * The listening side of the transport: performs the TLS handshake, authenticates the peer, and serves a
- * session for a member or one request for a guest.
+ * session for a fleet member or one request for a guest.
  *
- * A guest is a client without a certificate of this fleet. It may send only one `join` message of bounded
- * size.
+ * A guest is a client that presents no certificate. A guest may send only one `join` message of bounded size.
  */
 import type { X509Certificate } from "node:crypto";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -20,8 +19,8 @@ import type { FleetRoots } from "./peer-check.ts";
 import { ServerSession } from "./server-session.ts";
 
 /**
- * Handles a guest's join request. If it throws, the guest receives the error message and the error's
- * `isObjection` flag, which means that every other member would refuse too.
+ * Handles a guest's join request. If the handler throws, the guest receives the error's message and its
+ * `isObjection` flag. The flag means that every other fleet member would refuse too.
  */
 export type JoinHandler = (request: Uint8Array, from: Address) => Promise<Uint8Array>;
 
@@ -30,13 +29,16 @@ export interface AcceptorPorts {
   readonly handlers: TransportHandlers;
   readonly join: JoinHandler | undefined;
   /**
-   * Called when a member sends a `bind` frame to make a new connection its current one, which shows that the
-   * member is up.
+   * Called when a peer sends a `bind` frame, which makes a new connection that peer's current one. The frame
+   * shows that the peer is up.
    */
   memberSeen(id: NodeId): void;
 }
 
-/** The certificates that this node presents to clients, and the roots that it verifies them against. */
+/**
+ * The certificates that this node presents to clients, and the roots against which it verifies client
+ * certificates.
+ */
 export interface ServerCredentials {
   readonly tls: Bun.TLSOptions;
   readonly roots: FleetRoots;
@@ -46,7 +48,7 @@ export interface ServerCredentials {
 
 /**
  * Maximum number of unauthenticated connections. At the limit, the oldest is closed, so that idle connections
- * cannot lock members out.
+ * cannot lock out fleet members.
  */
 const unauthenticatedMax = 128;
 const authTimeoutMs = 5_000;
@@ -102,8 +104,8 @@ export class Acceptor {
 
   /**
    * Applies the credentials of a key rotation. A listener's trusted root certificates cannot be changed, so
-   * each listener is replaced within one turn of the event loop. Existing connections stay open unless
-   * `isMember` rejects their peer.
+   * each listener is replaced synchronously. Existing connections stay open unless `isMember` rejects their
+   * peer.
    */
   change(credentials: ServerCredentials, isMember: (peer: NodeId) => boolean): void {
     this.#credentials = credentials;
@@ -211,7 +213,7 @@ export class Acceptor {
     if (certificate === undefined) {
       const guest = this.#guest(socket);
       accepted.connection = new Connection(socket, guest, joinBytesMax);
-      // Send the fleet's root certificates, so that the guest can verify the fleet before it reveals its
+      // Send the fleet's root certificates, so that the guest can verify the fleet before revealing the
       // invite.
       accepted.connection.send("urgent", frameTypes.root, 0, encodeText(this.#credentials.greeting));
       return;

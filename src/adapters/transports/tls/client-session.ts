@@ -54,7 +54,7 @@ export class ClientSession {
     this.connection.send("urgent", frameTypes.post, this.#freshId(), encodeNamed(channel), payload);
   }
 
-  /** Sends a call. Returns a function that cancels it, after which a late response is ignored. */
+  /** Sends a call. Returns a function that cancels the call, after which a late response is ignored. */
   call(method: string, payload: Uint8Array, pending: PendingResponse<Uint8Array>): () => void {
     if (!this.#fitsInQueue(payload)) {
       pending.reject(this.#queueFullError());

@@ -3,7 +3,7 @@
  * unresponsive peer.
  *
  * If a sent message gets no response, the connection sends a ping and counts timer ticks without incoming
- * data. It counts ticks instead of elapsed time, so that a stall of this process, however long, counts as one
+ * data. Ticks are used instead of elapsed time, so that a stall of this process, however long, counts as one
  * tick and is not blamed on the peer.
  */
 import { FrameDecoder, FrameError, frameTypes, type FrameType, type Message } from "./frames.ts";
@@ -96,7 +96,7 @@ export class Connection {
     }
     if (this.#flushQueued || this.#isBlocked) return;
     this.#flushQueued = true;
-    // Coalesce all messages of one turn into one write.
+    // Coalesce all messages that are sent synchronously into one write.
     queueMicrotask(() => {
       this.#flushQueued = false;
       this.#flush();

@@ -8,8 +8,8 @@ import { defined } from "../../../model/assert.ts";
 import { DatagramOpener, DatagramSealer, type DatagramKind, type OpenedDatagram } from "./datagram-seal.ts";
 
 /**
- * Delay before encrypting with a new key. Each member gets the key in a single RPC, so all running members
- * have it well before this delay ends.
+ * Delay before encrypting with a new key. Each node gets the key in a single RPC, so all running nodes have
+ * the key well before the delay ends.
  */
 export const sealsAfterMs = 5_000;
 /** How long the old key is accepted. Other nodes may have received the new key later than this one. */

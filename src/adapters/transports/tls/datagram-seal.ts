@@ -1,12 +1,14 @@
 /**
- * Authenticated encryption of datagrams. The format is:
+ * Authenticated encryption of datagrams. The format, with sizes in bytes, is:
  *
- * `version u8 · key u8 · sender 16 · nonce 12 · AES-256-GCM(kind u8 · boot u48 · sequence u48 · payload)`
+ * `version (1) || key (1) || sender (16) || nonce (12) || ciphertext || tag (16)`
  *
- * The fields before the nonce are authenticated as associated data. Each sender derives its own key from the
- * fleet's, so the limit for random nonces (2^32 messages per key, NIST SP 800-38D 8.3) applies per node and
- * not per fleet. `boot` is the sender's wall clock time at startup, and the sequence number restarts with
- * each boot.
+ * The ciphertext is AES-256-GCM of `kind (1) || boot (6) || sequence (6) || payload`. The fields before the
+ * nonce are authenticated as associated data. The `key` byte is always 0.
+ *
+ * Each sender derives its own key from the fleet's key, so the limit for random nonces (2^32 messages per
+ * key, NIST SP 800-38D 8.3) applies per node and not per fleet. `boot` is the sender's wall clock time at
+ * startup, and the sequence number restarts with each boot.
  */
 import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
 import { idPattern, type NodeId } from "../../../model/ids.ts";
@@ -22,8 +24,8 @@ export const sealBytes = headerBytes + nonceBytes + innerBytes + tagBytes;
 /** Size of the anti-replay window behind the highest sequence number. */
 const windowSize = 64;
 /**
- * A datagram with an older `boot` time than the sender's last one counts as a replay, unless the sender has
- * sent nothing valid for this long. The exception is for a sender that restarted after its clock was set
+ * A datagram whose `boot` time is older than the sender's last one counts as a replay, unless the sender has
+ * sent nothing valid for this long. The exception admits a sender that restarted after its clock was set
  * back.
  */
 const bootForgetMs = 10_000;
@@ -105,7 +107,8 @@ export class DatagramOpener {
 
   /**
    * Returns undefined if the datagram is forged, corrupt, replayed or from another fleet. While the rate
-   * limit is exceeded, datagrams from all unknown senders are dropped, and a new member must resend.
+   * limit is exceeded, datagrams from all unknown senders are dropped, so even a valid new sender must
+   * resend.
    */
   open(datagram: Uint8Array, nowMs: number): OpenedDatagram | undefined {
     if (datagram.byteLength < sealBytes || datagram[0] !== version || datagram[1] !== 0) return undefined;

@@ -56,7 +56,8 @@ export class DatagramSockets {
       socket.send(bytes, port, host);
     } catch {
       try {
-        // A pending ICMP error from another peer is reported only once, so retry.
+        // The failure may be a pending ICMP error from another peer. The kernel reports such an error only
+        // once, so retry.
         socket.send(bytes, port, host);
       } catch {
         return;
@@ -97,8 +98,8 @@ function isLoopback(host: string): boolean {
 }
 
 /**
- * Disables IP_RECVERR, which is on for Bun's unconnected UDP sockets. With it, an ICMP error from a dead peer
- * fails the next send to a healthy one. If it cannot be disabled, `send` retries instead.
+ * Disables IP_RECVERR, which is on for Bun's unconnected UDP sockets. With that option, an ICMP error from a
+ * dead peer fails the next send to a healthy peer. If the option cannot be disabled, `send` retries instead.
  */
 function ignoreIcmpErrors(socket: object): void {
   const fd = "fd" in socket && typeof socket.fd === "number" ? socket.fd : undefined;

@@ -7,9 +7,9 @@
  * grows only with the node count.
  *
  * A reply must return through the node that forwarded its connection, because only that node can reverse the
- * NAT. Each peer therefore has a local number, which marks its connections and selects a routing table with a
- * default route to that peer. The rules that map marks to tables form a tree, so a packet passes only a few
- * of them.
+ * NAT. This node therefore gives each peer a numeric ID, the peer number. The peer number marks that peer's
+ * connections and selects a routing table with a default route to the peer. The rules that map marks to
+ * tables form a tree, so a packet passes only a few rules.
  */
 import { isIP } from "node:net";
 import { nodeAddress } from "../../../../model/network/address.ts";
@@ -35,19 +35,19 @@ const groupSize = 1 << groupBits;
 const groupMask = markMask & ~((groupSize - 1) << markShift);
 
 /**
- * Preference of the rule that routes packets with `senderMark` by the main table. Their lower bits hold a
- * namespace number, which must not be mistaken for a peer number.
+ * Preference of the rule that routes packets with `senderMark` by the main table. The lower bits of such a
+ * mark identify a Muster namespace, and must not be mistaken for a peer number.
  */
 const senderPreference = 999;
 const unmarkedPreference = 1_000;
 const groupPreference = 1_001;
 /**
- * Peers' rules are arranged in groups of `groupSize`, and this is the preference at which the first group
- * starts. Each group begins with an extra no-op rule, because a goto needs an existing target.
+ * Preference at which the first group of peer rules starts. A group has `groupSize` rules, preceded by a
+ * no-op rule, because a goto needs an existing target.
  */
 const peerPreference = 2_000;
 /**
- * Preference of Muster's own lookup of the main table. It duplicates the kernel's default rule, which `ip
+ * Preference of Muster's own rule for the main table. The rule duplicates the kernel's default one, which `ip
  * rule flush` deletes.
  */
 const restPreference = 30_000;
@@ -58,8 +58,8 @@ export const peersMax = 16_384 - 1;
 /** Metric of routes to nodes. */
 const nodeMetric = 1_024;
 /**
- * Metric of routes to remote replicas. Routes to local links have a lower metric, so a replica that runs here
- * is always reached locally, even if it is also reported elsewhere.
+ * Metric of routes to remote replicas. Routes to local replicas have a lower metric, so a replica that runs
+ * on this node is reached locally, even if its address is also listed for another node.
  */
 const replicaMetric = 2_048;
 
@@ -87,8 +87,8 @@ export function markOf(number: number): number {
 }
 
 /**
- * Returns the peer number for a routing table ID. A restarted agent uses this to recover the numbers in
- * existing connection marks.
+ * Returns the peer number for a routing table ID. A restarted agent uses the result to recover the peer
+ * numbers in existing conntrack marks.
  */
 export function numberOfTable(table: number): number | undefined {
   return table > firstTable && table <= firstTable + peersMax ? table - firstTable : undefined;
@@ -98,8 +98,8 @@ export function numberOfTable(table: number): number | undefined {
  * Returns this node's addresses and base routing rules.
  *
  * Each tunnel link gets the node's addresses, because an ICMP error takes its source address from the
- * outgoing link. Otherwise the kernel would use an address of another fabric link. Those are the same on all
- * nodes, so the peer would drop the packet as coming from itself.
+ * outgoing link. Otherwise the kernel would use an address of another fabric link. Such addresses are the
+ * same on all nodes, so the peer would drop the packet as coming from itself.
  */
 export function ownEntries(place: OverlayPlace, links: readonly TunnelLink[]): readonly KernelEntry[] {
   const addresses = [
@@ -157,8 +157,8 @@ export function groupEntries(group: number): readonly KernelEntry[] {
 }
 
 /**
- * Returns the routes to a replica. Its IPv4 address needs one only if it is outside its node's block, as it
- * is for a while after a move.
+ * Returns the routes to a replica. The IPv4 address needs a route only if it is outside the block of the
+ * replica's node, as it is for a while after a move.
  */
 export function replicaEntries(
   fleetPrefix: string,

@@ -2,9 +2,9 @@
  * The VXLAN tunnel between the fabrics of a fleet's machines, configured with the location of each node and
  * replica.
  *
- * The configuration lives in the kernel and outlives the agent. A restarted agent adopts it, and removes
- * nothing until it knows the desired state. It removes stale peers after the first call of `setPeers`, and
- * stale replicas after the call of `settled`.
+ * The configuration lives in the kernel and outlives the agent. A restarted agent adopts the configuration,
+ * and removes nothing until the desired state is known. Stale peers are removed after the first call of
+ * `setPeers`, and stale replicas after the call of `settled`.
  */
 import { assert } from "../../../../model/assert.ts";
 import type { NodeId } from "../../../../model/ids.ts";
@@ -54,7 +54,10 @@ export interface TunnelPorts {
 }
 
 export interface MachineSide extends NetfilterAccess {
-  /** Calls `start` in the host namespace. Needed only if the agent itself runs in another one. */
+  /**
+   * Calls `start` in the host namespace. Needed only if the agent itself runs in a different network
+   * namespace.
+   */
   within?<T>(start: () => T): T;
 }
 
@@ -62,7 +65,7 @@ export interface MachineSide extends NetfilterAccess {
 export interface FabricSide extends NetfilterAccess {
   /** Path of the namespace file. */
   readonly path: string;
-  /** Calls `open` in the namespace. Sockets that it opens stay there. */
+  /** Calls `open` in the fabric namespace. Sockets that `open` creates stay in that namespace. */
   within<T>(open: () => T): T;
 }
 
@@ -78,8 +81,9 @@ export interface TunnelOptions {
 }
 
 /**
- * The default port is next to the agent's API port. The standard VXLAN port (4789) is avoided: Docker Swarm
- * may use it on the machine, or the network that hosts a VM may use it and drop the VM's packets to it.
+ * The default port is next to the agent's API port. The standard VXLAN port (4789) is avoided, because Docker
+ * Swarm may use it on the machine. A VM's underlying network may also use 4789, and drop the VM's packets to
+ * that port.
  */
 export const tunnelDefaults = { port: 7_441, uplink: "up0" } as const;
 
@@ -175,13 +179,13 @@ export class Tunnel {
    * this machine cannot join the network.
    */
   async join(place: OverlayPlace): Promise<void> {
-    // Write the filter first, so that the tunnel never accepts packets from non-members.
+    // Write the filter first, so that the tunnel never accepts packets from outside the fleet.
     await this.#filter.write({ ...this.#options, securedLink: this.#options.encryption?.link ?? "-", place });
     const isFirst = this.#place === undefined;
     if (isFirst) this.#mtuBytes = this.#devices.mtuBytes() ?? this.#mtuBytes;
     await this.#encryption?.ensure(this.#mtuBytes);
-    // Set `#place` only now, because it enables `repair`. An earlier repair would create the devices itself
-    // and report them as having been lost.
+    // Set `#place` only now, because `repair` does nothing without it. An earlier repair would create the
+    // devices and wrongly report that they had been deleted.
     this.#place = place;
     // Without WireGuard, remove the encrypted VXLAN device that a previous agent run may have left, so that
     // no route uses it.
@@ -195,7 +199,7 @@ export class Tunnel {
 
   /**
    * Replaces all peers, and blocks traffic from any other machine. Resolves when nftables is updated too.
-   * `absent` lists the IPv4 blocks of fleet members that are not peers (`OtherBlocks.absent`).
+   * `absent` lists the IPv4 blocks of the fleet's nodes that are not peers (`OtherBlocks.absent`).
    */
   async setPeers(peers: readonly OverlayPeer[], absent: readonly string[] = []): Promise<void> {
     const { node } = this.#joined();
@@ -216,7 +220,7 @@ export class Tunnel {
     this.#watch.ignoring(() => this.#entries.set(...this.#entriesOf(deployment)));
   }
 
-  /** Signals that all replicas have been set, so routes to any others may be removed. */
+  /** Signals that all replicas have been set, so leftover routes to other replicas may be removed. */
   settled(): void {
     this.#isSettled = true;
     this.#sweep();
@@ -290,7 +294,7 @@ export class Tunnel {
 
   /** Closes the sockets. The kernel configuration stays. */
   close(): void {
-    // A second close would hit descriptors that have been reused.
+    // A second close would close file descriptors that the kernel may have reused.
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#discovery.close();
@@ -322,8 +326,7 @@ export class Tunnel {
   }
 
   /**
-   * Recovers peer numbers and WireGuard state from the previous agent run. Existing connections depend on
-   * them.
+   * Recovers the previous agent run's peer numbers and WireGuard state, on which existing connections depend.
    */
   #learn(): void {
     const found = [...this.#tables.list().values()];
@@ -382,8 +385,8 @@ export class Tunnel {
   }
 
   /**
-   * Updates the entries of these peers. Routes to replicas come last, because each depends on its node's
-   * entries.
+   * Updates the kernel entries of `nodes`. Routes to replicas come last, because each depends on the entries
+   * of the replica's node.
    */
   #routeThrough(nodes: readonly NodeId[]): void {
     const { fleetPrefix } = this.#joined();
@@ -433,7 +436,10 @@ export class Tunnel {
   }
 }
 
-/** Drops a peer's key if it cannot be used. Traffic to that peer is then unencrypted. */
+/**
+ * Drops a peer's WireGuard key if the key is invalid or this node cannot encrypt. Without a key, traffic to
+ * the peer is unencrypted.
+ */
 function withUsableKey(peer: OverlayPeer, canEncrypt: boolean): OverlayPeer {
   const { key, ...plain } = peer;
   return key !== undefined && canEncrypt && parseAdvertisedKey(key) !== undefined ? peer : plain;

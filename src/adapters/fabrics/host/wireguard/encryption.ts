@@ -1,7 +1,7 @@
 /**
- * WireGuard encryption for the tunnel, if this machine supports it. Traffic to a peer switches to WireGuard
- * once both have each other's key and a reply has arrived through it. A fleet therefore migrates one machine
- * at a time, without packet loss.
+ * WireGuard encryption for the tunnel, if this machine supports WireGuard. Traffic to a peer switches once
+ * both nodes have each other's key and a reply has arrived over WireGuard. A fleet therefore migrates one
+ * machine at a time, without packet loss.
  */
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { Clock } from "../../../../ports/clock.ts";
@@ -67,8 +67,8 @@ export class Encryption {
   }
 
   /**
-   * Creates the device if it is missing, and returns true if it did. `mtuBytes` is the tunnel's MTU. After a
-   * failure, `key` is undefined until a later call succeeds.
+   * Creates the WireGuard device if it is missing. Returns true if the device is new. `mtuBytes` is the
+   * tunnel's MTU. After a failure, `key` is undefined until a later call succeeds.
    */
   async ensure(mtuBytes: number): Promise<boolean> {
     if (this.#use === "off") {

@@ -1,7 +1,4 @@
-/**
- * A node's WireGuard key pair (Curve25519). The private key is stored only in a file that no one but its
- * owner can read.
- */
+/** A node's WireGuard key pair (Curve25519). The private key is stored only in a file with mode 0600. */
 import { generateKeyPairSync, createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
@@ -13,7 +10,7 @@ const pkcs8Header = Buffer.from("302e020100300506032b656e04220420", "hex");
 export interface WireguardKey {
   /** The public key, in the base64 format of `wg`. */
   readonly publicKey: string;
-  /** Path of the private key file, which has the same format. */
+  /** Path of the file with the private key, also in base64. */
   readonly path: string;
 }
 
@@ -34,8 +31,8 @@ export function loadOrCreateWireguardKey(path: string): WireguardKey {
 }
 
 /**
- * Formats the key that a node advertises: its public key, followed by a colon and the UDP port if that is not
- * the default.
+ * Formats the key that a node advertises: the public key, followed by a colon and the UDP port unless the
+ * port is the default.
  */
 export function formatAdvertisedKey(publicKey: string, port: number): string {
   return port === defaultWireguardPort ? publicKey : `${publicKey}:${port}`;

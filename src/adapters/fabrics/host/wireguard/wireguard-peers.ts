@@ -33,8 +33,8 @@ export function readDevice(dump: string): WireguardDevice {
 }
 
 /**
- * Returns the `wg set` arguments for each removed or wanted peer. A peer's endpoint is always set again: that
- * is harmless, and WireGuard's roaming may have changed it.
+ * Returns the `wg set` arguments for each removed or wanted peer. A peer's endpoint is always set again,
+ * because WireGuard's roaming may have changed it. Setting an unchanged endpoint is harmless.
  */
 export function peerChanges(
   allowed: WireguardDevice["allowed"],

@@ -6,8 +6,8 @@ export const defaultWireguardPort = 51_820;
 const triesMax = 256;
 
 /**
- * The WireGuard port that this node has chosen. It is stored in a file, so that a firewall rule for it stays
- * valid unless another process takes the port.
+ * The WireGuard port that this node has chosen. The port is stored in a file and reused unless another
+ * process takes it, so that firewall rules stay valid.
  */
 export class StoredPort {
   readonly #path: string;

@@ -1,7 +1,7 @@
 /**
  * The WireGuard device that carries the VXLAN tunnel's encrypted traffic. The device is in the fabric
  * namespace, and its UDP socket is in the host namespace. Each peer has a single address inside WireGuard, so
- * its allowed IPs do not depend on which replicas it runs.
+ * the allowed IPs do not depend on which replicas the peer runs.
  *
  * The kernel module is preferred. The fallback is wireguard-go, which keeps running without the agent.
  */
@@ -121,7 +121,10 @@ export class Wireguard {
     }
   }
 
-  /** Waits for the port, because wireguard-go closes its socket shortly after its device is removed. */
+  /**
+   * Waits until the UDP port is free. wireguard-go closes its socket only shortly after its device is
+   * removed.
+   */
   async #untilPortIsFree(): Promise<void> {
     const { clock, inMachine } = this.#ports;
     const until = clock.now() + portWaitMs;
