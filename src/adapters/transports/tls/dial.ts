@@ -14,7 +14,7 @@ export interface DialFailure {
    */
   readonly kind: "refused" | "stranger" | "unreachable";
   readonly detail: string;
-  /** The peer's own reason, if it is the expected peer and rejects this node. */
+  /** The reason that the peer gave for rejecting this node. Set only if the server is the expected peer. */
   readonly verdict?: string;
 }
 
@@ -25,7 +25,7 @@ export interface DialOptions {
   readonly fault: (certificate: X509Certificate, isAuthorized: boolean) => string | undefined;
   /** Timeout from TCP connect to the hello frame. */
   readonly helloMs: number;
-  /** Whether to wait for a hello frame. A joining node does not get one. */
+  /** Whether to wait for a hello frame. The server sends none to a machine that asks to join. */
   readonly expectsHello: boolean;
   /** Message size limit until `Connection.setHandlers` is called. */
   readonly messageBytesMax: number;
@@ -36,7 +36,10 @@ export interface DialEvents {
   accepted?(): void;
   /** Called when the first attempt is refused, before the single retry. */
   refusedOnce?(): void;
-  /** Called with a verified connection. The callee owns it and must call its `setHandlers` immediately. */
+  /**
+   * Called with a verified connection. The callee owns the connection and must call `setHandlers` on it
+   * immediately.
+   */
   connected(connection: Connection): void;
   failed(failure: DialFailure): void;
 }

@@ -1,7 +1,8 @@
 /**
- * The frame format of a connection: `length u32 · type u8 · id u32 · body`, big-endian, where the length
- * counts the bytes after it. A message too large for one frame is sent as `more` frames and a final frame of
- * its own type, all with the same ID. The decoder checks every limit before it allocates memory.
+ * The frame format of a connection: `length (u32) || type (u8) || id (u32) || body`, big-endian. `length`
+ * counts the bytes that follow the length field. A message too large for one frame is sent as `more` frames
+ * and a final frame of the message's type, all with the same ID. The decoder checks every limit before
+ * allocating memory.
  */
 import { frameBytesMax } from "../../../ports/transport.ts";
 
@@ -29,8 +30,8 @@ export const frameTypes = {
 } as const;
 
 /**
- * Kinds of join refusal, sent in the ID field of the `refuse` frame. `ofMember`: this member refuses, but
- * another may accept. `objection`: every member would refuse.
+ * Kinds of join refusal, sent in the ID field of the `refuse` frame. `ofMember`: this node refuses, but
+ * another node of the fleet may accept. `objection`: every node would refuse.
  */
 export const joinRefusals = { ofMember: 1, objection: 2 } as const;
 
@@ -45,7 +46,7 @@ export interface Message {
 export const frameHeaderBytes = 9;
 /** Maximum body size of a frame. Larger messages are fragmented to limit head-of-line blocking. */
 export const fragmentBytes = 64 * 1024;
-/** Maximum size of a payload plus its name prefix. */
+/** Maximum size of a message body: the payload plus the channel or method name before it. */
 export const messageBodyMax = frameBytesMax + 256;
 /**
  * Maximum number of partly received messages. A sender has at most two in progress, one for each priority
@@ -98,7 +99,10 @@ export class FrameDecoder {
     this.#bodyMax = bodyMax;
   }
 
-  /** Returns the messages that `bytes` completes. Their bodies are copies. Throws FrameError. */
+  /**
+   * Returns the messages that `bytes` completes. Their bodies share no memory with `bytes`. Throws
+   * FrameError.
+   */
   push(bytes: Uint8Array): Message[] {
     const messages: Message[] = [];
     if (this.#restBytes + bytes.byteLength < this.#wanted) {

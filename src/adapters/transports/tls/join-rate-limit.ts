@@ -9,7 +9,9 @@ const secondMs = 1_000;
 export class JoinRateLimit<Guest> {
   #free = joinsPerSecond;
   readonly #waiting = new Map<Guest, () => void>();
-  /** The refill timer runs only after tokens were used, so it does not wake an idle node. */
+  /**
+   * The refill timer runs only after a join has used up some of the allowance, so an idle node is not woken.
+   */
   #refilling: ReturnType<typeof setTimeout> | undefined;
 
   /** Resolves when the guest may proceed. Never resolves if the guest leaves first. */

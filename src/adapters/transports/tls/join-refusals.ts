@@ -1,6 +1,7 @@
 /**
- * Rate-limited logging of refused joins. The first is logged immediately, and those of the following minute
- * as one line with the last error and a count. Otherwise anyone who can reach the port could fill the disk.
+ * Rate-limited logging of refused joins, so that a client that can reach the port cannot fill the disk. The
+ * first refusal is logged immediately. Further refusals within a minute are logged as one line with the last
+ * error and a count.
  */
 import type { Logger } from "../../../ports/logger.ts";
 

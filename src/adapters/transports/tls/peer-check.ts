@@ -1,7 +1,7 @@
 /**
- * Authentication of the peer of a TLS connection. Bun's TLS stack must report the peer as `authorized`, and
- * the certificate is verified again here against the fleet's root, so that a bug in one library cannot admit
- * a peer.
+ * Authentication of the peer of a TLS connection. Bun's TLS stack must report the peer as `authorized`. The
+ * certificate is also verified here against the fleet's root, so that a bug in one library cannot admit a
+ * peer.
  */
 import { createPublicKey, X509Certificate, type KeyObject } from "node:crypto";
 import type { NodeId } from "../../../model/ids.ts";
@@ -36,7 +36,7 @@ export class FleetRoot {
     this.#key = this.#certificate.publicKey;
   }
 
-  /** Returns the node ID for `certificate`, or the reason why it is not a member of this fleet. */
+  /** Returns the node ID for `certificate`, or the reason why the certificate is not valid for this fleet. */
   memberOf(certificate: X509Certificate, nowMs: number): Verdict {
     if (certificate.publicKey.asymmetricKeyType !== "ed25519") return { fault: "its key is not Ed25519" };
     if (certificate.ca) return { fault: "it presents a CA certificate" };
@@ -51,7 +51,7 @@ export class FleetRoot {
   }
 }
 
-/** Verifies membership against all current and past roots of the fleet. */
+/** Verifies node certificates against all current and past roots of the fleet. */
 export class FleetRoots {
   readonly #chain: KeyChain;
   readonly #roots: readonly FleetRoot[];
@@ -96,8 +96,8 @@ export function tlsOptions(
     cert: identity.certificatePem,
     ca: [...roots],
     requestCert: true,
-    // A machine that asks to join has no certificate yet, so TLS must not reject it. The caller checks
-    // `authorized` instead.
+    // A machine that asks to join has no certificate yet, so TLS must accept clients without one. The caller
+    // checks `authorized` instead.
     rejectUnauthorized: false,
     minVersion: 0x0304,
   };

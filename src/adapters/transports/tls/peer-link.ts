@@ -1,10 +1,10 @@
 /**
  * All outgoing traffic to one peer: dials the connection and sends on it.
  *
- * A connection that is unresponsive for about a second gets no new requests. Its pending requests keep
- * waiting, and new ones use a new connection. While the peer's machine is unresponsive, UDP probes ("knocks")
- * detect its return. A pending TCP connect would notice the return late, because its SYN retransmissions back
- * off exponentially.
+ * A connection that is unresponsive for about a second gets no new requests. Pending requests keep waiting on
+ * it, and new requests use a new connection. While the peer's machine is unresponsive, UDP probes ("knocks")
+ * detect when the machine is back. A pending TCP connect would notice that late, because SYN retransmissions
+ * back off exponentially.
  */
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -65,8 +65,8 @@ export class PeerLink {
   }
 
   /**
-   * Sends a post (a one-way message). It is dropped if the queue is full, the machine is unresponsive, or
-   * dialling is in backoff.
+   * Sends a post (a one-way message). The post is dropped if the queue is full, the peer's machine is
+   * unresponsive, or dialling is in backoff.
    */
   post(addresses: readonly Address[], channel: string, payload: Uint8Array): void {
     this.#use(addresses);
@@ -344,8 +344,8 @@ export class PeerLink {
 }
 
 /**
- * Starts a timeout that is extended if this process stalled, because the response may have arrived unread.
- * Returns a function that cancels it.
+ * Starts a timeout, and returns a function that cancels it. The timeout is extended if this process stalled,
+ * because the response may have arrived unread.
  */
 function stallAwareTimeout(timeoutMs: number, expire: () => void): () => void {
   const latestAtMs = performance.now() + timeoutMs + stallMs;

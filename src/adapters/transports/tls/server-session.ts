@@ -21,8 +21,8 @@ export interface ServerSessionPorts {
   readonly handlers: TransportHandlers;
   readonly logger: Logger;
   /**
-   * Returns false once the peer has a newer connection. One-way messages (posts) on this connection are then
-   * ignored, so that they cannot arrive out of order.
+   * Returns false once the peer has a newer connection. From then on, posts (one-way messages) on this
+   * connection are ignored, so that they cannot arrive out of order.
    */
   isCurrent(): boolean;
   bound(): void;
@@ -127,7 +127,7 @@ export class ServerSession {
     );
   }
 
-  /** Runs a handler and logs any exception, so that it does not escape into the socket callback. */
+  /** Runs a handler, and logs any exception instead of letting it escape into the socket callback. */
   #guarded(what: string, run: () => void, otherwise?: () => void): void {
     try {
       run();

@@ -1,4 +1,4 @@
-/** The client side of the join request, by which a new machine asks a member to admit it. */
+/** The client side of the join request, by which a new machine asks a node of the fleet for admission. */
 import { createHash, X509Certificate } from "node:crypto";
 import type { Address } from "../../../ports/transport.ts";
 import type { Connection } from "./connection.ts";
@@ -11,14 +11,14 @@ type JoinFault = "unreachable" | "silent" | "wrong-fleet" | "refused";
 /**
  * A failed join request. The codes are:
  * - `unreachable`: the connection failed.
- * - `silent`: the request timed out, for example because the member is overloaded.
+ * - `silent`: the request timed out, for example because the server is overloaded.
  * - `wrong-fleet`: the server is not in the invite's fleet, and the request was not sent.
- * - `refused`: a member rejected the request.
+ * - `refused`: the server rejected the request.
  */
 export class JoinDialError extends Error {
   override readonly name = "JoinDialError";
   readonly code: JoinFault;
-  /** True if the member states that all other members would refuse too. */
+  /** True if the server states that all other nodes of the fleet would refuse too. */
   readonly isObjection: boolean;
   constructor(code: JoinFault, message: string, isObjection = false) {
     super(message);
@@ -31,8 +31,8 @@ export interface JoinDialOptions {
   /** SHA-256 of the fleet's root certificate (DER), 64 hex digits. */
   readonly fingerprint: string;
   /**
-   * Fingerprint of another root certificate that must be among the fleet's current or past roots. A machine
-   * that rejoins sets it, to verify that this is the fleet that it was in.
+   * Fingerprint of a second root certificate, which must be among the fleet's current or past roots. A
+   * rejoining machine sets this field to verify that the server is in the machine's former fleet.
    */
   readonly kin?: string;
   /** The request, sent only after the server has proved that it belongs to the fleet. */
@@ -42,20 +42,20 @@ export interface JoinDialOptions {
 }
 
 /**
- * Response timeout. It is long because many machines may join at once and get their certificates in turn.
- * Keepalives detect a dead member sooner.
+ * Timeout for the join response. The timeout is long because many machines may join at once and get their
+ * certificates one after another. Keepalives detect a dead server sooner.
  */
 const responseTimeoutMs = 25_000;
 
 /**
- * Size limit for the response, which includes the fleet's whole key history, with the member list at each
+ * Size limit for the response, which includes the fleet's whole key history, with the list of nodes at each
  * rotation.
  */
 const responseBytesMax = 16 * 1024 * 1024;
 
 const pemPattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
-/** Sends a join request and resolves with the member's response. Rejects with JoinDialError. */
+/** Sends a join request and resolves with the server's response. Rejects with JoinDialError. */
 export function requestJoin(address: Address, options: JoinDialOptions): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
     let certificate: X509Certificate | undefined;
@@ -131,10 +131,10 @@ function refusalIn({ id, body }: Message): JoinDialError {
 }
 
 /**
- * Returns the reason to distrust the server, if any. One of the root certificates in its `greeting` must
- * match the invite's `fingerprint`, and that root must have signed a certificate for the server's TLS key.
- * That is normally the connection's own certificate. If the fleet's keys were rotated after the server
- * joined, it is another certificate in the greeting.
+ * Returns the reason to distrust the server, if any. One of the root certificates in `greeting` must match
+ * the invite's `fingerprint`, and that root must have signed a certificate for the server's TLS key. Normally
+ * the signed certificate is the connection's own. If the fleet's keys were rotated after the server joined,
+ * it is a second certificate in `greeting`.
  */
 function verifyServer(
   greeting: string,

@@ -1,6 +1,6 @@
 /**
  * The transport between real machines: mutual TLS 1.3 for connections and encrypted UDP datagrams, on the
- * same port number. A payload must not be modified after it is passed in.
+ * same port number. Callers must not modify a payload after passing it in.
  */
 import { X509Certificate } from "node:crypto";
 import { networkInterfaces } from "node:os";
@@ -126,8 +126,8 @@ export class TlsTransport implements Transport {
   }
 
   /**
-   * Applies a key rotation. Connections to remaining members stay open. Former members, and nodes that must
-   * authenticate again, are disconnected immediately.
+   * Applies a key rotation. Connections to nodes that remain in the fleet stay open. Forgotten nodes, and
+   * nodes that must authenticate again, are disconnected immediately.
    */
   changeKeys(keys: TransportKeys): void {
     this.#keys = keys;
@@ -263,8 +263,8 @@ export class TlsTransport implements Transport {
   }
 
   /**
-   * Binds TCP, then UDP on the same port. If `port` is 0 and the chosen port is in use for UDP, another one
-   * is tried.
+   * Binds TCP, then UDP on the same port. If `port` is 0 and the port that TCP got is in use for UDP, retries
+   * with another port.
    */
   async #bind(acceptor: Acceptor, host: string, port: number): Promise<number> {
     for (let tries = 1; ; tries++) {
@@ -280,8 +280,8 @@ export class TlsTransport implements Transport {
   }
 
   /**
-   * Dials an address and verifies that a member of the fleet responds. `faultOf` returns the reason to reject
-   * that member, if any.
+   * Dials an address and verifies that a node of this fleet responds. `faultOf` returns the reason to reject
+   * that node, if any.
    */
   #dial(address: Address, faultOf: (id: NodeId) => string | undefined, events: DialEvents): () => void {
     return dial(
@@ -367,9 +367,9 @@ function identityMismatch(wanted: NodeId, id: NodeId): string | undefined {
 }
 
 /**
- * Expands a wildcard to the addresses of the machine's interfaces, using loopback only if there are no
- * others. Interfaces whose name starts with `inward` connect to this machine's replicas. They are skipped,
- * because other nodes would route their addresses through the overlay network.
+ * Expands a wildcard to the addresses of the machine's interfaces, using loopback only if there are no other
+ * addresses. Interfaces whose name starts with `inward` lead to this machine's replicas, and are skipped:
+ * other nodes would route such addresses through the overlay network.
  */
 export function reachableAt(bound: Address, inward?: string): Address[] {
   const parsed = parseAddress(bound);
