@@ -1,4 +1,4 @@
-/** Schemas of Raft messages between the members of a group, and of log entries on disk. */
+/** Schemas of the messages between the members of a Raft group, and of log entries on disk. */
 import * as v from "valibot";
 import { bytesSchema, countSchema, groupIdSchema, idSchema } from "../schemas/scalars.ts";
 
@@ -102,14 +102,17 @@ export const groupMessagesSchema = v.object({
   messages: v.pipe(v.array(messageSchema), v.maxLength(1_024)),
 });
 
-/** Set for a quiesced group (`src/core/consensus/quiescence.ts`). Omitted if the receiver might not support it. */
+/**
+ * Set for a quiesced Raft group (`src/core/consensus/quiescence.ts`). Omitted if the receiver might not
+ * support quiescence.
+ */
 const quiescedSchema = v.optional(v.boolean());
 const heartbeatSchema = v.tuple([groupIdSchema, countSchema, countSchema, countSchema, quiescedSchema]);
 const heartbeatResponseSchema = v.tuple([groupIdSchema, countSchema, countSchema, quiescedSchema]);
 
 /**
- * One message on the heartbeat channel, with heartbeats and responses for any number of groups. The
- * connection identifies the sender.
+ * One message on the heartbeat channel, with heartbeats and responses for any number of Raft groups. There is
+ * no sender field, because the connection identifies the sender.
  */
 export const heartbeatBatchSchema = v.object({
   /** Tuples of group, term, commit index, read sequence and quiesce flag. */

@@ -9,8 +9,8 @@ export const namespaceEntrySchema = v.object({
 });
 
 /**
- * A node's list of the fleet's namespaces, as it is sent and stored. An entry is an object or, in the legacy
- * form that release 0.2.0 may still write, a tuple of name and version.
+ * A node's list of the fleet's namespaces, as sent and stored. An entry is an object, or a legacy tuple of
+ * name and version counter, which release 0.2.0 may still write.
  */
 export const knownNamespacesSchema = v.pipe(
   v.array(v.union([namespaceEntrySchema, v.tuple([nameSchema, countSchema])])),
@@ -21,8 +21,8 @@ export type KnownNamespaces = v.InferOutput<typeof knownNamespacesSchema>;
 
 /**
  * Returns the RPC that synchronizes a directory record of which every node has a copy. The receiver merges
- * the sent entries into its own. If the result's hash differs from the sender's `hash`, the receiver responds
- * with its entries.
+ * the request's entries into its own copy. If the merged copy's hash differs from the request's `hash`, the
+ * receiver responds with its entries.
  */
 export function copyMethodOf<Entry>(kind: string, entries: v.GenericSchema<unknown, readonly Entry[]>) {
   return {

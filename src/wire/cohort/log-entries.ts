@@ -137,7 +137,7 @@ const metChange = {
 const storeChange = { kind: v.literal("store"), change: storeChangeSchema };
 const holdChange = { kind: v.literal("hold"), epoch: countSchema };
 
-/** A user's change to an existing deployment, forwarded to its leader. */
+/** A user's change to an existing deployment, forwarded to the cohort's leader. */
 export const userChangeSchema = v.variant("kind", [
   v.object(declareChange),
   v.object(scaleChange),

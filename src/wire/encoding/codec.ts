@@ -64,7 +64,7 @@ export function decode(bytes: Uint8Array): unknown {
   }
 }
 
-/** Decodes a message and validates it. Throws WireError `mismatch`, which names the first invalid field. */
+/** Decodes and validates a message. Throws WireError `mismatch`, which names the first invalid field. */
 export function decodeAs<const Schema extends v.GenericSchema>(
   schema: Schema,
   bytes: Uint8Array,

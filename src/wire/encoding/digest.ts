@@ -35,8 +35,8 @@ export function templateHashOf(template: object): string {
 }
 
 /**
- * Returns JSON without whitespace, with keys in ascending UTF-16 order at every level and undefined members
- * omitted (similar to RFC 8785). Accepts plain data only.
+ * Returns JSON without whitespace, with keys in ascending UTF-16 order at every level and undefined
+ * properties omitted (similar to RFC 8785). Accepts plain data only.
  */
 export function canonicalJson(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map((item) => canonicalJson(item)).join(",")}]`;
@@ -53,9 +53,9 @@ export function canonicalJson(value: unknown): string {
 }
 
 /**
- * Returns the number that identifies a connection's source namespace in packets between nodes. It ranges from
- * 1 to 65535, because packets have 16 bits for it. Two namespaces with the same number could reach each
- * other, so a fleet refuses a new namespace whose number is taken.
+ * Returns the numeric ID of a Muster namespace, which identifies a connection's source in packets between
+ * nodes. The ID ranges from 1 to 65535, because the packet field has 16 bits. Two namespaces with the same ID
+ * could reach each other, so a fleet refuses a new namespace whose ID is taken.
  */
 export function namespaceNumberOf(namespace: string): number {
   return (Number.parseInt(namespaceKeyOf(namespace).slice(0, 8), 16) % 65_535) + 1;

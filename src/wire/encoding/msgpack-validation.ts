@@ -1,6 +1,6 @@
 /**
- * Validates MessagePack bytes before decoding, without building any value. This keeps a peer from making the
- * decoder allocate more than was sent, overflow the stack, or construct anything but plain data.
+ * Validation of MessagePack bytes before decoding, without building any value. The check keeps a peer from
+ * making the decoder allocate more than was sent, overflow the stack, or construct anything but plain data.
  *
  * The rules: no extension types (dates, sets, errors, regular expressions, references), string keys only,
  * limited depth, and no length beyond the end of the input.
@@ -58,7 +58,7 @@ interface Layout {
   readonly kind: "scalar" | "array" | "map" | "undefined";
   /** Bytes of the length field after the tag. */
   readonly lengthBytes: 0 | 1 | 2 | 4;
-  /** Number of payload bytes or elements, if the tag itself encodes it. */
+  /** Number of payload bytes or elements, if the tag itself encodes that number. */
   readonly count?: number;
 }
 

@@ -7,7 +7,7 @@
  */
 export type WireErrorCode = "malformed" | "too-large" | "mismatch" | "unencodable";
 
-/** Thrown by the codec. A driver that receives bytes from a peer catches it and drops the message. */
+/** Thrown by the codec. A driver that decodes a peer's message catches this error and drops the message. */
 export class WireError extends Error {
   override readonly name = "WireError";
   readonly code: WireErrorCode;

@@ -1,8 +1,9 @@
 /**
  * Encoding of membership datagrams. In an idle fleet, nearly all datagrams are pings or their replies without
- * piggybacked updates, and handling them is most of a node's work. These use a short fixed layout:
+ * piggybacked updates, and handling them is most of a node's work. Such datagrams use a short fixed layout,
+ * with sizes in bytes:
  *
- * `0xc1 · kind u8 · sequence u32 · sender 16 · target 16 (ping only) · sender address in ASCII`
+ * `0xc1 || kind (1) || sequence (4) || sender ID (16) || target ID (16, ping only) || ASCII sender address`
  *
  * All other datagrams are MessagePack, in which no value begins with 0xc1.
  */

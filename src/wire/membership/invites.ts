@@ -1,4 +1,4 @@
-/** Schemas of the invite information that members exchange. */
+/** Schemas of the invite information that nodes exchange. */
 import * as v from "valibot";
 import type { MadeInvite } from "../../model/views.ts";
 
@@ -12,8 +12,8 @@ export const createdInviteSchema = v.object({
 }) satisfies v.GenericSchema<unknown, MadeInvite>;
 
 /**
- * `good` lists the valid invites that the member created, and `takenBack` all revoked invites that it knows
- * of.
+ * One node's knowledge of invites. `good` lists the valid invites that the node created. `takenBack` lists
+ * all revoked invites that the node knows of.
  */
 export const knownInvitesSchema = v.object({
   good: v.array(createdInviteSchema),

@@ -1,5 +1,5 @@
 /**
- * Schema of the fleet's key chain, as members exchange and store it. The chain has the fleet's original keys,
+ * Schema of the fleet's key chain, as nodes exchange and store it. The chain has the fleet's original keys,
  * and the new keys of each rotation.
  */
 import * as v from "valibot";

@@ -14,8 +14,8 @@ const statusSchema = v.picklist(memberStatuses);
 export const blockSchema = v.pipe(countSchema, v.maxValue(2 ** 23 - 1));
 
 /**
- * A node's WireGuard public key. It is checked only loosely here: the overlay network validates it before
- * use, and ignores an unknown format.
+ * A node's WireGuard public key. Only the length is checked here: the overlay network validates the key
+ * before use, and ignores an unknown format.
  */
 export const wireguardSchema = v.pipe(v.string(), v.maxLength(64));
 

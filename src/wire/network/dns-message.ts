@@ -1,9 +1,9 @@
 /**
  * DNS messages (RFC 1035, 6891): parses a query, and encodes a response within the size limit.
  *
- * Uses dns-packet, which is widely used on npm and still maintained, although it has needed no release since
- * 2023. The library throws on unreadable input and accepts packets that no resolver sends, so this file
- * handles both cases.
+ * The dns-packet library does the encoding. That library is widely used and still maintained, although it has
+ * needed no release since 2023. This file catches the library's exceptions for unreadable input, and rejects
+ * invalid queries that the library accepts.
  */
 import {
   decode,
@@ -129,8 +129,8 @@ function errorResponse(packet: Buffer, code: ResponseCode): ReadPacket {
 }
 
 /**
- * Returns a BADVERS response with the supported EDNS version. The upper bits of that code are in the OPT
- * record (RFC 6891, 6.1.3).
+ * Returns a BADVERS response with the supported EDNS version. The upper bits of the BADVERS code are in the
+ * OPT record (RFC 6891, 6.1.3).
  */
 function badVersionResponse(packet: Buffer, question: Question): ReadPacket {
   const extension: OptAnswer = { ...ownOptRecord, extendedRcode: 1 };

@@ -1,6 +1,6 @@
 /**
- * Schemas of endpoint updates, by which a deployment's leader sends the addresses of its ready replicas to
- * the nodes that subscribe to them.
+ * Schemas of endpoint updates, by which a deployment's leader sends the addresses of the ready replicas to
+ * subscribed nodes.
  */
 import { programsSchema } from "../schemas/programs.ts";
 import * as v from "valibot";

@@ -16,7 +16,9 @@ const portSchema = v.object({
   protocol: v.picklist(protocols),
 });
 
-/** Mirrors the trace requests of the overlay port. Without `from`, the packet comes from the node itself. */
+/**
+ * Mirrors the trace requests of the `Overlay` port. Without `from`, the packet comes from the node itself.
+ */
 export const packetTraceRequestSchema = v.variant("part", [
   v.object({
     part: v.literal("leaving"),

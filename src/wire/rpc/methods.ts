@@ -56,8 +56,8 @@ const callRequestSchema = placementRequestSchema;
 const callResponseSchema = offerResponseSchema;
 
 /**
- * Asks a node to pull the images and check its capacity for a replacement replica, before the old replica is
- * stopped. The resources of the promise that it replaces count as free.
+ * Asks a node to pull the images and check capacity for a replacement replica, before the old replica is
+ * stopped. The resources of the promise in `replaces` count as free.
  */
 const prepareRequestSchema = v.object({
   deployment: idSchema,
@@ -96,7 +96,7 @@ const releaseResponseSchema = v.object({
   unknown: v.array(promiseIdSchema),
 });
 
-/** A new leader asks a node to report all its promises for the cohort. */
+/** A new leader asks a node to report all promises that the node has made to the cohort. */
 const inquireRequestSchema = v.object({
   cohort: cohortRefSchema,
   /** Asks the node to send all status reports again, with higher sequence numbers. */
@@ -106,23 +106,28 @@ const inquireRequestSchema = v.object({
 });
 const inquireResponseSchema = v.object({
   reports: v.array(reportSchema),
-  /** The node also runs replicas of the deployment for another lineage, which this cohort may still adopt. */
+  /**
+   * Set if the node also runs replicas of the deployment for another lineage. This cohort may still adopt
+   * those replicas.
+   */
   isPartial: v.exactOptional(v.literal(true)),
 });
 
 /**
- * Status reports from a replica's node to its cohort. The response says whether the voter accepted them, or
- * names the leader.
+ * Status reports from a replica's node to a voter of the cohort. The response either confirms that the voter
+ * accepted the reports, or names the leader.
  */
 const reportRequestSchema = v.object({ group: groupIdSchema, reports: v.array(reportSchema) });
 const reportResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("taken") }),
   v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
-  /** This node has no such group. */
+  /** The receiver has no such Raft group. */
   v.object({ kind: v.literal("unknown-group") }),
 ]);
 
-/** Asks to renew the leases of these promises. The response lists the granted ones. */
+/**
+ * Asks to renew the leases of the listed promises. The response lists the promises whose leases were granted.
+ */
 const leaseRequestSchema = v.object({
   group: groupIdSchema,
   promises: v.pipe(v.array(promiseIdSchema), v.maxLength(10_000)),
@@ -133,17 +138,19 @@ const leaseResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("unknown-group") }),
 ]);
 
-/** Asks a directory node which live cohort it knows for a deployment. */
+/** Asks a directory node for the Raft group ID of a deployment's live cohort. */
 const cohortOfRequestSchema = v.object({ deployment: idSchema });
-/** `isNew` means that the node has just joined and may not have the record yet. */
+/**
+ * `isNew` means that the directory node has just joined the fleet and may not have the directory record yet.
+ */
 const cohortOfResponseSchema = v.object({
   group: v.exactOptional(groupIdSchema),
   isNew: v.exactOptional(v.literal(true)),
 });
 
 /**
- * The leader tells a replica's node which of its status reports are in the Raft log, and which of its
- * promises do not belong to the cohort.
+ * The leader tells a replica's node which of that node's status reports are in the Raft log, and which of
+ * that node's promises do not belong to the cohort.
  */
 const acknowledgeRequestSchema = v.object({
   cohort: cohortRefSchema,
@@ -157,7 +164,10 @@ const changeRequestSchema = v.object({
   requestId: requestIdSchema,
   change: userChangeSchema,
   by: bySchema,
-  /** Set if another member already forwarded the request. A non-leader does not forward it again. */
+  /**
+   * Set if another cohort member already forwarded the request. A non-leader does not forward such a request
+   * again.
+   */
   isRelayed: v.boolean(),
 });
 const changeResponseSchema = v.variant("kind", [
@@ -168,8 +178,8 @@ const changeResponseSchema = v.variant("kind", [
 ]);
 
 /**
- * Asks a voter to join a new cohort. It is sent by the node that received the create request. The voter makes
- * the initial snapshot durable before it responds.
+ * Asks a voter to join a new cohort. Sent by the node that received the create request. The voter makes the
+ * initial snapshot durable before responding.
  */
 const foundRequestSchema = v.object({
   charter: charterSchema,
@@ -179,8 +189,8 @@ const foundRequestSchema = v.object({
 });
 
 /**
- * Asks a node for whatever state it still has of a deployment that has lost quorum, so that the deployment
- * can be recovered.
+ * Asks a node for any state it still has of a deployment that has lost quorum, so that the deployment can be
+ * recovered.
  */
 const remainsRequestSchema = v.object({ deployment: idSchema });
 const remainsResponseSchema = v.object({
@@ -201,7 +211,7 @@ const remainsResponseSchema = v.object({
   held: heldSchema,
 });
 
-/** A request that only names a group, such as the one to discard a group whose bootstrap failed. */
+/** A request that only names a Raft group, such as the request to discard a group whose bootstrap failed. */
 const groupRequestSchema = v.object({ group: groupIdSchema });
 
 const emptySchema = v.object({});
@@ -225,7 +235,7 @@ const runsResponseSchema = v.variant("kind", [
 
 /** Asks whether the receiver's list of namespaces differs from the sender's. */
 const namespacesRequestSchema = v.object({ digest: v.pipe(v.string(), v.maxLength(64)) });
-/** `versions` is the receiver's list of namespaces. It is absent if the two lists are equal. */
+/** `versions` is the receiver's list of namespaces, and is absent if that list equals the sender's. */
 const namespacesResponseSchema = v.object({ versions: v.exactOptional(knownNamespacesSchema) });
 
 /** Asks whether a node has a shared volume, or is assigned to have it. */
@@ -251,7 +261,7 @@ const restartResponseSchema = v.object({ isHeld: v.boolean() });
 
 const availabilityRequestSchema = v.object({ availability: availabilitySchema });
 
-/** The node's labels and taints after the change, or the reason why it was rejected. */
+/** The node's labels and taints after the change, or the reason why the change was rejected. */
 const labelsAndTaintsResponseSchema = v.variant("ok", [
   v.object({ ok: v.literal(true), value: v.object({ labels: labelsSchema, taints: taintsSchema }) }),
   v.object({ ok: v.literal(false), error: problemSchema }),
@@ -259,7 +269,7 @@ const labelsAndTaintsResponseSchema = v.variant("ok", [
 
 /**
  * Asks a node to consent to a rotation of the fleet's keys. `mark` identifies the current key chain. With
- * `isOver`, withdraws that request.
+ * `isOver`, withdraws the earlier request for consent.
  */
 const agreeOnKeysRequestSchema = v.object({
   mark: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
@@ -267,7 +277,7 @@ const agreeOnKeysRequestSchema = v.object({
 });
 const agreeOnKeysResponseSchema = v.object({ isAgreed: v.boolean() });
 
-/** Optionally offers a key chain to adopt. The response is always the node's resulting chain. */
+/** Optionally offers a key chain to adopt. The response is always the receiver's chain after the call. */
 const keysRequestSchema = v.object({ chain: v.exactOptional(keyChainSchema) });
 const keysResponseSchema = v.object({ chain: keyChainSchema });
 

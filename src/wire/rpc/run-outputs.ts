@@ -17,16 +17,19 @@ const heldTrySchema = v.object({
   replica: countSchema,
   completion: countSchema,
   try: countSchema,
-  /** Whether the earliest lines were dropped to make space for later ones. */
+  /** Whether the earliest output lines were dropped to make space for later ones. */
   isCut: v.boolean(),
-  /** Whether the promise has left the promise table, so that no more lines will follow. */
+  /** Whether the promise has left the promise table, so that no more output will follow. */
   isOver: v.boolean(),
 });
 export type HeldTry = v.InferOutput<typeof heldTrySchema>;
 
 export const heldTriesSchema = v.object({ tries: v.array(heldTrySchema) });
 
-/** Metadata of one container's output. The lines are in a separate record, which is read only on request. */
+/**
+ * Metadata of one container's output. The output lines are in a separate database record, which is read only
+ * on request.
+ */
 export const keptOutputSchema = v.object({
   ...runKeySchema.entries,
   ...v.omit(heldTrySchema, ["isOver"]).entries,

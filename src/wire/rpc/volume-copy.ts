@@ -1,6 +1,6 @@
 /**
  * The name of the stream over which one volume is copied to another node. The `VolumeCopier` adapter defines
- * its content.
+ * the stream's content.
  */
 import * as v from "valibot";
 import { idSchema, nameSchema } from "../schemas/scalars.ts";

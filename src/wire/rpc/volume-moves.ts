@@ -82,10 +82,15 @@ const beginSchema = v.object({
   by: bySchema,
   isConfined: optional(v.literal(true)),
 });
-/** The target node's response to a step of a volume move. Without `refusal`, it agrees. */
+/**
+ * The target node's response to a step of a volume move. A missing `refusal` means that the target agrees.
+ */
 const consentSchema = v.object({ refusal: optional(textSchema) });
 
-/** The first four RPCs go to the source node. The source sends the others to the target. */
+/**
+ * The RPCs of volume moves. The first four go to the source node. The source sends the rest to the target
+ * node.
+ */
 export const movingMethods = {
   beginMove: { name: "move.begin", request: beginSchema, response: viewOutcomeSchema },
   cancelMove: {

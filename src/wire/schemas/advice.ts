@@ -1,6 +1,6 @@
 /**
  * Schema of the CLI commands that an error or status suggests to the user (`Advice`), for peer messages and
- * stored records. With a strict object constructor, it also describes API responses.
+ * stored records. With a strict object constructor, the schema also describes API responses.
  */
 import * as v from "valibot";
 import {
@@ -55,8 +55,8 @@ export function adviceOf(object: TemplateRules["object"]): Checked<Advice> {
 const adviceSchema = adviceOf(peerRules.object);
 
 /**
- * A list of suggested commands. Kinds that only a newer release knows are dropped, because the text of the
- * error or status has the same information.
+ * A list of suggested commands. Kinds that only a newer release knows are dropped. No information is lost,
+ * because the text of the error or status repeats the suggestion.
  */
 export const helpsSchema: Checked<readonly Advice[]> = v.pipe(
   v.array(v.unknown()),

@@ -1,6 +1,6 @@
 /**
- * Schemas of the shared domain types, for data from peers and from disk. Like all input, they have size
- * limits.
+ * Schemas of the shared domain types, for data from peers and from disk. Like all input schemas, these limit
+ * the size of values.
  */
 import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
@@ -211,9 +211,7 @@ export const offerResponseSchema = v.variant("kind", [
 ]);
 
 const ancestorSchema = v.object({ group: groupIdSchema, specVersion: countSchema });
-/**
- * A list of lineages, such as a cohort's ancestors, each with the latest spec version that is known of it.
- */
+/** A list of lineages, such as a cohort's ancestors, each with its latest known `specVersion`. */
 export const lineSchema = v.pipe(v.array(ancestorSchema), v.maxLength(64));
 
 export const charterSchema = v.object({

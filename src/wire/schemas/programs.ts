@@ -12,7 +12,7 @@ export function isJson(value: unknown, depthMax: number): value is Json {
   return Object.values(value).every((member) => isJson(member, depthMax - 1));
 }
 
-/** Any JSON value, from a peer or from disk. It may be nested more deeply than an API request allows. */
+/** Any JSON value, from a peer or from disk. The nesting limit is higher than for API requests. */
 export const jsonSchema = v.pipe(
   v.unknown(),
   v.check((value) => isJson(value, 48), "expected JSON"),

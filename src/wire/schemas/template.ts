@@ -47,7 +47,7 @@ export interface TemplateRules {
 
   readonly text: Checked<string>;
   readonly args: Checked<string[]>;
-  /** A program and its arguments. */
+  /** An executable and its arguments. */
   readonly program: Checked<string[]>;
   readonly name: Checked<string>;
   readonly image: Checked<string>;
@@ -282,8 +282,8 @@ const args = v.pipe(v.array(argument), v.maxLength(4_096));
 const texts = v.record(v.string(), v.string());
 
 /**
- * More permissive than the rules for API requests, but still bounded. A newer release may allow larger
- * values, and its unknown fields are dropped.
+ * The rules for data from peers and disk. The limits are higher than for API requests, because a newer
+ * release may allow larger values. Unknown fields are dropped.
  */
 export const peerRules: TemplateRules = {
   object: (entries) => v.object(entries),

@@ -1,6 +1,6 @@
 /**
- * Schemas for ordering updates across deployments: the versions of its `after` dependencies that a deployment
- * waits for, and the version status that each deployment publishes.
+ * Schemas for ordering updates across deployments: the versions that a deployment waits for in its `after`
+ * dependencies, and the status that each deployment publishes about its own version.
  */
 import * as v from "valibot";
 import { prerequisitesMax } from "../../model/deployment/start-order.ts";

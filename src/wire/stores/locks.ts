@@ -42,8 +42,8 @@ export const lockMethods = {
     ]),
   },
   /**
-   * Asks the node through which a client holds a lock whether it still knows the client's holder ID. Only
-   * nodes that support this call issue holder IDs.
+   * A client holds a lock through a node. This call asks that node whether it still knows the client's holder
+   * ID. Only nodes that support the call issue holder IDs.
    */
   confirmLock: {
     name: "lock.confirm",

@@ -17,7 +17,7 @@ export const storeMethods = {
     response: v.variant("kind", [
       v.object({ kind: v.literal("written"), version: countSchema, changed: v.boolean() }),
       v.object({ kind: v.literal("problem"), problem: problemSchema }),
-      /** The write is in the log, but has not been replicated to a second machine yet. */
+      /** The write is in the Raft log, but has not been replicated to a second machine yet. */
       v.object({ kind: v.literal("uncopied") }),
       ...redirectResponses,
     ]),
@@ -26,13 +26,13 @@ export const storeMethods = {
     name: "store.read",
     request: v.object({
       group: groupIdSchema,
-      /** Allows any member to respond from its local state. */
+      /** Allows any cohort member to respond from its local state, which may be stale. */
       isStale: v.boolean(),
       key: v.exactOptional(valueKeySchema),
       prefix: v.exactOptional(valueKeySchema),
       /** If false, the values are returned with empty contents. */
       withContents: v.boolean(),
-      /** The leader omits the values if the store is still at this version. */
+      /** The leader omits the values if the store's `version` counter still equals this value. */
       unlessVersion: v.exactOptional(countSchema),
     }),
     response: v.variant("kind", [
