@@ -68,8 +68,8 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
 }
 
 /**
- * Adds a more specific hint to a problem. For example, an agent that does not understand a request may run
- * another build, which a user who has just replaced the binary needs to know.
+ * Adds a more specific hint to a problem. For example, if the agent does not understand a request, the hint
+ * says that the agent runs a different build than the CLI.
  */
 async function withSpecificHint(
   problem: ReportedProblem,
@@ -138,7 +138,8 @@ function migrationHintFor(
   if (code === "commander.unknownCommand") {
     // Take the subcommand from the error message, because options may come between it and the command.
     const [, unknown = topic] = /unknown command '([^']*)'/.exec(message) ?? [];
-    // `cohort` has only one subcommand, so a word that is no typo of it is probably a deployment name.
+    // `show` is the only subcommand of `cohort`, so a word that is not a misspelling of `show` is probably a
+    // deployment name.
     if (command === "cohort" && !message.includes("Did you mean") && !/^(ls|list)$/.test(unknown ?? ""))
       return `did you mean muster cohort show ${unknown}?`;
     const fullCommand = `${command} ${isCommand(command) ? unknown : topic}`;

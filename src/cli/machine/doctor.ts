@@ -83,10 +83,7 @@ const examinationSchema = v.pipe(
   }),
 );
 
-/**
- * Builds the remote `doctor` command. The `--config` path refers to the remote machine, as it does for that
- * machine's agent.
- */
+/** Builds the remote `doctor` command. The `--config` path names a file on the remote machine. */
 function remoteDoctor({ config, listen }: DoctorFlags): RemoteCommand<Examination> {
   return {
     words: [

@@ -1,7 +1,7 @@
 /**
- * Returns the command that starts this program. A compiled binary embeds its sources, while a run from source
- * needs the entry file. Bun's own flags are included, because they stop it from loading settings and code
- * from the working directory (packaging/npm/muster).
+ * Returns the command that starts Muster. A compiled binary embeds its sources, while a run from source needs
+ * the entry file. Bun's own flags are included, because they stop Bun from loading settings and code from the
+ * working directory (packaging/npm/muster).
  */
 export function selfCommand(): readonly string[] {
   return Bun.main.startsWith("/$bunfs/")
@@ -10,8 +10,8 @@ export function selfCommand(): readonly string[] {
 }
 
 /**
- * Like `selfCommand`, for child processes. Uses the exact file that this process is running, even if it has
- * since been replaced, so both ends of a pipe run the same build.
+ * Like `selfCommand`, for child processes. Uses the executable that this process is running, even if the file
+ * has since been replaced, so that parent and child run the same build.
  */
 export function childCommand(): readonly string[] {
   const [, ...args] = selfCommand();

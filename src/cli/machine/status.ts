@@ -28,8 +28,8 @@ export function registerStatus(program: Program, context: CliContext): void {
 }
 
 /**
- * Returns a line that names the fleet that the node has just joined, because the user cannot tell that from
- * the invite token. Returns an empty string if the node has not just joined.
+ * Returns an output line that names the fleet that the node has just joined, because the invite token does
+ * not show the user the fleet's name. Returns an empty string if the node has not just joined.
  */
 export function joinedLine({ fleet, admittedBy }: StatusView): string {
   if (admittedBy === undefined) return "";

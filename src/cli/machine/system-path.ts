@@ -4,7 +4,8 @@
  */
 const directories = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"] as const;
 /**
- * The directories that PATH must contain. The others in `directories` are often symlinks to these, or empty.
+ * The directories that PATH must contain. The rest of `directories` are often empty, or symlinks to the two
+ * below.
  */
 const needed = ["/usr/sbin", "/usr/bin"] as const;
 

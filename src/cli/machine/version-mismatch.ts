@@ -5,8 +5,8 @@ import { commit, version } from "../version.ts";
 
 /**
  * Adds a version-mismatch hint to a problem. The CLI sends only well-formed requests, so an agent that
- * rejects one as malformed is from another release, typically because the binary was replaced and the agent
- * was not restarted.
+ * rejects a request as malformed is from another release. Typically the binary was replaced and the agent was
+ * not restarted.
  */
 export async function withVersionMismatchHint(
   problem: ReportedProblem,
@@ -21,8 +21,8 @@ export async function withVersionMismatchHint(
       "restart the agent with systemctl restart muster, or with muster down --keep and muster up";
     return withNext(problem, `the agent is ${builds}: ${restart}`);
   }
-  // A remote agent often runs a different build than the CLI, and that may be unrelated to the problem, so
-  // the original hint is kept too.
+  // A remote agent often runs a different build than the CLI. The mismatch may be unrelated to the problem,
+  // so the original hint is kept too.
   const own = problem.code !== "invalid-request" || problem.next === undefined ? "" : `${problem.next}; or `;
   return withNext(problem, `${own}use the same release on both: the agent on ${host} is ${builds}`);
 }

@@ -82,7 +82,9 @@ function formatFirewall({ nodeName, firewall = [] }: NodeNetworkView): readonly 
   return [`${what}; run muster doctor on that node for the commands that allow the traffic\n`];
 }
 
-/** A single open namespace is not reported, because it has no other namespace to be open to. */
+/**
+ * A single open namespace is not reported, because openness only allows traffic between two open namespaces.
+ */
 function formatOpenNamespaces(namespaces: readonly string[]): string {
   return namespaces.length < 2
     ? ""

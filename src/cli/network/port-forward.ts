@@ -41,7 +41,7 @@ export function registerPortForward(program: Program, context: CliContext): void
           next: `muster inspect ${target.key.name} -n ${target.key.namespace} lists them`,
         });
       // Check permissions early too. If the user's role may not forward ports, send one request now: the
-      // agent rejects it with the reason, and opens no connection.
+      // agent rejects the request with the reason, and opens no connection.
       const { role } = await client.self();
       if (role === "viewer" || (role === "editor" && specProblem(spec) !== undefined))
         (await client.forward(target.key, { port: pairs[0]?.remote ?? 1 })).kill();

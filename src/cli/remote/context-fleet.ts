@@ -1,6 +1,6 @@
 /**
- * Pins a context (a named list of remote machines) to the fleet of the first machine that responded, so that
- * a command never fails over to a machine of another fleet.
+ * The binding of a context (a named list of remote machines) to the fleet of the first machine that
+ * responded. The binding keeps a command from failing over to a machine of another fleet.
  */
 import { readFileSync, rmSync } from "node:fs";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -11,8 +11,8 @@ import { replaceFile, userFile } from "./contexts-file.ts";
 export class ContextFleet {
   readonly #name: string;
   /**
-   * The state file that stores the fleet's ID. The ID is not in the contexts file, because users edit that
-   * file, and a command such as `ps` must not modify it.
+   * The state file that stores the fleet's ID. The ID is not in contexts.yaml, because users edit
+   * contexts.yaml, and a command such as `ps` must not modify a user's file.
    */
   readonly #path: string | undefined;
   #fleet: string | undefined;
@@ -55,8 +55,8 @@ export class ContextFleet {
     try {
       if (this.#path !== undefined) replaceFile(this.#path, `${fleet}\n`);
     } catch {
-      // If the home directory is read-only, the pin is not saved, but it still holds for the rest of this
-      // command.
+      // If the home directory is read-only, the fleet's ID is not saved, but still applies for the rest of
+      // this command.
     }
     return fleet;
   }

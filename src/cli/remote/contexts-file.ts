@@ -1,6 +1,6 @@
 /**
- * Reads and writes contexts.yaml, which maps context names to remote machines. Users edit it and keep it with
- * their dotfiles, so changes preserve its comments and follow a symlink.
+ * Access to contexts.yaml, which maps context names to remote machines. Users edit the file and keep it with
+ * their dotfiles, so a write preserves comments and follows a symlink.
  */
 import { randomUUID } from "node:crypto";
 import {
@@ -81,7 +81,8 @@ export class ContextsFile {
     this.path = userFile(env, "config", "contexts.yaml");
     const text = this.path === undefined ? "" : textIn(this.path);
     this.#usesCrlf = text.includes("\r\n");
-    // The failsafe schema reads every value as a string, because a context may be named 2024 or no.
+    // The failsafe schema reads every value as a string, because a context may be named `2024` or `no`, which
+    // YAML would otherwise read as a number or a boolean.
     const options = { schema: "failsafe", lineCounter: this.#lines, prettyErrors: false };
     this.#document = parseDocument(text.replaceAll("\r\n", "\n"), options);
     const [validationError] = this.#document.errors;
@@ -111,8 +112,8 @@ export class ContextsFile {
 
   use(name: string): void {
     if (name === (this.current ?? localContext)) return;
-    // Write `current: local` instead of deleting the key. Deleting it would drop the comments above it, which
-    // are often the file's header.
+    // Write `current: local` instead of deleting the key. Deleting the key would drop the comments above it,
+    // which are often the file's header.
     this.#document.set("current", name);
     this.#save();
   }

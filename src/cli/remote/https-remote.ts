@@ -1,6 +1,6 @@
 /**
- * Connects a CLI command to the API through a fleet's ingress (`--host https://...`). Unlike ssh, this cannot
- * select a specific machine or run a shell command.
+ * The connection of a CLI command to the API through a fleet's ingress (`--host https://...`). Unlike ssh,
+ * HTTPS cannot select a specific machine or run a shell command.
  */
 import { defined } from "../../model/assert.ts";
 import type { HttpsHost } from "../../client/https/https-host.ts";

@@ -1,4 +1,4 @@
-/** Applies `--host` and contexts to the CLI in a hook, so that individual commands need not handle them. */
+/** A Commander hook that applies `--host` and contexts, so that individual commands need not handle them. */
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { useGrantedNamespace } from "../granted-namespace.ts";
 import type { Program } from "../root.ts";
@@ -8,9 +8,9 @@ import { commandScopeOf } from "../../client/connection/command-scope.ts";
 import { remoteFor } from "./remote.ts";
 
 /**
- * With `--host` or `--context`, that flag is added to every `muster ...` command that the output suggests.
- * These commands also print user-written text, such as a container's command, so only their hint lines are
- * rewritten.
+ * Commands whose output includes user-written text, such as a container's command. The user's `--host` or
+ * `--context` flag is normally added to every `muster ...` command in the output. For the commands below,
+ * only hint lines are rewritten, so that the user's text stays intact.
  */
 const commandsThatPrintUserText: ReadonlySet<string> = new Set(["inspect", "plan", "manifest", "--manifest"]);
 

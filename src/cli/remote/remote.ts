@@ -1,6 +1,6 @@
 /**
- * Connects one command to remote machines: checks that it may run remotely, opens the ssh forwardings, and
- * prints notes about them.
+ * The connection of one command to remote machines. The code here checks that the command may run remotely,
+ * forwards the agent's socket over ssh, and prints notes about failed hosts.
  */
 import { AgentUnreachable } from "../../client/failures.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -48,8 +48,9 @@ export function remoteFor(
       `${command} applies to one machine, but the context ${destination.context} has ${hosts.length}; nothing was changed`,
       `select the machine${typed === undefined ? "" : " instead of using --context"}: ${hosts.map(({ url }) => `--host ${url}`).join(", or ")}`,
     );
-  // `muster down` ignores no context, but refuses the implicit one: a script that means to stop the local
-  // agent must not remove a remote machine from its fleet by accident.
+  // `muster down` accepts an explicit `--host` or `--context`, but refuses a remote machine that only the
+  // current context selects. A script that means to stop the local agent must not remove a remote machine
+  // from its fleet by accident.
   if (command === "down" && destination.isCurrent === true)
     throw usageFailure(
       `muster down stops an agent, and ${destination.source} implicitly selects a remote machine; nothing was changed`,
@@ -133,7 +134,7 @@ function sshRemote(
         return runRemoteMuster(forwarding, forwarding.far, command);
       }
       // With a single host, there is no need to find a machine whose agent responds. Log in without
-      // forwarding the socket, so that this also works while the agent is down.
+      // forwarding the socket, so that the remote command also works while the agent is down.
       const login = await logIn(only, options);
       return runRemoteMuster(login, only, command).finally(() => login.close());
     },

@@ -121,8 +121,8 @@ async function unpackInto(archive: AsyncIterable<Uint8Array>, directory: string)
 
 /**
  * Moves one entry into a directory under `name`. An existing directory keeps its owner and mode, and the new
- * contents are merged into it. Anything else, especially a symlink, is replaced. Names are bytes and need not
- * be UTF-8.
+ * contents are merged into it. Any other existing entry, especially a symlink, is replaced. Names are bytes
+ * and need not be UTF-8.
  */
 async function moveIntoPlace(from: Buffer, directory: string, name: Buffer): Promise<void> {
   const to = childPath(directory, name);
@@ -133,7 +133,7 @@ async function moveIntoPlace(from: Buffer, directory: string, name: Buffer): Pro
   try {
     renameSync(from, to);
   } catch (error) {
-    // EXDEV means that another file system is mounted there, so copy instead.
+    // EXDEV means that the target is on another file system, so copy instead of renaming.
     if (!(error instanceof Error && "code" in error && error.code === "EXDEV")) throw error;
     rmSync(to, { force: true });
     await copyRecursively(from.toString(), to.toString());

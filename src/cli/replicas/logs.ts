@@ -127,8 +127,8 @@ async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFla
 }
 
 /**
- * Formats a log line. If `deployment` is given, the line is prefixed with `NAME/REPLICA |`; callers pass it
- * when lines of several replicas are mixed.
+ * Formats a log line. If `deployment` is given, the line is prefixed with `NAME/REPLICA |`. Callers pass
+ * `deployment` when lines of several replicas are mixed.
  */
 function textOf(
   { atMs, replica, text }: ReplicaLogLine,

@@ -11,7 +11,8 @@ import { dirname, join } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
 
 /**
- * Resolves the symlinks in all but the last path component. That component and any trailing slash are kept.
+ * Resolves the symlinks in all but the last path component. The last component and any trailing slash are
+ * kept.
  */
 export function resolveParentLinks(typed: string): string {
   const parts = typed.split("/").filter((part) => part !== "" && part !== ".");
@@ -47,8 +48,8 @@ function linkTarget(link: string): string | undefined {
 const pathOnly = 0o10000000;
 
 /**
- * Runs `work` with a path that stays bound to this directory, even if a container that shares it swaps in a
- * symlink meanwhile. `followLink` allows `directory` itself to be a symlink.
+ * Runs `work` with a path that stays bound to `directory`, even if a container that has the directory mounted
+ * replaces it with a symlink meanwhile. `followLink` allows `directory` itself to be a symlink.
  */
 export async function inDirectory<T>(
   directory: string | Buffer,

@@ -48,7 +48,7 @@ function orRefuse(read: () => void): void {
 
 class Filter implements TarSink {
   readonly #report: SanitizeReport;
-  /** The raw paths of skipped entries. Later hard links refer to these, and are skipped too. */
+  /** The raw paths of skipped entries. Later hard links to a skipped entry are skipped too. */
   readonly #skipped = new Set<string>();
   readonly #chunks: Uint8Array[] = [];
   #sizeBytes = 0;

@@ -66,7 +66,7 @@ export async function attachConsole(
   }
 }
 
-/** Turns the failure of an established session into exit code 125. */
+/** Throws the failure of an established session as a `RunFailure`, which exits with code 125. */
 export function failAsBroken(error: unknown): never {
   if (!(error instanceof ProblemError)) throw error;
   const message = `the connection broke, so output may be missing: ${error.problem.message}`;

@@ -17,7 +17,10 @@ export interface Console {
   readonly divertSignals?: ((listener: (signal: "SIGINT" | "SIGTERM") => void) => () => void) | undefined;
   /** Undefined when standard input and output are not both a terminal. */
   readonly terminal: ConsoleTerminal | undefined;
-  /** Whether standard output is a terminal, regardless of standard input. If absent, `terminal` decides. */
+  /**
+   * Whether standard output is a terminal, regardless of standard input. If absent, callers assume a terminal
+   * when `terminal` is defined.
+   */
   readonly isOutputTerminal?: boolean;
 }
 
@@ -38,15 +41,15 @@ export interface CliContext {
   /** The exit code of the process. A thrown failure overrides it. */
   exitCode: number;
   /**
-   * Set for `muster lock`: the signals that the caller ignores, and the inherited file descriptors above
-   * standard error.
+   * Set for `muster lock`: the signals that the parent process ignored, and the inherited file descriptors
+   * above standard error.
    */
   readonly inherited?: { readonly ignored: readonly number[]; readonly fds: readonly number[] };
   /** Set before the command runs if it connects to a remote machine. */
   remote?: Remote;
   /**
-   * Set if the user gave `--host` or `--context`. These functions add that flag to each `muster ...` command
-   * that is suggested in normal output (`output`) or in a hint (`advice`).
+   * Set if the user gave `--host` or `--context`. The two functions add the user's flag to each `muster ...`
+   * command that is suggested in normal output (`output`) or in a hint (`advice`).
    */
   aim?: { readonly output: (text: string) => string; readonly advice: (text: string) => string };
 }

@@ -11,8 +11,8 @@ import {
 } from "../../client/failures.ts";
 
 /**
- * The exit codes, which are part of the CLI's contract (docs/reference/cli.md). `exec` exits with the
- * command's own code instead of 0.
+ * The exit codes, which are part of the CLI's contract (docs/reference/cli.md). `exec` exits with the code of
+ * the process in the container instead of 0.
  */
 export const exitCodes = {
   ok: 0,
@@ -23,8 +23,8 @@ export const exitCodes = {
   /** `plan` found that `apply` would change something. */
   changes: 5,
   /**
-   * `run --rm` could not start the program or did not observe its exit, or a stream of `exec`, `attach` or
-   * `cp` broke. Docker uses the same code.
+   * `run --rm` could not start the container's process or did not observe its exit, or a stream of `exec`,
+   * `attach` or `cp` broke. Docker uses the same code.
    */
   notRun: 125,
   /** 128 + SIGINT: the user interrupted the command before it finished. */
@@ -44,8 +44,8 @@ export class SeveralFailures extends Error {
 }
 
 /**
- * A failure of `run --rm` itself, or a broken stream of `exec`, `attach` or `cp`. It exits with 125, so that
- * it is not mistaken for the exit code of the container's process.
+ * A failure of `run --rm` itself, or a broken stream of `exec`, `attach` or `cp`. The CLI exits with 125, so
+ * that the failure is not mistaken for the exit code of the container's process.
  */
 export class RunFailure extends Error {
   override readonly name = "RunFailure";

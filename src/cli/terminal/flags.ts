@@ -166,7 +166,7 @@ export function parseEncryption(text: string): Outcome<EncryptionUse, string> {
 
 /**
  * Parses `--recover-after`. Returns milliseconds, or undefined for `never`. The minimum is one second,
- * because with less a restarting machine would be considered lost.
+ * because a shorter delay would treat a restarting machine as permanently gone.
  */
 export function parseRecoverAfter(text: string): Outcome<number | undefined, string> {
   if (text === "never") return { ok: true, value: undefined };

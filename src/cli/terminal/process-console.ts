@@ -53,7 +53,7 @@ function processTerminal(): ConsoleTerminal {
     raw() {
       process.stdin.setRawMode(true);
       // Raw mode leaves output processing on, which turns each newline into CR LF and breaks the layout of
-      // full-screen programs. Turn it off.
+      // full-screen programs. Turn output processing off.
       if (Bun.which("stty") !== null) Bun.spawnSync(["stty", "-opost"], { stdin: "inherit" });
       return () => process.stdin.setRawMode(false);
     },

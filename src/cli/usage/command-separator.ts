@@ -1,7 +1,7 @@
 /**
  * Inserts `--` before the user's own command, as in `exec web sh -c 'ls /'`. Users of other tools expect all
- * following arguments, including options, to go to that command. Without `--`, Commander would parse `-c` as
- * a Muster option.
+ * following arguments, including options, to go to their own command. Without `--`, Commander would parse
+ * `-c` as a Muster option.
  */
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import type { Option } from "commander";
@@ -36,8 +36,8 @@ export function insertCommandSeparator(argv: readonly string[], program: Program
 }
 
 /**
- * Returns whether the option `word` consumes the next argument as its value. For combined short options such
- * as `-it`, the last letter decides.
+ * Returns whether the option `word` consumes the next argument as its value. Combined short options such as
+ * `-it` do so only if the last letter is the first one that takes a value.
  */
 function takesNext(word: string, options: readonly Option[]): boolean {
   if (word.startsWith("--")) return options.some((one) => one.long === word && one.required);

@@ -72,10 +72,10 @@ function tables(tree: readonly CompletionCommand[], item: (name: string, about: 
 }
 
 /**
- * A shell function that parses the arguments before the cursor. It sets `where` to the current subcommand,
- * `awaited` to the kind of value that the previous option expects, and `given` to the number of positional
- * arguments so far. It fails after `--`, where the arguments belong to another program. It indexes no array,
- * so it works in both bash and zsh.
+ * A shell function that parses the arguments before the cursor. The function sets `where` to the current
+ * subcommand, `awaited` to the kind of value that the previous option expects, and `given` to the number of
+ * positional arguments so far. It fails after `--`, where the arguments belong to another program. Bash and
+ * zsh index arrays differently, so the function uses no array index.
  */
 const walk = `_muster_walk() {
   where= awaited= given=0

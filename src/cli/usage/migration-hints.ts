@@ -1,6 +1,6 @@
 /**
- * Hints for users who type the commands and options of Docker, Kubernetes and similar tools. They appear only
- * in error messages and are not aliases.
+ * Hints for users who type the commands and options of Docker, Kubernetes and similar tools. The hints appear
+ * only in error messages and are not aliases.
  */
 import { refusedFlags } from "../../manifest/validation/not-supported.ts";
 import { allRows } from "../../manifest/tables/spec-fields.ts";

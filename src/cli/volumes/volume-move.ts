@@ -117,8 +117,8 @@ async function deploymentUnlessShared(
 type DataLocation = NonNullable<DeploymentView["homes"]>[number];
 
 /**
- * Selects the replicas whose data should move. If no node has data for them, returns one request anyway, so
- * that the user gets the agent's error message.
+ * Selects the replicas whose data should move. If no node has data for the requested replicas, returns one
+ * entry anyway, so that the user gets the agent's error message.
  */
 function selectReplicas(
   view: DeploymentView,
@@ -202,8 +202,8 @@ export class Mover {
   }
 
   /**
-   * Awaits `work`. If it fails, prints the moves that completed earlier before rethrowing; they are not
-   * rolled back.
+   * Awaits `work`. If `work` fails, prints the moves that completed earlier, and rethrows. Completed moves
+   * are not rolled back.
    */
   async reportCompletedOnFailure(work: Promise<void>): Promise<void> {
     try {

@@ -56,7 +56,7 @@ export const defaultLayer = (): Layer => ({ name: "default", config: defaults() 
 
 /**
  * Merges the layers; later layers win. Labels are merged by key. `invite` and `inviteFile` count as one
- * setting, so only the later one applies.
+ * setting, so a layer that sets either of them overrides both.
  */
 export function mergeLayers(layers: readonly Layer[]): Settings {
   let config: UpConfig = {};
@@ -91,8 +91,8 @@ export function mergeLayers(layers: readonly Layer[]): Settings {
 }
 
 /**
- * Checks that imageDiskLow does not exceed imageDiskHigh after merging, since each layer may be valid on its
- * own. A default imageDiskLow is lowered to fit.
+ * Checks that imageDiskLow does not exceed imageDiskHigh after merging: layers that are each valid can still
+ * conflict. A default imageDiskLow is lowered to fit.
  */
 function withOrderedThresholds(config: UpConfig, origins: ReadonlyMap<SettingName, string>): UpConfig {
   const { imageDiskHigh = 100, imageDiskLow = 0 } = config;

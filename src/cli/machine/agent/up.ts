@@ -46,7 +46,7 @@ import {
 /** Grace period for in-flight requests when the agent stops. */
 const apiGraceMs = 1000;
 /**
- * The umask of the agent and its children, regardless of the caller's. Container users must be able to
+ * The umask of the agent and its children, regardless of the caller's umask. Container users must be able to
  * traverse directories that OCI runtimes create.
  */
 const fileMask = 0o022;
@@ -224,7 +224,7 @@ interface Start {
   readonly restored: RestoredFleet | undefined;
 }
 
-/** Runs the agent until it is stopped. Its containers keep running afterwards. */
+/** Runs the agent until it is stopped. The node's containers keep running afterwards. */
 async function serve(
   context: CliContext,
   globalFlags: UpFlags,
@@ -276,8 +276,8 @@ async function serve(
 
 /** Returns the config without the settings that this start does not need. */
 function startConfig(config: UpConfig, isMember: boolean, restored: RestoredFleet | undefined): UpConfig {
-  // A machine that is already a member needs no invite, so do not read the invite file, which may have been
-  // deleted.
+  // A machine that already belongs to a fleet needs no invite, so do not read the invite file, which may have
+  // been deleted.
   const { inviteFile: _used, ...membersConfig } = config;
   if (restored === undefined) return isMember ? membersConfig : config;
   // The first member of a restored fleet has no node to join, regardless of the machine's settings.

@@ -219,7 +219,7 @@ async function collectSpecs(client: MusterClient, isPartial: boolean): Promise<B
   };
 }
 
-/** Saves a job's last run, so that the restored job does not repeat it. */
+/** Returns a job's newest run for the backup, so that the restored job does not repeat that run. */
 function lastRunOf(job: JobView | undefined): Pick<SavedDeployment, "lastRun"> {
   const newest = job?.working ?? job?.last;
   if (newest === undefined) return {};
@@ -229,7 +229,7 @@ function lastRunOf(job: JobView | undefined): Pick<SavedDeployment, "lastRun"> {
 
 /**
  * Returns the access list, including revocations. A machine with an outdated access list may join the
- * restored fleet, and without the revocations it would bring revoked users back.
+ * restored fleet, and without the revocations that machine would restore the access of revoked users.
  */
 async function usersOf(client: MusterClient): Promise<AccessView | undefined> {
   const users = await client.access();
@@ -296,7 +296,7 @@ function checkOutputPath(path: string, isToReplace: boolean): void {
  * Writes the file with mode 0600, atomically and durably, so that a power loss cannot leave a partial file.
  */
 function writeAtomically(name: string, bytes: Uint8Array): void {
-  // Resolve a symlink so that the rename does not replace it.
+  // Resolve a symlink so that the rename replaces the link's target and not the link.
   const path = existsSync(name) ? realpathSync(name) : resolve(name);
   const staged = `${path}.${Bun.randomUUIDv7()}.part`;
   try {

@@ -6,8 +6,8 @@ import { readPassphrase } from "./passphrase.ts";
 import { selfCommand } from "../self-command.ts";
 
 /**
- * Validates a backup and returns its fleet, without changing anything. Rejects with ProblemError if it cannot
- * be restored on this machine.
+ * Validates a backup and returns its fleet, without changing anything. Rejects with ProblemError if the
+ * backup cannot be restored on this machine.
  */
 export async function restorable(
   file: string,

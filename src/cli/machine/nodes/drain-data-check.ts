@@ -11,9 +11,9 @@ import { unresponsiveNodes } from "../../../client/queries/unresponsive-nodes.ts
 import { dataReason, heldOn } from "../../../client/waiting/drained.ts";
 
 /**
- * Rejects if a replica that would leave the machine has files in an unnamed volume. Also rejects if that
- * cannot be checked, because the machine is alive but does not respond. `wanted` is the machine's name or an
- * id prefix.
+ * Rejects if a replica that would leave the machine has files in an unnamed volume. Also rejects if the check
+ * is impossible because the machine is alive but does not respond. `wanted` is the machine's name or an ID
+ * prefix.
  */
 export async function refuseUnnamedData(
   client: MusterClient,

@@ -1,6 +1,6 @@
 /**
- * How long a drain waits for other machines to replace the drained one as a voter of its key-value stores.
- * This is quick if another machine is available.
+ * The drain step that waits for other machines to replace the drained machine as a voter of key-value stores.
+ * Replacement is quick if a spare machine is available.
  */
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { storesNeeding, formatStores } from "../../../client/queries/store-quorum.ts";

@@ -33,7 +33,7 @@ export function registerForget(node: NodeCommand, context: CliContext): void {
 interface Situation {
   readonly found: NodeView | undefined;
   readonly nodes: readonly NodeView[];
-  /** The stores that have no quorum without that machine. */
+  /** The stores that have no quorum without the machine to be forgotten. */
   readonly stores: readonly string[];
 }
 

@@ -130,7 +130,7 @@ async function changeLabelsAndTaints(
   });
 }
 
-/** Waits until the replicas have moved, and resolves with those that stay on the node. */
+/** Waits until the replicas have moved, and resolves with the replicas that stay on the node. */
 async function waitUntilDrained(
   client: MusterClient,
   { node, name }: NodeAvailability,

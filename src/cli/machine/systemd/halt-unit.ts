@@ -11,7 +11,7 @@ import { runProgram } from "../../../linux/run-program.ts";
 import { quoted } from "./service-unit.ts";
 
 export interface HaltUnitOptions {
-  /** The command that starts the program, without arguments. */
+  /** The command that starts Muster, without arguments. */
   readonly command: readonly string[];
   readonly socketPath: string;
 }
@@ -19,15 +19,15 @@ export interface HaltUnitOptions {
 const timeoutMs = 30_000;
 
 /**
- * Registers the halt unit. Does nothing unless this is the main process of a systemd service. Rejects with
- * systemd's error message.
+ * Registers the halt unit. Does nothing unless the agent is the main process of a systemd service. Rejects
+ * with systemd's error message.
  */
 export async function registerHaltUnit(options: HaltUnitOptions): Promise<void> {
   if (!existsSync("/run/systemd/system")) return;
   const service = serviceIn(readFileSync("/proc/self/cgroup", "utf8"));
   if (service === undefined) return;
   if ((await run("systemctl", "show", "--property=MainPID", "--value", service)) !== `${process.pid}`) return;
-  // Stop a halt unit that the previous agent may have left, because it may name another binary or socket.
+  // Stop any halt unit that the previous agent left, because that unit may name another binary or socket.
   // Usually none exists.
   await run("systemctl", "stop", haltUnitOf(service)).catch(() => undefined);
   await run(...haltUnitCommand(service, options));
@@ -35,7 +35,7 @@ export async function registerHaltUnit(options: HaltUnitOptions): Promise<void> 
 
 /**
  * Returns the system service named in `groups`, the content of /proc/PID/cgroup. User services are ignored,
- * because the system's systemd does not know them.
+ * because the system instance of systemd does not manage them.
  */
 export function serviceIn(groups: string): string | undefined {
   return /^(?:\d+:name=systemd|0:):(?:\/[^/\n]+\.slice)+\/([^/\n]+\.service)$/m.exec(groups)?.[1];
@@ -49,17 +49,18 @@ export function haltUnitCommand(
   service: string,
   { command, socketPath }: HaltUnitOptions,
 ): readonly string[] {
-  // systemd runs this command whenever the agent's service stops, not only at shutdown, so `--at-shutdown`
-  // makes it do nothing in the other cases. The check cannot be a shell expression, because systemd 252
-  // corrupts a `$` in a transient unit on reload.
+  // systemd runs `stop` whenever the agent's service stops, so `--at-shutdown` makes the command do nothing
+  // except at shutdown. The check cannot be a shell expression, because systemd 252 corrupts a `$` in a
+  // transient unit on reload.
   const stop = [...command, "down", "--halt", "--at-shutdown", "--socket", socketPath];
   const properties = [
-    // Units stop in reverse order, so this unit stops while the agent and the network are still up.
+    // Units stop in reverse start order, so the halt unit stops while the agent and the network are still up.
     ...[`After=${service}`, `BindsTo=${service}`, "RemainAfterExit=yes"],
     // systemd does not expand % specifiers in the properties of a transient unit, so undo the escaping of
     // `quoted`.
     `ExecStop=${stop.map(quoted).join(" ").replaceAll("%%", "%")}`,
-    // No timeout is needed here, because the agent kills each container after its stop timeout.
+    // The halt unit needs no timeout, because the agent kills each container after the container's stop
+    // timeout.
     "TimeoutStopSec=infinity",
   ];
   return [

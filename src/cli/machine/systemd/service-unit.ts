@@ -2,7 +2,7 @@
 import { agentEnvironment } from "../agent/environment.ts";
 
 export interface UnitOptions {
-  /** The command that starts the program, without arguments. */
+  /** The command that starts Muster, without arguments. */
   readonly command: readonly string[];
   readonly dataDirectory: string;
   /** Extra arguments for `muster up`. */
