@@ -29,7 +29,10 @@ export class ConfigsClient {
     return this.#json("GET /v1/configs/:namespace/content", { key: { namespace }, query });
   }
 
-  /** With `again`, creates a new version even if the content is unchanged. */
+  /**
+   * Sets the content of a config or secret. With `again`, creates a new version even if the content is
+   * unchanged.
+   */
   set(
     kind: ConfigKind,
     { namespace, name }: DeploymentKey,

@@ -17,8 +17,8 @@ interface OutputChunk {
 }
 
 /**
- * Opens the session. Resolves when the process has started, and rejects with the agent's problem if it cannot
- * start. Rejects with the error from `unreachable` only if the request has not been sent.
+ * Opens the session. Resolves when the process has started, and rejects with the agent's problem if the
+ * process cannot start. Rejects with the error from `unreachable` only if the request has not been sent.
  */
 export function openSession(
   { socketPath, headers = {} }: AgentConnection,
@@ -26,7 +26,8 @@ export function openSession(
   request: object,
   unreachable: () => Error,
 ): Promise<ExecSession> {
-  // The first segment of a relative path would be parsed as the URL's host.
+  // Make the socket path absolute, because the first segment of a relative path would be parsed as the URL's
+  // host.
   const socket = new WebSocket(`ws+unix://${resolve(socketPath)}:${path}`, { headers });
   socket.binaryType = "arraybuffer";
   const started = Promise.withResolvers<ExecSession>();

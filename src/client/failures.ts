@@ -55,7 +55,8 @@ export class CommandFailure extends Error {
 }
 
 /**
- * Returns whether the user lacks permission to open the socket. The connection error does not reveal this.
+ * Returns whether the user lacks permission to open the socket. A connection error does not distinguish that
+ * case from a missing agent.
  */
 export function isForbidden(path: string): boolean {
   try {

@@ -48,8 +48,8 @@ export class MusterClient {
   readonly #untilInterrupted: { readonly signal?: AbortSignal };
 
   /**
-   * `connector` is a set of connections or a socket path. When `interrupted` aborts, pending calls reject with
-   * Interrupted.
+   * `connector` is a `Connector` or the path of a local socket. When `interrupted` aborts, pending calls
+   * reject with Interrupted.
    */
   constructor(connector: Connector | string, interrupted?: AbortSignal) {
     this.#connector = typeof connector === "string" ? oneSocket(connector) : connector;
@@ -80,8 +80,8 @@ export class MusterClient {
   }
 
   /**
-   * Replaces the problems that the calling replica reports. They expire after `ttlMs`; use `ProblemReporter`
-   * to renew them automatically.
+   * Replaces the problems that the calling replica reports. The problems expire after `ttlMs`; use
+   * `ProblemReporter` to renew them automatically.
    */
   reportProblems(body: RequestOf<"PUT /v1/self/problems">["body"]) {
     return this.#json("PUT /v1/self/problems", { body });
@@ -158,7 +158,7 @@ export class MusterClient {
     return this.#json("POST /v1/deployments/:namespace/:name/rollout", sent, { headers: writeHeaders() });
   }
 
-  /** Recovers the deployment from its surviving members after quorum loss. */
+  /** Recovers the deployment from the surviving members of its cohort after quorum loss. */
   recover(key: DeploymentKey, mayRunTwice: boolean) {
     const sent = { key, body: { mayRunTwice } };
     return this.#json("POST /v1/deployments/:namespace/:name/recovery", sent);
@@ -220,12 +220,12 @@ export class MusterClient {
    * proceeds even if deployments would lose their quorum.
    */
   async down(keep: boolean, force = false): Promise<void> {
-    // Omit `force` when unset. An upgrade stops an outdated agent with this request, and that agent refuses
-    // unknown fields.
+    // Omit `force` when unset. An upgrade sends this request to stop an agent of an older release, which
+    // refuses unknown fields.
     await this.#end(force ? { keep, force } : { keep });
   }
 
-  /** Stops the containers and the agent. The node stays a member. */
+  /** Stops the containers and the agent. The node stays in the fleet. */
   halt(): Promise<void> {
     return this.#end({ keep: false, halt: true });
   }
@@ -261,14 +261,17 @@ export class MusterClient {
   }
 
   /**
-   * Acknowledges the route message with the sequence number `n`, and all earlier ones. Calls the alias
-   * `/v1/watch/took`, because the agent may run version 0.2.0, which has no `/v1/watch/ack`.
+   * Acknowledges the route message with the sequence number `n`, and all earlier messages. Calls the alias
+   * `/v1/watch/took`, because the agent may run Muster 0.2.0, which has no `/v1/watch/ack`.
    */
   ack(n: number) {
     return this.#json("POST /v1/watch/took", { body: { n } });
   }
 
-  /** Streams logs. With `follow`, the stream resumes on the next machine if the current one dies. */
+  /**
+   * Streams logs. With `follow`, the stream resumes through the next remote agent if the connected agent
+   * dies.
+   */
   async *logs(key: DeploymentKey, query: LogQuery): AsyncGenerator<ReplicaLogLine> {
     if (!query.follow) return yield* this.#logs(key, query);
     const position = new ResumedLogs(query);
@@ -324,7 +327,8 @@ export class MusterClient {
         throw brokenCopy(error);
       });
     } catch (error) {
-      // A reset means that the response had started, but broke before its first bytes arrived.
+      // A connection reset means that the agent had begun to respond, but the connection broke before the
+      // first bytes arrived.
       throw isReset(error) ? brokenCopy(error) : error;
     }
   }
@@ -400,7 +404,7 @@ export class MusterClient {
     return this.#json("GET /v1/volumes/all", {});
   }
 
-  /** Abandons a deployment's data on a lost node. */
+  /** Abandons a deployment's data on a node that will not return. */
   async forgetData(key: DeploymentKey, node: string): Promise<void> {
     await this.#text("DELETE /v1/deployments/:namespace/:name/data", { key, query: { node } });
   }

@@ -1,4 +1,7 @@
-/** Keeps a program's current problems reported to its agent, so that `muster ps`, the metrics and notify show them. */
+/**
+ * A reporter that keeps a program's current problems registered with its agent, so that `muster ps`, the
+ * metrics and the notify add-on show the problems.
+ */
 import { createHash } from "node:crypto";
 import { ProblemError } from "../model/problems/problem.ts";
 import {
@@ -40,10 +43,10 @@ export class ProblemReporter {
   }
 
   /**
-   * Replaces this replica's whole list, and renews it in the background. An empty list clears it. Never
-   * throws, and sends nothing if the list is unchanged. Texts are truncated to the API's limits, and excess
-   * problems are merged into one. Each change of a text adds an entry to the deployment's log, so do not
-   * include counters or ages.
+   * Replaces this replica's list of problems, and renews the list in the background. An empty list clears all
+   * problems. Never throws, and sends nothing if the list is unchanged. Texts are truncated to the API's
+   * limits, and excess problems are merged into one. Each change of a text adds an entry to the deployment's
+   * Raft log, so do not include counters or ages.
    */
   report(problems: readonly ProgramProblem[]): void {
     const fitting = withinLimits(problems);

@@ -31,7 +31,7 @@ export interface StoreRequests {
 }
 
 interface Reading {
-  /** Without a quorum, accepts a member's last known state. */
+  /** Without a quorum, accepts the last known state of one member of the store's cohort. */
   readonly stale?: boolean;
 }
 
@@ -113,7 +113,7 @@ export class StoreClient {
     return this.#requests.json("DELETE /v1/stores/:namespace/:name", { key: store }, writing({}));
   }
 
-  /** Returns a consistent snapshot of all values, with secret values sealed. */
+  /** Returns a consistent snapshot of all values, with secret values encrypted. */
   saved(store: StoreKey, query: Reading = {}) {
     return this.#requests.json("GET /v1/stores/:namespace/:name/backup", { key: store, query });
   }

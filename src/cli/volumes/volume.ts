@@ -43,8 +43,8 @@ export function registerVolume(program: Program, context: CliContext): void {
       const old = nodes.flatMap(({ oldCopies = [], nodeName }) =>
         oldCopies.filter(isListed).map((each) => ({ ...each, node: nodeName })),
       );
-      // JSON output omits the old copies that moves left behind. Otherwise a script that looks up a volume's
-      // machine could get the machine of an old copy.
+      // Without `--old`, JSON output omits the old copies that moves left behind. Otherwise a script that
+      // looks up a volume's machine could get the machine of an old copy.
       if (options.old === true) await show(context, flags, old, formatVolumes);
       else await show(context, flags, volumes, () => formatVolumes([...volumes, ...old]));
       if (unreachable.length > 0)

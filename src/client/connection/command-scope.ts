@@ -40,7 +40,10 @@ const scopes: Readonly<Record<string, CommandScope>> = {
   "ingress password": "nobody",
 };
 
-/** `args` are the command's names and its flags, such as `image`, `prune`, `--all`. */
+/**
+ * Returns a command's scope (`reach`), and the key of `scopes` that matched. `args` are the command's names
+ * and flags, such as `image`, `prune`, `--all`.
+ */
 export function commandScopeOf(args: readonly string[]): {
   readonly reach: CommandScope;
   readonly command: string;

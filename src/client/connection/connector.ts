@@ -11,7 +11,7 @@ export interface AgentConnection {
   readonly socketPath: string;
   /** The remote machine as the user named it, such as `ssh://ann@n1`. Undefined for a local agent. */
   readonly host?: string;
-  /** The user that the remote agent identifies the client as. Idempotency keys are scoped per user. */
+  /** The user name under which the remote agent knows this client. Idempotency keys are scoped per user. */
   readonly caller?: string;
   /** Headers to send with every request, such as a token. */
   readonly headers?: Readonly<Record<string, string>>;
@@ -31,7 +31,7 @@ export interface Connector {
    */
   open(): Promise<AgentConnection>;
   /**
-   * Marks the connection's agent as unresponsive or gone, so that `open` uses the next one. Does nothing if
+   * Marks the connection's agent as unresponsive or gone, so that `open` uses the next agent. Does nothing if
    * the connection is already out of use.
    */
   markFailed(connection: AgentConnection): void;
@@ -40,8 +40,8 @@ export interface Connector {
 }
 
 /**
- * Returns a connector for one local socket. It has no failover, so it keeps using that socket after a
- * failure.
+ * Returns a connector for one local socket. The connector has no failover, so it keeps using that socket
+ * after a failure.
  */
 export function oneSocket(socketPath: string, headers: AgentConnection["headers"] = {}): Connector {
   const connection = { socketPath, headers };
@@ -58,7 +58,7 @@ export function oneSocket(socketPath: string, headers: AgentConnection["headers"
  * `api: fleet`. If the token is malformed, throws the error that the agent would return.
  */
 export function tokenConnector(socketPath: string, token: string): Connector {
-  // Validate first, because the error from `fetch` for an invalid header would quote the token.
+  // Validate the token first, because the error from `fetch` for an invalid header would quote the token.
   if (!tokenPattern.test(token)) throw new ProblemError(unknownTokenProblem);
   return oneSocket(socketPath, { [tokenHeader]: token });
 }

@@ -1,6 +1,6 @@
 /**
- * Failover between remote agents. If one stops responding, a request is retried on the next, but only if it
- * is idempotent.
+ * Failover between remote agents. If an agent stops responding, an idempotent request is retried on the next
+ * agent.
  */
 import type { Route } from "../../api/routes.ts";
 import { ProblemError, withNext, type ProblemCode } from "../../model/problems/problem.ts";
@@ -28,8 +28,8 @@ export function idempotencyOf(route: Route, headers: Readonly<Record<string, str
 }
 
 /**
- * Calls `request`, and fails over to the next agent if the current one is gone. Each agent is tried once. The
- * first may be tried a second time, after all others have failed.
+ * Calls `request`, and fails over to the next agent if the current agent is gone. Each agent is tried once.
+ * The first agent may be tried a second time, after all others have failed.
  */
 export async function withFailover<T>(
   connector: Connector,
@@ -49,8 +49,8 @@ export async function withFailover<T>(
       try {
         return await request(connection);
       } catch (error) {
-        // Over HTTPS, `unreachable` can mean that only the API proxy replica that got this request has lost
-        // its agent. Other replicas may still work, so retry.
+        // Over HTTPS, requests go through a replica of an API proxy. `unreachable` can mean that only that
+        // replica cannot reach its agent. Other replicas may still work, so retry.
         const isLost =
           connection.refusalOf !== undefined && idempotency !== "once" && hasCode(error, "unreachable");
         if (connection.host === undefined || !(isGone(error) || isLost)) throw error;
@@ -61,8 +61,8 @@ export async function withFailover<T>(
       }
     }
   } catch (error) {
-    // Mention the first attempt in the error, because it may be the cause: for example, a repeated deletion
-    // fails with `not-found`.
+    // Mention the first attempt in the error, because a write that was already applied can make the retry
+    // fail. For example, a repeated deletion fails with `not-found`.
     throw maybeAppliedOn?.host === undefined ? error : afterAttemptAt(maybeAppliedOn.host, error);
   }
 }

@@ -1,5 +1,6 @@
 /**
- * Adds the user's `--host` or `--context` flag to suggested commands, which are written for use on a node.
+ * Rewriting of suggested commands. Hints are worded for a user on a node, so the user's `--host` or
+ * `--context` flag is added to them.
  */
 import { commandScopeOf, type CommandScope } from "./command-scope.ts";
 
@@ -18,8 +19,8 @@ export function withHostFlag(text: string, { typed, reach, commands }: HostFlag)
   // Skip `muster` after `sudo` or `systemctl`: such a command is meant for a shell on the remote machine.
   const named = /(?<![\w/.-]|sudo |systemctl \w+ )muster (?=([a-z][a-z-]*(?: [a-z-]+)?))/g;
   return text.replace(named, (matched, following: string, at: number) => {
-    // Do not add the flag to a command that is meant for an operator, who has their own login, or to one that
-    // must run on a fleet machine because this connection is broken.
+    // Do not add the flag to a command that is meant for an operator, who has their own login. Also skip a
+    // command that must run on a fleet machine because the user's connection is broken.
     if (
       /\b(an(other)? operator|on a machine of the fleet,) [^;\n]*$/.test(
         text.slice(Math.max(0, at - clauseMax), at),
@@ -39,8 +40,8 @@ export function withHostFlag(text: string, { typed, reach, commands }: HostFlag)
 }
 
 /**
- * Applies `change` only to lines with a hint prefix. Use it for output that also contains text from users or
- * containers.
+ * Applies `change` only to lines with a hint prefix, such as `next:`. Meant for output that also contains
+ * text from users or containers.
  */
 export function mapHintLines(text: string, change: (line: string) => string): string {
   return text.replace(/^(?:muster|note|next|problem): .*$/gm, (line) => change(line));

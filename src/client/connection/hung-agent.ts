@@ -7,12 +7,15 @@ import type { AgentConnection } from "./connector.ts";
 import { unqueuedFetch } from "../http/unqueued-fetch.ts";
 
 /**
- * Time after which a pending request triggers a liveness probe. It is not a timeout, because some requests
- * are slow, such as leaving the fleet.
+ * Time after which a pending request triggers a liveness probe. The request itself has no timeout, because
+ * some requests are slow, such as leaving the fleet.
  */
 const probeAfterMsDefault = 5_000;
 
-/** Returns the response, or rejects with `unreachable` if the agent also ignores a liveness probe. */
+/**
+ * Waits for `response`, and probes the agent's liveness at intervals meanwhile. Rejects with `unreachable` if
+ * a probe times out.
+ */
 export async function unlessHung<T>(
   connection: AgentConnection,
   response: Promise<T>,
@@ -36,7 +39,7 @@ export async function unlessHung<T>(
   }
 }
 
-/** Wraps a stream so that it may be idle for any time, but fails if its agent stops responding to probes. */
+/** Wraps a stream so that it may be idle for any time, but fails if the agent stops responding to probes. */
 export function whileResponsive(
   connection: AgentConnection,
   body: ReadableStream<Uint8Array>,

@@ -45,8 +45,8 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
       message: `${name} has no access on this machine: there is no socket ${path}`,
       next: `${help}; or run this as root, such as with sudo`,
     };
-  // The agent recreates a user's socket when the user's access changes. That has happened if root's socket is
-  // older than this command and the user's socket is newer.
+  // The agent recreates a user's socket when the user's access changes. Detect such a change: root's socket
+  // is older than this process, so the agent has not restarted, but the user's socket is newer.
   const startedMs = performance.timeOrigin;
   if (root.ctimeMs > startedMs || socket.ctimeMs < startedMs) return problem;
   return {
@@ -71,7 +71,7 @@ function ownSocket(env: Environment): string | undefined {
   return own.find((path) => basename(path, socketEnding) === env["USER"]) ?? own[0];
 }
 
-/** Root's socket exists whenever the agent serves per-user sockets. */
+/** Returns the stats of root's socket, which exists whenever the agent serves per-user sockets. */
 function rootSocketIn(directory: string): Stats | undefined {
   return lstatIfExists(userSocket(directory, rootCaller.name));
 }

@@ -2,8 +2,8 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 
 /**
  * A `fetch` that bypasses Bun's limit of 256 concurrent requests, which only an environment variable at
- * startup can raise. A followed stream would occupy a slot forever, so it uses `node:http`, which has no such
- * limit.
+ * startup can raise. A followed stream would count against the limit forever, so followed streams use
+ * `node:http`, which has no such limit.
  */
 export interface UnqueuedRequest {
   readonly unix: string;
@@ -36,8 +36,8 @@ export async function unqueuedFetch(url: string, { unix, ...rest }: UnqueuedRequ
 }
 
 /**
- * Returns whether the request follows a stream, as `logs --follow` does. A command may have hundreds of these
- * open at once.
+ * Returns whether the request follows a stream, as `logs --follow` does. A command may have hundreds of
+ * followed streams open at once.
  */
 export function isFollowed({ query = {} }: { readonly query?: object }): boolean {
   return "follow" in query && query.follow === true;

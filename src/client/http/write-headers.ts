@@ -15,7 +15,7 @@ export function pinsHeaders(pins: readonly Pin[] = []): Readonly<Record<string, 
 
 export type DeclareOptions = DeclaredOrder & {
   readonly createOnly: boolean;
-  /** The request fails with `changed` unless the deployment still has the spec of this view. */
+  /** The request fails with `changed` unless the deployment's current spec is still the spec in `basis`. */
   readonly basis?: DeploymentView;
   readonly pins?: readonly Pin[];
 };

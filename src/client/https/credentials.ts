@@ -11,8 +11,8 @@ type Env = Readonly<Record<string, string | undefined>>;
 export const newTokenHint = "an operator can create one: muster access add NAME --role ROLE --token";
 
 /**
- * Returns `$MUSTER_TOKEN`, or throws CommandFailure. Messages never quote the variable, because it may hold
- * an unrelated secret.
+ * Returns `$MUSTER_TOKEN`, or throws CommandFailure. Messages never quote the variable's value, because the
+ * value may be an unrelated secret.
  */
 export function tokenIn(env: Env, url: string, note: (line: string) => void): string {
   const given = env["MUSTER_TOKEN"];

@@ -42,8 +42,8 @@ export class HttpsConnector implements Connector {
   readonly #host: HttpsHost;
   readonly #options: HttpsOptions;
   /**
-   * Tunnels by address. They stay open until `close`, because one failed request must not break other
-   * sessions.
+   * Tunnels by address. A tunnel stays open until `close`, because one failed request must not break other
+   * sessions that use the tunnel.
    */
   readonly #tunnels = new Map<string, Tunnel>();
   /** Failed addresses, with the most recent failure last. */
@@ -96,7 +96,10 @@ export class HttpsConnector implements Connector {
     );
   }
 
-  /** Resolves when all connections are closed and all files are removed. Abort the signal first. */
+  /**
+   * Resolves when all connections are closed and all socket files are removed. Abort `HttpsOptions.signal`
+   * first, because `close` waits for a pending connection attempt.
+   */
   async close(): Promise<void> {
     await this.#opening?.catch(() => {});
     for (const tunnel of this.#tunnels.values()) tunnel.close();
@@ -129,7 +132,8 @@ export class HttpsConnector implements Connector {
       turn = begun
         .then(() => Promise.race([attempt, delay(headStartMs, undefined, { signal: over })]))
         .then(
-          // Yield to the event loop, so that a successful attempt cancels the next one before it starts.
+          // Yield to the event loop, so that a successful attempt cancels the next attempt before that one
+          // starts.
           () => sleep(0),
           () => {},
         );
@@ -159,8 +163,8 @@ export class HttpsConnector implements Connector {
   }
 
   /**
-   * Probes one address. Returns the connection, or a refusal that would be the same at every address. Rejects
-   * with AgentUnreachable.
+   * Probes one address. Returns the connection, or an API refusal that would be the same at every address,
+   * such as an invalid token. Rejects with AgentUnreachable if the API does not respond at the address.
    */
   async #probe(
     tunnel: Tunnel,

@@ -23,7 +23,10 @@ export function noAddress({ name }: HttpsHost, error: unknown): Problem {
 
 const onMachine = "on a machine of the fleet, muster ingress";
 
-/** `where` is the host, plus the address if the host has several. An undefined `error` means a timeout. */
+/**
+ * Returns the problem for a failed connection. `where` is the host, plus the address if the host has several.
+ * An undefined `error` means a timeout.
+ */
 export function notConnected({ name, port }: HttpsHost, where: string, error: Error | undefined): Problem {
   const code = codeOf(error);
   const wrong = (why: string, next: string) =>

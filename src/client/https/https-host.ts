@@ -6,7 +6,7 @@ export interface HttpsHost {
   readonly scheme: "https";
   /** The URL without a trailing slash or the default port. */
   readonly url: string;
-  /** A name, or an address without brackets. */
+  /** A host name, or an IP address without brackets. */
   readonly name: string;
   readonly port: number;
 }

@@ -1,7 +1,7 @@
 /**
  * A local Unix socket that forwards connections over TLS to one address of a host, like ssh's socket
- * forwarding. Requests, streams and WebSockets all use it, so the certificate is verified in one place, and
- * no data is sent before verification succeeds.
+ * forwarding. Requests, streams and WebSockets all use the tunnel, so the certificate is verified in one
+ * place, and no data is sent before verification succeeds.
  */
 import { once } from "node:events";
 import { createServer, isIP, type Server, type Socket } from "node:net";
@@ -9,8 +9,8 @@ import { connect, type SecureContext } from "node:tls";
 import type { HttpsHost } from "./https-host.ts";
 
 /**
- * Timeout for the TLS handshake. It must exceed the liveness probe's timeout in hung-agent.ts: if the tunnel
- * closed the connection first, the probe would conclude that the agent is not hung.
+ * Timeout for the TLS handshake. The value must exceed the liveness probe's timeout in hung-agent.ts. Only a
+ * timeout of the probe counts as a hang, so a tunnel that closed the connection first would hide the hang.
  */
 const handshakeMs = 10_000;
 /** TCP keepalive lets the kernel detect a node that lost power during an idle session. */
@@ -48,11 +48,11 @@ export class Tunnel {
     const far = connect({
       host: address,
       port: host.port,
-      // The certificate is verified against this name. An IP address is verified directly, because SNI does
-      // not allow it (RFC 6066, section 3).
+      // The certificate is verified against `servername`. SNI does not allow an IP address (RFC 6066, section
+      // 3), so for an IP address the certificate is verified against `host`.
       ...(isIP(host.name) === 0 ? { servername: host.name.replace(/\.$/, "") } : {}),
       secureContext: trust,
-      // This overrides $NODE_TLS_REJECT_UNAUTHORIZED.
+      // The explicit value overrides $NODE_TLS_REJECT_UNAUTHORIZED.
       rejectUnauthorized: true,
       ALPNProtocols: ["http/1.1"],
     });

@@ -56,7 +56,10 @@ export function formatCounters(counters: Counters | undefined): readonly string[
   return [`${requests}`, `${clientErrors}`, `${errors}`, time(meanMs), time(longestMs)];
 }
 
-/** Builds the table. Columns without any data are omitted, so that a viewer does not get rows of dashes. */
+/**
+ * Builds the table. Columns without any data are omitted, so that a user with the viewer role, who cannot
+ * read them, does not get columns of dashes.
+ */
 export function namesTable(names: readonly NameRow[], nowMs: number) {
   const hasCertificates = names.some(({ certificate }) => certificate !== undefined);
   const hasCounters = names.some(({ counters }) => counters !== undefined);

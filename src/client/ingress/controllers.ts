@@ -1,6 +1,6 @@
 /**
- * Queries the status of the ingress controller on each node. It uses the API's port forwarding, which works
- * even when the ingress has no leader or its store has no quorum.
+ * Status queries to the ingress controller on each node. The queries use the API's port forwarding, which
+ * works even when the ingress has no leader or its store has no quorum.
  */
 import * as v from "valibot";
 import { ingressKey, statusPort, type IngressControllerStatus } from "../../model/ingress/status.ts";
@@ -59,8 +59,8 @@ const defaultResponseTimeoutMs = 4_000;
 const responseBytesMax = 16 * 1024 * 1024;
 const concurrency = 32;
 /**
- * Maximum number of cached connections. Dashboards reuse connections, because the agent logs every new one.
- * The cache is bounded, because the agent limits the connections per user.
+ * Maximum number of cached connections. Dashboards reuse connections, because the agent logs every new
+ * connection. The cache is bounded, because the agent limits the connections per user.
  */
 const cachedMax = 64;
 
@@ -88,7 +88,10 @@ export class IngressControllers {
     this.#responseTimeoutMs = responseTimeoutMs;
   }
 
-  /** Returns one reading for each node with an ingress replica. The nodes named in `dead` are not queried. */
+  /**
+   * Returns the controller's status, or the reason why there is none, for each node with an ingress replica.
+   * The nodes named in `dead` are not queried.
+   */
   async read(
     replicas: readonly IngressController[],
     dead: ReadonlySet<string>,

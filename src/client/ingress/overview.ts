@@ -1,7 +1,7 @@
 /**
- * Builds the ingress overview: the hosts that deployments declare, combined with the status from the ingress
- * controllers of all nodes. The browser dashboard also imports this file, so it must not use Bun or Node.js
- * APIs. All text is stripped of control characters.
+ * The ingress overview: the hosts that deployments declare, combined with the status from the ingress
+ * controllers of all nodes. The browser dashboard also imports this file, so the file must not use Bun or
+ * Node.js APIs. All text is stripped of control characters.
  */
 import { joined } from "../../format/counting.ts";
 import type { Blocked } from "../../model/ingress/owners.ts";
@@ -35,7 +35,7 @@ export type IngressReading =
   | { readonly kind: "absent" }
   /**
    * The caller is not an operator, and so may not query the ingress controllers. `isSeen` means that the
-   * ingress exists and the caller has access to its namespace.
+   * ingress exists and the caller has access to the ingress's namespace.
    */
   | { readonly kind: "withheld"; readonly isSeen: boolean; readonly storeFault?: StoreFault }
   | { readonly kind: "failed"; readonly message: string }
@@ -91,8 +91,8 @@ export interface NameRow extends Blocked {
 }
 
 /**
- * A host's certificate status across all nodes. If they serve different certificates, `served` is the one
- * that expires first.
+ * A host's certificate status across all nodes. If the nodes serve different certificates, `served` is the
+ * certificate that expires first.
  */
 export interface Certificate extends Omit<CertificateStatus, "host"> {
   /** Nodes that serve no certificate although others do. */
@@ -120,7 +120,8 @@ export function nameRows(
     names: Map.groupBy(status.names, ({ deployment, host }) => `${deployment} ${host}`),
     certificates: new Map(status.certificates.map((one) => [one.host, one])),
   }));
-  // Prefer the controller that requests the certificates, because it has the most recent errors.
+  // Prefer the controller that requests certificates from the CA, because that controller has the most recent
+  // errors.
   const requesterFirst = ingressControllers.toSorted(
     (a, b) => Number(b.status.isOrdering) - Number(a.status.isOrdering),
   );

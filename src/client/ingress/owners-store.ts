@@ -1,6 +1,6 @@
 /**
- * Stores the table of which namespace and deployment owns each host name. The table is one value in the
- * ingress's store, and every ingress controller updates it with compare-and-set.
+ * The table of which namespace and deployment owns each host name. The table is one value in the ingress's
+ * store, and every ingress controller updates the value with compare-and-set.
  */
 import * as v from "valibot";
 import type { Owners } from "../../model/ingress/owners.ts";
@@ -54,8 +54,8 @@ export class OwnersStore {
   }
 
   /**
-   * Refreshes `owners`. If the store has no quorum, accepts a possibly stale value, unless it is older than
-   * the cached one.
+   * Refreshes `owners`. If the store has no quorum, accepts a possibly stale value, unless that value is
+   * older than the cached table.
    */
   async read(): Promise<void> {
     const value = await this.#stores.get(this.#store, key, { stale: true });

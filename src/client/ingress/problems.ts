@@ -25,7 +25,7 @@ export interface IngressProblem {
     | "no-certificate"
     | "not-renewed"
     | "certificate-ends";
-  /** The deployment whose owner has to act: the one that declares the host, or the ingress itself. */
+  /** The deployment whose owner has to act: the deployment that declares the host, or the ingress itself. */
   readonly deployment: DeploymentName;
   readonly host?: string;
   readonly what: string;
@@ -46,8 +46,8 @@ const inspectHint = hint(`muster inspect ${ingressName}`, "% shows its replicas"
 const logsHint = (what: string): Hint => hint(`muster logs ${ingressName}`, `% shows ${what}`);
 
 /**
- * A certificate is reported as expiring when this fraction of its lifetime remains. Renewal starts at a
- * third, so by then it is long overdue.
+ * A certificate is reported as expiring when this fraction of its lifetime remains. Renewal starts when a
+ * third remains, so at a sixth the renewal is long overdue.
  */
 const endingShare = 1 / 6;
 const endingMsMax = 30 * 24 * 3_600_000;
@@ -128,8 +128,8 @@ function invalidItems(
     ({ deployment }) => deployment,
   );
   return declarers.flatMap(({ deployment, faults }) => {
-    // Add the errors that only the ingress controllers can detect, because only they know the ports that the
-    // ingress listens on.
+    // Add the errors that the ingress controllers report. The client cannot detect some of these errors,
+    // because it does not know the ports that the ingress listens on.
     const more = (given.get(deployment) ?? [])
       .map(({ fault }) => fault)
       .filter((fault) => !faults.some(({ message }) => fault.includes(message)));

@@ -5,7 +5,7 @@ import type { MusterClient } from "../muster-client.ts";
 import { deadMachine, type IngressControllers } from "./controllers.ts";
 import type { IngressReading, IngressControllerReading } from "./overview.ts";
 
-/** With `namespace`, the result omits the hosts of other namespaces. */
+/** Returns the ingress status. With `namespace`, the result omits the hosts of other namespaces. */
 export async function readIngress(
   client: MusterClient,
   ingressControllers: IngressControllers,
@@ -22,8 +22,8 @@ export async function readIngress(
       dead.size > 0 ? storeFaultAt(client) : undefined,
     ]);
     if (readings === undefined) return { kind: "withheld", isSeen: true, ...(storeFault && { storeFault }) };
-    // Add dead nodes whose ingress replica has already been removed, so that the user still sees that their
-    // counters are missing from the totals.
+    // Add dead nodes whose ingress replica has already been removed, so that the user still sees that the
+    // totals omit the counters of those nodes.
     const forgotten = [...dead].filter((node) => !readings.some((one) => one.node === node));
     return {
       kind: "read",
@@ -42,7 +42,7 @@ export async function readIngress(
 
 /**
  * Returns an error if the ingress's store has no quorum. The store is probed directly, because an ingress
- * controller with no certificate to request may not have noticed.
+ * controller with no certificate to request may not have noticed the quorum loss.
  */
 async function storeFaultAt(client: MusterClient): Promise<StoreFault | undefined> {
   try {

@@ -1,4 +1,7 @@
-/** Sends the heartbeats by which a lock holder shows its agent that it is not frozen. */
+/**
+ * Confirmations: the heartbeats by which a lock holder shows its agent that the holder's process is not
+ * frozen.
+ */
 import { lockConfirmMs } from "../../model/storage/lock.ts";
 import { sleep } from "../sleep.ts";
 
@@ -23,8 +26,8 @@ export class Confirmer {
   }
 
   /**
-   * Sends confirmations until the signal aborts. A failed one is retried but not reported: without
-   * confirmations the lease expires, and the lock holder notices that.
+   * Sends confirmations until the signal aborts. A failed confirmation is retried but not reported: without
+   * confirmations the lease expires, and the lock holder notices the expiry.
    */
   async run(signal: AbortSignal): Promise<void> {
     const wake = (): void => this.wake();

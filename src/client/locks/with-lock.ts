@@ -35,7 +35,10 @@ export interface HeldLock extends Holding {
 }
 
 export interface LockOptions {
-  /** Cancels the wait with `Interrupted`. Once the lock is held, it asks the work to stop. */
+  /**
+   * Cancels the wait with `Interrupted`. Once the lock is held, the signal asks the work to stop, through
+   * `HeldLock.signal`.
+   */
   readonly signal: AbortSignal;
   /** The time that the work needs to stop. */
   readonly graceMs?: number;
@@ -62,12 +65,12 @@ export const lockGraceMs = 2_000;
 const clockPollMs = 100;
 /** The fraction by which the clock rates of the client and a remote agent may differ. */
 const drift = 0.01;
-/** Timeout for a release. It is short, because the lease expires anyway. */
+/** Timeout for releasing the lock. The timeout is short, because the lease expires anyway. */
 const releaseMs = 3_000;
 
 /**
  * Acquires the lock, runs `work`, and releases the lock when `work` has finished. A broken connection alone
- * does not release it.
+ * does not release the lock.
  */
 export async function withLock<T>(
   source: LockSource,
@@ -112,8 +115,8 @@ export async function withLock<T>(
 }
 
 /**
- * Requests the lock with `confirm`, and retries without it for agents of version 0.2.0, which reject that
- * option. Those agents renew the lease as long as the connection is open.
+ * Requests the lock with `confirm`. Agents of Muster 0.2.0 reject that option, so the request is retried
+ * without it. Such an agent renews the lease as long as the connection is open.
  */
 async function* requestLock(
   source: LockSource,
@@ -145,8 +148,8 @@ type LockState = Lease | { readonly by: string | undefined };
 
 /**
  * Converts the lease durations in the agent's messages to local deadlines. A message may have been delayed,
- * so its arrival time cannot be used. Instead, time is counted from when the request was sent, which is
- * before the agent started counting, so the deadline errs on the early side.
+ * so its arrival time cannot be used. Time is counted from when the request was sent instead. The agent
+ * starts counting later than that, so the local deadline errs on the early side.
  */
 async function* timed(lines: AsyncIterable<LockLine>, now: () => number): AsyncGenerator<LockState> {
   let origin = now();

@@ -21,7 +21,7 @@ export function isPublished({ template }: Pick<DeploymentSpec, "template">): boo
 
 /**
  * Returns the network status of all nodes, but only if `isNeeded` is set or a node reports a firewall. The
- * query is expensive: it goes to every node, and waits for any that has just become unresponsive.
+ * query is expensive: it goes to every node, and waits for any node that has just become unresponsive.
  */
 export async function fleetNetworkView(
   client: MusterClient,

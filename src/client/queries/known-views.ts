@@ -1,12 +1,12 @@
 /**
- * Reads that retry while a deployment's state is unknown because no member of its cohort responds. A leader
- * election or a short stall then does not fail a command.
+ * Retry helpers for reading deployments. The helpers retry while no cohort member responds, so that a leader
+ * election or a short stall does not fail a command.
  */
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
-/** The agent waits up to 400 ms for the leader in each read. */
+/** Maximum number of attempts. Each can take 400 ms, because the agent waits that long for the leader. */
 const readsMax = 6;
 const pauseMs = 50;
 
@@ -22,7 +22,10 @@ export async function readKnown<View extends DeploymentView>(
   throw new ProblemError(unknownProblem(listed));
 }
 
-/** Returns the first list in which all deployments are known, or else the last list. */
+/**
+ * Retries `read` until the state of every listed deployment is known. Returns the last list if the attempts
+ * run out.
+ */
 export function readAll<Listed extends ListedDeployment>(
   read: () => Promise<readonly Listed[]>,
 ): Promise<readonly Listed[]> {

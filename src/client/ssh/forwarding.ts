@@ -1,6 +1,6 @@
 /**
- * Forwards a remote agent's socket to this machine. One `ssh -N -L` carries all connections of a command, and
- * they do not count towards sshd's session limit.
+ * Forwarding of a remote agent's socket to this machine. One `ssh -N -L` carries all connections of a
+ * command. Forwarded connections do not count towards sshd's session limit.
  */
 import { basename } from "node:path";
 import * as v from "valibot";
@@ -67,8 +67,8 @@ function ownerOf(far: string): string {
 }
 
 /**
- * Probes the socket. Any response counts, even a refusal. Returns undefined if ssh closes the connection, as
- * it does when sshd does not forward it.
+ * Probes the socket and returns the response body. Any response counts, even a refusal. Returns undefined if
+ * ssh closes the connection, which happens when sshd does not connect to the remote socket.
  */
 async function probeSocket(
   socketPath: string,
@@ -88,8 +88,8 @@ async function probeSocket(
 
 /**
  * Inspects the sockets with a remote shell, because sshd gives the same error for forbidden forwarding and
- * for a missing socket. The script also searches /proc/net/unix for `.agent/`, because the agent binds
- * per-user sockets there and the kernel keeps listing that path.
+ * for a missing socket. The script also searches /proc/net/unix for `.agent/`: the agent binds per-user
+ * sockets in that directory, and the kernel lists a socket under the path at which it was bound.
  */
 async function inspectSockets(
   paths: readonly [string, ...string[]],

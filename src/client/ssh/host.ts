@@ -8,7 +8,7 @@ export interface Host {
   readonly url: string;
   /** A name, an address, or an alias of the user's ssh configuration. */
   readonly name: string;
-  /** If undefined, the ssh configuration decides. The same applies to the port. */
+  /** If undefined, the ssh configuration decides. The same applies to `port`. */
   readonly user: string | undefined;
   readonly port: number | undefined;
   /** Path on the remote machine. Defaults to the user's own socket. */
@@ -20,7 +20,7 @@ export const hostForm = "ssh://[USER@]MACHINE[:PORT][/SOCKET]";
 /** Size of `sun_path`, without the terminating zero. */
 export const socketPathMax = 107;
 
-/** Errors are complete sentences, and never quote a password. */
+/** Parses an `ssh://` URL. Errors are complete sentences, and never quote a password. */
 export function parseHost(url: string): Outcome<Host, string> {
   if (/^(\w+:\/\/)?[^/@]*:[^/@]*@/.test(url))
     return refused("the host must not contain a password: ssh prompts for one, or uses a key");

@@ -61,8 +61,8 @@ const pollIntervalMs = 5;
 const stderrLinesMax = 50;
 
 /**
- * `socketsOf` returns the remote sockets to forward. On failure, cleans up and rejects with AgentUnreachable
- * or Interrupted.
+ * Logs in to the host. `socketsOf` returns the remote sockets to forward. On failure, cleans up and rejects
+ * with AgentUnreachable or Interrupted.
  */
 export async function logIn(
   host: Host,
@@ -146,12 +146,13 @@ function overrides(settings: ReadonlyMap<string, string>, options: LoginOptions)
   const byProxy = isSet("proxyjump") || isSet("proxycommand");
   const silence = options.hasOthers ? silenceSeconds.withOthers : silenceSeconds.alone;
   return [
-    // Use a dedicated connection. A shared one would keep the forwarding after the command exits.
+    // Use a dedicated ssh connection. A shared connection would keep the forwarding after the command exits.
     "ControlMaster=yes",
     "ControlPersist=no",
     // Older ssh releases reject this option, so pass it only if the user has set it.
     ...(isSet("forkafterauthentication") ? ["ForkAfterAuthentication=no"] : []),
-    // Another ssh process may already use the ports that the user's configuration forwards.
+    // Do not exit if a forwarding fails: another ssh process may already use the ports that the user's
+    // configuration forwards.
     "ExitOnForwardFailure=no",
     "ClearAllForwardings=no",
     "StreamLocalBindMask=0177",
@@ -204,8 +205,8 @@ function childrenOf(pid: number): readonly number[] | undefined {
   try {
     const text = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim();
     if (text !== "") return text.split(" ").map(Number);
-    // If the process is alive without children, its earlier children have exited and their pids may be
-    // reused.
+    // A live process without children yields an empty list, because its earlier children have exited and
+    // their pids may be reused. A zombie counts as exited.
     return /\) Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8")) ? undefined : [];
   } catch {
     return undefined;

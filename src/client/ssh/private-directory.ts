@@ -9,8 +9,8 @@ import { join } from "node:path";
 import { isPlainPath } from "./host.ts";
 
 /**
- * The sweeper's script. Each input line replaces the pid to kill, and an empty line clears it. The children
- * of ssh, which are its proxy commands, are killed too.
+ * The sweeper's script. Each input line replaces the pid to kill, and an empty line clears the pid. The
+ * children of ssh, which are its proxy commands, are killed too.
  */
 const sweep = `
 trap '' HUP INT TERM
@@ -23,7 +23,7 @@ rm -rf -- "$1"`;
  * control socket under a name that is 17 characters longer.
  */
 const parentLengthMax = 60;
-/** Time between the sweeper's SIGTERM and SIGKILL. */
+/** How long `remove` waits after the sweeper's SIGTERM before it sends SIGKILL. */
 const graceMs = 1_000;
 
 type Child = Pick<Bun.Subprocess, "pid" | "exited" | "kill">;
@@ -53,7 +53,10 @@ export class PrivateDirectory {
     void child.exited.then(() => this.#sendToSweeper(""));
   }
 
-  /** Removes the directory, and also waits for the process to exit. The sweeper only sends the signal. */
+  /**
+   * Removes the directory, and waits for the process registered with `hold` to exit. The sweeper only sends
+   * SIGTERM and does not wait.
+   */
   async remove(): Promise<void> {
     if (!this.#isRemoved) void this.#sweeper.stdin.end();
     this.#isRemoved = true;

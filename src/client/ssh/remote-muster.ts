@@ -18,7 +18,7 @@ export interface RemoteCommand<T> {
   readonly read: (out: Buffer) => T | undefined;
 }
 
-/** The largest output is a backup. */
+/** Limits for a remote command. The size limit must fit a backup, which is the largest output. */
 const limits = { timeoutMs: 120_000, bytesMax: 64 * 1024 * 1024 };
 /** Marks the start of the output, because an account's shell startup files may print before it. */
 const mark = "-- muster begins --";
@@ -45,7 +45,10 @@ const failureSchema = v.pipe(
   }),
 );
 
-/** Throws CommandFailure or AgentUnreachable if `read` cannot parse the output. */
+/**
+ * Runs the command and returns its parsed output. Throws CommandFailure or AgentUnreachable if `read` cannot
+ * parse the output.
+ */
 export async function runRemoteMuster<T>(
   login: Pick<Login, "run">,
   host: Host,
@@ -66,8 +69,8 @@ export async function runRemoteMuster<T>(
 }
 
 /**
- * Returns the flags that select the agent. `muster.sock` is in the data directory, unless it is a per-user
- * socket.
+ * Returns the flags that select the agent. A socket named `muster.sock` identifies the agent's data
+ * directory, unless the socket is in `people/`, the directory of per-user sockets.
  */
 function agentFlags({ socketPath }: Host): readonly string[] {
   if (socketPath === undefined) return [];

@@ -1,4 +1,4 @@
-/** Failover between ssh hosts. They are tried in order, with one forwarding open at a time. */
+/** Failover between ssh hosts. The hosts are tried in order, with one forwarding open at a time. */
 import type { Problem } from "../../model/problems/problem.ts";
 import { AgentUnreachable } from "../failures.ts";
 import type { AgentConnection, Connector } from "../connection/connector.ts";
@@ -60,8 +60,8 @@ export class SshConnector<F extends Opened> implements Connector {
   }
 
   /**
-   * Resolves when all processes have exited and all files are removed. Waits for a pending login, so abort
-   * its signal first.
+   * Resolves when all ssh processes have exited and all socket files are removed. Waits for a pending login,
+   * so abort the login's signal first.
    */
   async close(): Promise<void> {
     this.#isClosed = true;

@@ -23,7 +23,8 @@ export type FleetEvent =
   /** Events were lost, because the reader was disconnected for longer than the cohort retains them. */
   | { readonly kind: "missed"; readonly deployment: DeploymentName }
   /**
-   * These deployments had no reachable leader at the start. Their histories follow once a leader responds.
+   * Deployments that had no reachable leader when the stream started. Their histories follow once a leader
+   * responds.
    */
   | { readonly kind: "unsure"; readonly deployments: readonly DeploymentName[] };
 
@@ -31,8 +32,8 @@ export class EventsOfAll {
   readonly #client: MusterClient;
   readonly #nodes = new NodeEventTracker();
   /**
-   * Offset of the connected node's clock from the local one. Needed because `heardMs` and event times come
-   * from the nodes' clocks.
+   * Offset of the connected node's clock from the client's clock. Needed because `heardMs` and event times
+   * come from the nodes' clocks.
    */
   #aheadMs = 0;
 
@@ -43,7 +44,10 @@ export class EventsOfAll {
   /** Returns a node's name, also for nodes that joined after the stream started. */
   readonly nodeName = (node: NodeId): string => this.#nodes.nameOf(node) ?? shortId(node);
 
-  /** Yields past events in time order, then the dead nodes, and with `follow` new events as they occur. */
+  /**
+   * Yields past events in time order, then an event for each dead node, and with `follow` new events as they
+   * occur.
+   */
   async *read({ namespace, follow, ...resuming }: AllEventsQuery): AsyncGenerator<FleetEvent> {
     const request = { kinds: ["event", "node"], ...omitUndefined({ namespace }) } as const;
     let past: FleetEvent[] | undefined = [];
@@ -66,7 +70,7 @@ export class EventsOfAll {
     }
   }
 
-  /** Fetches the histories of deployments that have no leader. Any cohort member can serve them. */
+  /** Fetches the histories of deployments that have no leader. Any cohort member can serve a history. */
   #ofMembers(unsure: readonly DeploymentName[], signal: AbortSignal): Promise<(readonly HistoryEvent[])[]> {
     return Promise.all(
       unsure.map((deployment) => {

@@ -21,8 +21,8 @@ export async function* followEventsOfOne(
   { sinceIndex, ...resuming }: Resuming & { readonly sinceIndex: number },
 ): AsyncGenerator<HistoryEvent> {
   // Each attempt rereads the whole history, and duplicates are skipped below. Resuming from an index would
-  // fail after a recovery, which restarts the log indexes. Receiving old events also shows that the agent is
-  // back.
+  // miss events after recovery from quorum loss, which restarts the log indexes. Receiving old events also
+  // shows that the agent is back.
   async function* open(signal: AbortSignal): AsyncGenerator<readonly [HistoryEvent, Place]> {
     let place: Place | undefined;
     for await (const event of client.events(key, { follow: true, sinceIndex: 0, signal })) {

@@ -18,8 +18,8 @@ export async function eventsOneByOne(
 }
 
 /**
- * Merges histories by time. Leaders' clocks differ, so the order within each log takes precedence over
- * timestamps.
+ * Merges histories by time. Successive leaders have different clocks, so the order within each history takes
+ * precedence over timestamps.
  */
 export function byTime(histories: readonly (readonly HistoryEvent[])[]): readonly HistoryEvent[] {
   const timed = histories.flatMap((events) => {

@@ -12,8 +12,8 @@ export type SharedLogQuery = Omit<LogQuery, "replica" | "container" | "follow">;
 type LineHandler = (key: DeploymentKey, line: ReplicaLogLine) => Promise<void>;
 
 /**
- * Passes the existing log lines to `report`. Returns the errors of failed deployments after all others have
- * finished.
+ * Passes the existing log lines to `report`. Waits for all deployments, and returns the errors of those whose
+ * logs could not be read.
  */
 export async function readLogsOf(
   client: MusterClient,
