@@ -13,7 +13,7 @@ export interface ConmonOptions {
   readonly runtimeEnvironment?: Readonly<Record<string, string>>;
   /** Keeps the container's stdin open across attach sessions. */
   readonly stdin?: boolean;
-  /** Closes stdin when the first attached client closes its input. */
+  /** Closes the container's stdin when the first attached client ends its input. */
   readonly hasOneCaller?: boolean;
   readonly terminal?: boolean;
 }
@@ -115,7 +115,10 @@ async function readResult(
   }
 }
 
-/** Returns the size of a log inherited from an earlier run, which conmon does not count towards its limit. */
+/**
+ * Returns the size of the log inherited from a replaced container. conmon does not count existing content
+ * towards `--log-size-max`.
+ */
 function bytesOf(path: string): number {
   return statSync(path, { throwIfNoEntry: false })?.size ?? 0;
 }

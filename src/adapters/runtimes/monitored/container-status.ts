@@ -11,8 +11,8 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 const killedBySignal9 = 137;
 
 /**
- * Reads a container's status, or returns undefined if the container does not exist. `cgroup` is used if its
- * metadata is corrupt.
+ * Reads a container's status, or returns undefined if the container does not exist. `cgroup` is the fallback
+ * if the container's metadata is missing or corrupt.
  */
 export function containerStatus(
   id: string,
@@ -68,14 +68,14 @@ interface CachedStatus {
 }
 
 /**
- * How long a cached status is trusted as long as its pids exist. The kernel reuses a pid only after tens of
- * thousands of other processes have started, which is unlikely within this time.
+ * Maximum age of a cached status whose pids still exist. The kernel reuses a pid only after tens of thousands
+ * of other processes have started, which is unlikely within this time.
  */
 const trustMs = 240_000;
 
 /**
  * Reads container statuses cheaply. A running container gets an occasional full check. In between, the reader
- * checks only that its process and conmon exist and that it has no exit file.
+ * checks only that the main process and conmon still exist, and that there is no exit file.
  */
 export class StatusReader {
   readonly #now: () => number;

@@ -63,7 +63,10 @@ import { rewriteFile } from "./bundle/declared-file.ts";
 export interface MonitoredContainersPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  /** Creates the part that is specific to OCI containers or to plain processes. Called once, on first use. */
+  /**
+   * Creates the `ContainerKind`, which is specific to OCI containers or to plain processes. Called once, on
+   * first use.
+   */
   readonly openKind: (place: HostState) => ContainerKind;
 }
 
@@ -103,8 +106,8 @@ interface Opened {
 }
 
 /**
- * Number of containers whose usage is read before yielding to the event loop. Each needs a dozen file reads,
- * so reading hundreds in one go would delay the replies to other nodes' pings.
+ * Number of containers whose usage is read before yielding to the event loop. Each container needs a dozen
+ * file reads, so reading hundreds in one go would delay the replies to other nodes' pings.
  */
 const usageBatchSize = 25;
 
@@ -185,7 +188,7 @@ export class MonitoredContainers implements ContainerRuntime {
     try {
       await this.#open().kind.begin(container, status.pid);
     } catch (error) {
-      // If the container has already exited, it did start, so ignore the error.
+      // Ignore the error if the container has already exited, because that proves that it started.
       if (this.#status(id)?.phase !== "exited") throw asRuntimeError(id, "start", error);
     }
     writeFileSync(started, "");

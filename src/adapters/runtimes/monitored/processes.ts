@@ -40,8 +40,8 @@ export function livesWithArgument(pid: number, argument: string): boolean {
 }
 
 /**
- * Returns whether `pid` is alive and belongs to the container: it is in its cgroup or, before its program
- * starts, has its config path as an argument.
+ * Returns whether `pid` is alive and belongs to the container. The process must be in the container's cgroup
+ * or, before the container's program starts, have the path of config.json as an argument.
  */
 export function isProcessOf(
   pid: number,

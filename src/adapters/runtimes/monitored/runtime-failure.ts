@@ -34,8 +34,8 @@ export function unavailable(program: string, cause: unknown): RuntimeError {
 }
 
 /**
- * Extracts the message from the last line, which is the most specific. runc logs `time="..." level=error
- * msg="..."`.
+ * Extracts the message from the last line of the output, which is the most specific. runc logs `time="..."
+ * level=error msg="..."`.
  */
 function extractMessage(detail: string): string {
   const line = detail.split("\n").findLast((text) => text.trim() !== "") ?? "";

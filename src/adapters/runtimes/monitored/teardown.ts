@@ -15,15 +15,15 @@ import {
 } from "./processes.ts";
 
 /**
- * A killed process that outlasts this timeout is stuck in the kernel. conmon gets the same time to record the
- * exit.
+ * Time allowed for killed processes to exit. A process that takes longer is stuck in the kernel. conmon gets
+ * the same time to record the exit.
  */
 const endTimeoutMs = 5_000;
 const pollMinMs = 2;
 const pollMaxMs = 40;
 /**
- * Pause between two scans of /proc. It is long enough for a forked process to finish its execve(2), even on a
- * slow machine.
+ * Pause between two scans of /proc, long enough for a forked process to finish its execve(2) even on a slow
+ * machine.
  */
 const forkToExecMs = 10;
 /** Maximum wait for a process to finish an execve(2), during which /proc shows no arguments for it. */
@@ -58,9 +58,9 @@ export async function tearDown(
 }
 
 /**
- * Kills `pid` if it belongs to the container: it is in its cgroup or, before the program starts, has the
- * config path as an argument. A process shows no arguments during execve(2), so this waits briefly in that
- * case. A process with other arguments is unrelated: the pid has been reused.
+ * Kills `pid` if the process belongs to the container: it is in the container's cgroup or, before the program
+ * starts, has the config path as an argument. A process shows no arguments during execve(2), so the check is
+ * retried briefly in that case. A process with other arguments is unrelated: the pid has been reused.
  */
 async function killProcess(pid: number, { paths, cgroup }: MonitoredContainer, clock: Clock): Promise<void> {
   const end = clock.now() + execTimeoutMs;

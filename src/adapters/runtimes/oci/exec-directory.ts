@@ -1,6 +1,7 @@
 /**
- * Temporary directories for exec sessions. They are in /run, so that exec still works for diagnosing a full
- * disk. An agent that is killed leaves its directories behind, and the next session removes them.
+ * Temporary directories for exec sessions. The directories are in /run, so that exec still works for
+ * diagnosing a full disk. An agent that is killed leaves its directories behind, and the next session removes
+ * them.
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";

@@ -51,8 +51,8 @@ export async function execInContainer(
     writeFileSync(processFile, configText(execProcess(id, paths, request)), { mode: 0o600 });
     const pidOption = options.killInside === undefined ? "--pid-file" : "--internal-pid-file";
     const command = [...options.command, "exec", "--process", processFile, pidOption, pidFile, id];
-    // gVisor allocates no terminal inside the container. Its kernel uses the agent's terminal directly,
-    // including for keys such as Ctrl-C that send signals.
+    // gVisor allocates no terminal inside the container. gVisor's kernel uses the terminal that the agent
+    // creates directly, including for keys such as Ctrl-C that send signals.
     const isRelay = options.killInside === undefined;
     local =
       request.terminal === undefined
@@ -127,8 +127,9 @@ async function startFailure(id: string, local: LocalProcess, program: string): P
   const decoder = new TextDecoder();
   let output = "";
   for await (const chunk of local.output) output += decoder.decode(chunk.data);
-  // When gVisor cannot load a program it closes the streams, and so loses its own error message.
-  // Do not reword "exec: ": agents of every release redact by this text (model/permissions/redaction.ts).
+  // When gVisor cannot load a program, it closes the output streams before it can print its error message.
+  // Do not reword "exec: ": agents of every release match this prefix to redact errors
+  // (model/permissions/redaction.ts).
   if (output === "" && (await local.exited) === endedBySigpipe)
     return describeFailure(id, "exec", `exec: "${program}": not found, or not executable`);
   const failure = describeFailure(id, "exec", output.trim());

@@ -8,7 +8,7 @@ import { unavailable } from "../monitored/runtime-failure.ts";
 import { KernelMounts } from "./mounts/kernel-mounts.ts";
 import { locateRuntime, runtimeProgram, type RuntimeProgram } from "./runtime-program.ts";
 
-/** The host's detected features, and open handles to it. */
+/** The host's detected features, and the interface for mounting. */
 export interface Machine {
   readonly mounts: KernelMounts;
   /** Whether the kernel supports recursive read-only mounts (Linux 5.12). */
@@ -23,7 +23,7 @@ export interface Machine {
    * CAP_SYS_RESOURCE.
    */
   readonly oomScoreAdj: number;
-  /** The agent's capabilities, which limit what it can grant. */
+  /** The agent's capabilities. A container cannot get any others. */
   readonly capabilities: ReadonlySet<string>;
   /** Throws RuntimeError unless one of these OCI runtimes (names or absolute paths) is installed. */
   mustHave(...names: readonly string[]): void;
@@ -72,7 +72,10 @@ function findThermalCounters(): readonly string[] {
     .filter((path) => existsSync(path));
 }
 
-/** Returns the agent's hard limit on open files. Exceeding it needs a capability that the agent may lack. */
+/**
+ * Returns the agent's hard limit on open files. A higher limit for containers would need CAP_SYS_RESOURCE,
+ * which the agent may lack.
+ */
 function ownFilesMax(): number {
   const limits = readFileSync("/proc/self/limits", "utf8");
   const hard = /^Max open files\s+\S+\s+(\d+)/m.exec(limits)?.[1];

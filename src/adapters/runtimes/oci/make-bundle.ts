@@ -193,8 +193,8 @@ function chmodTmpfsTargets({ mounts = [] }: ContainerSpec, merged: string): void
 }
 
 /**
- * Chooses the ID range. Containers of one sandbox share a range, so that shared resources have the same
- * owners.
+ * Chooses the range of host uids and gids for the user namespace. Containers of one sandbox share a range, so
+ * that shared resources have the same owners.
  */
 function rangeFor(spec: ContainerSpec, program: RuntimeProgram, metas: BundleMetas): IdRange {
   if (!program.sharesKernel)
@@ -247,8 +247,8 @@ function idMappedTree(
 }
 
 /**
- * Sets network sysctls from the host. A container in a user namespace cannot, because it does not own its
- * network namespace.
+ * Sets network sysctls from the host. A container in a user namespace cannot set them, because that user
+ * namespace does not own the network namespace.
  */
 async function applyNetworkSettings({ id, sysctls }: ContainerSpec, namespace: string): Promise<void> {
   const all = { ...networkSettings(lastGroup), ...sysctls };

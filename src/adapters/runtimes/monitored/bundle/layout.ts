@@ -99,8 +99,8 @@ export interface BundleMeta {
   /** First host uid of the container's user namespace; undefined if it has none. */
   readonly idBase?: number;
   /**
-   * Name of the container's directory under `volumes`: its own ID, or that of the first container in its
-   * chain of replacements. Undefined if it has none.
+   * Name of the container's directory under `volumes`: the container's own ID, or the ID of the first
+   * container in its chain of replacements. Undefined if the container has no such directory.
    */
   readonly volumes?: string;
 }
@@ -134,7 +134,8 @@ export function createBundle(
 }
 
 /**
- * Reads `meta.json`, ignoring unknown fields. Returns undefined if it is missing or was truncated by a crash.
+ * Reads `meta.json`, ignoring unknown fields. Returns undefined if the file is missing or was truncated by a
+ * crash.
  */
 export function readMeta(paths: BundlePaths): BundleMeta | undefined {
   const text = readIfExists(paths.meta);

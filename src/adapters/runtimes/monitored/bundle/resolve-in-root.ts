@@ -14,8 +14,8 @@ const linksMax = 40;
 
 /**
  * Resolves `path` with `root` as the root directory, as the container would. `make` is called with the host
- * path of each missing component, to create it. Returns undefined if a component is still missing or its
- * parent is not a directory.
+ * path of each missing component, and may create that component. Returns undefined if a component is still
+ * missing, if a parent is not a directory, or on a symlink loop.
  */
 export function followInside(
   root: string,

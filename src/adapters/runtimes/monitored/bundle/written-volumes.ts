@@ -17,12 +17,12 @@ const entriesMax = 10_000;
 
 /**
  * Returns the mount paths of the anonymous volumes that the container has written to. `config` is the path of
- * its OCI configuration, and `volumesDirectory` is the host directory that contains its anonymous volumes. The mtime of
- * `volumesDirectory` is when the last volume was populated from the image, so any file that changed later was written by
- * the container.
+ * the container's config.json, and `volumesDirectory` is the host directory of its anonymous volumes. The
+ * mtime of `volumesDirectory` is when the last volume was populated from the image, so any file that changed
+ * later was written by the container.
  */
 export async function writtenVolumes(config: string, volumesDirectory: string): Promise<readonly string[]> {
-  // The container may be removed at any moment.
+  // The container may be removed at any moment, so its files may be missing.
   const populatedAtMs = lstatSync(volumesDirectory, { throwIfNoEntry: false })?.mtimeMs;
   if (populatedAtMs === undefined) return [];
   const text = readIfExists(config);
@@ -61,8 +61,8 @@ async function hasFileSince(root: string, sinceMs: number, ignored: ReadonlySet<
       }
     return false;
   } catch (error) {
-    // These errors mean that the container is changing the tree, or has made it too deep to read. Either way
-    // it has written to the volume.
+    // These errors mean that the container is changing the tree, or has made the tree too deep to read.
+    // Either way, the container has written to the volume.
     if (["ENOENT", "ENOTDIR", "ENAMETOOLONG"].some((code) => isErrno(error, code))) return true;
     throw error;
   }

@@ -32,7 +32,7 @@ export const cgroupParentDefaults = {
 
 export interface CgroupParent {
   readonly group: string;
-  /** Stops the systemd scope, if there is one and no container uses it. */
+  /** Stops the systemd scope, if a scope exists and holds no containers. */
   close(): void;
 }
 
@@ -57,8 +57,8 @@ export async function openCgroupParent(
 }
 
 /**
- * Returns the parent cgroup used without systemd. Containers created by earlier releases are there even under
- * systemd.
+ * Returns the parent cgroup used without systemd. Containers created by earlier Muster releases are in this
+ * cgroup even under systemd.
  */
 function defaultParent({ node }: CgroupParentOptions): string {
   return `/muster/${node}`;
@@ -106,8 +106,8 @@ async function startScope(
         `--unit=${unit}`,
         "--description=Containers of Muster",
       ],
-      // At shutdown, systemd stops units in reverse start order. With `Before=`, the agent stops before the
-      // containers do, and so does not restart them.
+      // At shutdown, systemd stops units in reverse start order. `Before=` makes the agent stop before the
+      // containers, so that the agent does not restart them.
       ...["--property=Delegate=yes", "--property=Before=muster.service"],
       ...["sh", "-c", "cat /proc/self/cgroup; exec sleep 2147483647 >/dev/null 2>&1"],
     ],

@@ -77,8 +77,8 @@ export function cgroupProcesses(tree: CgroupTree, group: string): number[] {
 }
 
 /**
- * Sends SIGKILL to all processes in the cgroup: through `cgroup.kill` where available (Linux 5.14), and to
- * each pid.
+ * Sends SIGKILL to all processes in the cgroup. Writes `cgroup.kill` where available (Linux 5.14), and also
+ * signals each pid.
  */
 export function killCgroup(tree: CgroupTree, group: string): void {
   if (tree.unified !== undefined)

@@ -5,8 +5,8 @@ import { readIfExists } from "../../../../linux/files.ts";
 import type { CgroupTree } from "./cgroups.ts";
 
 /**
- * The v1 controller in which no cgroup is created, because a new cpuset cgroup accepts no process until its
- * CPUs and memory nodes are set.
+ * The v1 controller in which no cgroup is created, because a new cpuset cgroup accepts no process until
+ * `cpuset.cpus` and `cpuset.mems` are set.
  */
 const skippedController = "cpuset";
 

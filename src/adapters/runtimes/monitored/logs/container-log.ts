@@ -47,7 +47,7 @@ async function* followLog(path: string, options: LogReadOptions): AsyncIterable<
         });
       hasChanged = false;
       if (options.signal.aborted) return;
-      // Check before reading, so that all output written before the exit is read below.
+      // Check for the exit before reading, so that all output written before the exit is read below.
       const hasEnded = existsSync(join(dirname(path), exitName));
       yield* reader.more();
       if (hasEnded) yield* reader.rest();
@@ -107,7 +107,7 @@ class LogReader {
     for (;;) {
       const next = this.#next();
       if (next === undefined) return;
-      // A file stops growing once a newer one exists. Read its remainder before moving on.
+      // A file stops growing once a newer file exists. Read the rest of the current file before switching.
       yield* this.#open?.lines() ?? [];
       if (this.#goTo(next)) yield* this.#open?.lines() ?? [];
     }
@@ -125,8 +125,8 @@ class LogReader {
     if (open === undefined) return files[0];
     const index = files.findIndex(({ inode }) => inode === open.inode);
     if (index !== -1) return files[index + 1];
-    // The current file has been deleted. Continue with the first file modified after it, or else with the
-    // newest.
+    // The current file has been deleted. Continue with the first file that has a later mtime, or else with
+    // the newest file.
     return files.find(({ modifiedMs }) => modifiedMs > open.modifiedMs()) ?? files.at(-1);
   }
 
@@ -145,8 +145,8 @@ class LogReader {
   }
 
   /**
-   * Opens the file that has the inode of `file`. If conmon has replaced it since it was listed, it is still
-   * reachable through the hard link `log.kept`.
+   * Opens the file that has the inode of `file`. If conmon has started a new log since the listing, the old
+   * inode is still reachable through the hard link `log.kept`.
    */
   #find(file: LogFile): OpenLog | undefined {
     for (const path of [file.path, keptPath(this.#path)]) {

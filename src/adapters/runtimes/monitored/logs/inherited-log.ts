@@ -1,6 +1,7 @@
 /**
- * Carries the logs of a container's earlier runs over to its replacement, so that the logs show why it was
- * restarted. The files are hard-linked, so the old container keeps them until it is removed.
+ * Carries the logs of a container's earlier runs over to its replacement, so that the logs show the reason
+ * for the restart. The files are hard-linked, so they also stay readable in the old container until that
+ * container is removed.
  */
 import { appendFileSync, closeSync, fstatSync, linkSync, openSync, readSync, statSync } from "node:fs";
 import type { LogLimits } from "../../../../model/deployment/spec.ts";
@@ -25,8 +26,8 @@ export function inheritLog(from: string, to: string, limits: InheritedLogLimits)
   const newest = files[0];
   if (newest === undefined) return;
   const newestBytes = statSync(newest.path).size;
-  // Continue the newest file only if it is at most half full. conmon is started with a size limit reduced by
-  // the existing content, and it applies that reduced limit to all later files too.
+  // Append to the newest file only if it is at most half full. conmon's size limit is reduced by the size of
+  // that file, and the reduced limit applies to all later files too.
   const isContinued = newestBytes <= limits.fileBytes / 2;
   let leftBytes = limits.ephemeralBytes > 0 ? limits.ephemeralBytes * diskShare : Infinity;
   let number = isContinued ? 0 : 1;
@@ -39,7 +40,7 @@ export function inheritLog(from: string, to: string, limits: InheritedLogLimits)
   }
 }
 
-/** Terminates any partial lines, so that the next run's output does not continue them. */
+/** Terminates any partial lines, so that the next run's output starts on a new line. */
 function finishLines(path: string): void {
   const tail = tailOf(path);
   const cut = tail === "" || tail.endsWith("\n") ? "" : "\n";

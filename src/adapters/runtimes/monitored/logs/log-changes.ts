@@ -1,6 +1,6 @@
 /**
- * Reports when conmon closes a log, either to rotate it or because it has exited. Reports are throttled to
- * one per 20 ms for each log, so that rapid rotation cannot overload the agent.
+ * Reports when conmon closes a log file, which happens on rotation and when conmon exits. Reports are
+ * throttled to one per 20 ms for each log, so that rapid rotation cannot overload the agent.
  */
 import type { Clock } from "../../../../ports/clock.ts";
 import type { InotifyWatcher } from "../watchers/inotify.ts";
@@ -16,7 +16,10 @@ export interface LogChangesPorts {
 
 export class LogChanges {
   readonly #ports: LogChangesPorts;
-  /** The logs being throttled, and whether each has changed again. */
+  /**
+   * The IDs of containers whose reports are throttled. The value is true if the log has changed again since
+   * the last report.
+   */
   readonly #throttled = new Map<string, boolean>();
 
   constructor(ports: LogChangesPorts) {

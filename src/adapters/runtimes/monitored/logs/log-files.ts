@@ -1,7 +1,7 @@
 /**
  * A container's log files. conmon writes `log`, and replaces it with a new file when it is full. The full
- * file survives through the hard link `log.kept`, until it is renamed to `log.1` and the older files are
- * renumbered.
+ * file survives through the hard link `log.kept`. The agent then renumbers the older files and renames
+ * `log.kept` to `log.1`.
  */
 import { fstatSync, openSync, readSync, closeSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname } from "node:path";
@@ -76,8 +76,8 @@ export interface OpenLog {
 }
 
 /**
- * Opens a log file, or returns undefined if it is gone. `reader` is shared between files, because a line may
- * span two.
+ * Opens a log file, or returns undefined if the file is gone. `reader` is shared between files, because a
+ * line may span two files.
  */
 export function openLog(path: string, reader: LogLineReader): OpenLog | undefined {
   const fd = openIfExists(path);
@@ -130,8 +130,8 @@ function lastLines(
 }
 
 /**
- * Scans backwards for `count` lines. `isSure` is true if the preceding line ends within `data`, so that the
- * first line found is complete.
+ * Scans backwards for `count` lines. `isSure` is true if `data` also contains the end of the line before
+ * them, which proves that the earliest line found is complete.
  */
 function scanBack(
   data: Buffer,

@@ -1,7 +1,7 @@
 /**
- * Log rotation: keeps the configured number of files per container (named as in log-files.ts). conmon alone
- * discards the current file when it is full, which keeps logs bounded while no agent runs. This class
- * preserves each full file through a hard link, `log.kept`.
+ * Log rotation: keeps the configured number of files per container (named as in log-files.ts). conmon itself
+ * keeps no old files: it discards the current file when that is full, which keeps logs bounded while no agent
+ * runs. This class preserves each full file through a hard link, `log.kept`.
  *
  * If a container fills several files before the agent is notified, the files in between are lost.
  */
@@ -48,7 +48,7 @@ export class LogRotation {
   }
 }
 
-/** Hard-links the current file as `log.kept`. Returns its inode, or undefined if it has disappeared. */
+/** Hard-links the current file as `log.kept`. Returns the inode, or undefined if the file has disappeared. */
 function keep(path: string): number | undefined {
   try {
     linkSync(path, keptPath(path));

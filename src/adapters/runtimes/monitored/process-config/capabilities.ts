@@ -25,8 +25,8 @@ export type CapabilitiesResult =
  * Returns a container's capabilities as `CAP_` names. As in Docker, `add` overrides `drop`, except that
  * `drop` overrides `add: ALL`.
  *
- * `own` is the set that the agent holds and the runtime supports. Requesting a capability outside it by name
- * is an error.
+ * `own` holds the capabilities that the agent has and the runtime supports. Naming any other capability in
+ * `add` is an error.
  */
 export function grantCapabilities(
   requested: Capabilities | undefined,

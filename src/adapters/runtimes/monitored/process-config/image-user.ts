@@ -94,9 +94,9 @@ function table(root: string, path: string): string[][] {
 }
 
 /**
- * Reads a file, or returns undefined if it is outside `root` or not a regular file. The checks are made on
- * the opened file: after the path was resolved, a running container may have replaced it with a symlink to a
- * host file, or with a FIFO that would block.
+ * Reads a file, or returns undefined if it is outside `root` or not a regular file. The checks use the open
+ * descriptor, because a running container may have replaced the file since its path was resolved: with a
+ * symlink to a host file, or with a FIFO that would block.
  */
 function readInside(root: string, file: string): string | undefined {
   const fd = openSync(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);

@@ -30,11 +30,11 @@ const addressBytes = 2 + pathBytesMax;
 /** The size of conmon's input buffer. */
 const packetBytesMax = 8_192;
 const standardError = 3;
-/** Limit on unread output. Beyond it the session ends, and the program keeps running. */
+/** Limit on unread output. If the limit is exceeded, the session ends and the program keeps running. */
 const outputBytesMax = 16 * 1024 * 1024;
 /**
  * In a session attached before the start (`isFromStart`), reading from the socket pauses at this much unread
- * output. That blocks conmon, and so the program.
+ * output. The pause blocks conmon, which in turn blocks the program.
  */
 const pauseBytes = 1024 * 1024;
 /** Time to wait for the exit code, which conmon records shortly after closing the socket. */
@@ -53,8 +53,8 @@ export interface AttachTarget {
   /** With a terminal, end of input is sent as Ctrl-D. */
   readonly terminal: TerminalSize | undefined;
   /**
-   * True if the session is attached before the program starts. A slow reader then blocks the program, and
-   * closing the input sends it EOF.
+   * True if the session is attached before the program starts. In such a session, a slow reader blocks the
+   * program, and closing the input sends EOF to the program.
    */
   readonly isFromStart?: true;
   /** The process to kill when the session breaks before its input is complete. */
@@ -133,8 +133,8 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachTarg
 }
 
 /**
- * Reads the remaining packets. Bun closes a socket when its peer exits, even if it is paused or has unread
- * packets.
+ * Yields the packets still queued on `fd`. Bun closes its socket when the peer exits, even if the socket is
+ * paused or has unread packets.
  */
 function* packetsLeft(fd: number): Generator<Uint8Array> {
   for (;;) {
@@ -144,7 +144,8 @@ function* packetsLeft(fd: number): Generator<Uint8Array> {
       if (length === 0) return;
       yield packet.subarray(0, length);
     } catch (error) {
-      // ECONNRESET is returned once, before the packets, if conmon left input unread.
+      // If conmon exited with unread input, the first read fails with ECONNRESET and later reads return the
+      // packets.
       if (!isErrno(error, "ECONNRESET")) return;
     }
   }

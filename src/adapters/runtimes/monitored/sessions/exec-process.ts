@@ -10,7 +10,7 @@ import { openInputPipe } from "./input-pipe.ts";
 export interface LocalProcess extends Pick<ExecSession, "output" | "write" | "closeInput" | "resize"> {
   /** The exit code, or 128 + the signal number, as in a shell. */
   readonly exited: Promise<number>;
-  /** Kills the local command. Use it when the process in the container cannot be reached. */
+  /** Kills the local command, as a fallback if the process in the container cannot be signalled. */
   abandon(): void;
   /**
    * Starts an InputGuard, which runs `killCommand` if the session breaks before the input is complete.
@@ -22,13 +22,15 @@ export interface LocalProcess extends Pick<ExecSession, "output" | "write" | "cl
 
 type PipedChild = Bun.Subprocess<number | "ignore", "pipe", "pipe">;
 
-/** Limit on unread terminal output. Beyond it the session ends, to protect the agent's memory. */
+/**
+ * Limit on unread terminal output. If the limit is exceeded, the session ends, to protect the agent's memory.
+ */
 const terminalBytesMax = 16 * 1024 * 1024;
 
 /**
- * A program's background children may keep its output open forever. After the program exits, the session
- * therefore ends once this many polls in total have found nothing to read. The program's own output has
- * arrived by then.
+ * Number of empty polls after the program's exit at which the session ends. The program's own output has
+ * arrived by that time. Waiting for EOF is not possible, because background children may keep the output open
+ * forever.
  */
 const emptyPollsMax = 10;
 const pollIntervalMs = 100;
@@ -41,7 +43,7 @@ export function spawnWithPipes(
   { hasInput }: Pick<ExecRequest, "hasInput">,
   /**
    * Reports whether the program in the container has exited. Needed if `command`, such as `runc exec`, may
-   * outlive it.
+   * outlive the program.
    */
   hasProgramEnded: () => boolean = () => false,
 ): LocalProcess {
@@ -103,8 +105,8 @@ export function spawnWithTerminal(
   // The inner terminal already converts LF to CRLF, which must not happen twice.
   if (isRelay) {
     terminal.setRawMode(true);
-    // Bun's raw mode leaves output processing (OPOST) on, while the OCI runtime turns it off. Either may
-    // configure the terminal last, so clear the flag here too.
+    // Bun's raw mode leaves output processing (OPOST) on, while the OCI runtime turns it off. Bun may
+    // configure the terminal after the OCI runtime does, so clear the flag here too.
     terminal.outputFlags = terminal.outputFlags & ~outputProcessing;
   }
   const endOutput = (): void => {
@@ -120,7 +122,7 @@ export function spawnWithTerminal(
     closeInput: async () => {
       terminal.write(endOfTransmission);
     },
-    // No guard is needed, because a program with a terminal gets SIGHUP when the session breaks.
+    // No InputGuard is needed, because a program with a terminal gets SIGHUP when the session breaks.
     guardInput: () => undefined,
     pid: child.pid,
     resize: (columns, rows) => terminal.resize(columns, rows),
@@ -149,8 +151,8 @@ async function* mergeStreams(child: PipedChild, isOver: () => boolean): AsyncIte
     if (emptyPolls !== emptyPollsMax) return;
     void readers.stdout.cancel();
     void readers.stderr.cancel();
-    // Make `runc exec` exit by failing its next write (exec-relay.ts). Repeat until it has exited, because a
-    // cancelled stream still accepts writes for a while.
+    // Make `runc exec` exit by failing its next write (exec-relay.ts). Repeat until runc has exited, because
+    // a cancelled stream still accepts writes for a while.
     const waking = setInterval(() => {
       if (hasEnded(child)) clearInterval(waking);
       else wakeRelay(child.pid);

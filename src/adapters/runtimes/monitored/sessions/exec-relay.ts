@@ -1,6 +1,6 @@
 /**
- * Workaround for `runc exec`, which relays a program's output until all writers have closed it. A background
- * child of the program therefore keeps runc running, and withholds the exit code.
+ * Workaround for `runc exec`, which relays a program's output until all writers have closed the pipe. A
+ * background child of the program therefore keeps runc running, which delays the exit code.
  */
 import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, writeSync } from "node:fs";
 

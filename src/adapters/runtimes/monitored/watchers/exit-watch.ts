@@ -1,6 +1,6 @@
 /**
- * Detects container exits. conmon writes an exit file and closes the log when it exits, and inotify reports
- * both immediately. A full scan at the start and at long intervals finds any other exits.
+ * Detects container exits. When a container exits, conmon writes an exit file, which inotify reports
+ * immediately. A full scan at the start and at long intervals finds exits that produced no event.
  */
 import type { Clock } from "../../../../ports/clock.ts";
 import type { ContainerStatus } from "../../../../ports/container-runtime.ts";
@@ -24,7 +24,10 @@ export interface ExitWatchPorts {
 export class ExitWatch {
   readonly #ports: ExitWatchPorts;
   readonly #options: ExitWatchOptions;
-  /** The exits already reported to each listener. A new listener also receives earlier exits. */
+  /**
+   * The IDs of the containers whose exit was already reported, by listener. A new listener also receives
+   * earlier exits.
+   */
   readonly #reported = new Map<(status: ContainerStatus) => void, Set<string>>();
   #cancelScan: (() => void) | undefined;
 

@@ -1,6 +1,7 @@
 /**
  * An inotify(7) watcher that reports files moved into a directory or closed after writing. Unlike `watch`
- * from node:fs it ignores writes, which would wake the agent for every line that a container prints.
+ * from node:fs, this watcher ignores writes, which would wake the agent for every line that a container
+ * prints.
  *
  * If a watch cannot be added, for example at the `fs.inotify` limits, the callback is invoked every second
  * instead. Callbacks must therefore check for themselves what has changed.
@@ -75,7 +76,7 @@ export class InotifyWatcher {
     const watch = this.#watched.get(directory)?.watch;
     this.#watched.delete(directory);
     if (watch === undefined || !this.#directories.delete(watch)) return;
-    // This fails harmlessly if the directory, and so its watch, is already gone.
+    // The call fails harmlessly if the directory has been deleted, which also removes its watch.
     this.#queue?.libc.symbols.inotify_rm_watch(this.#queue.fd, watch);
   }
 

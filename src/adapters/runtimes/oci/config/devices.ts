@@ -19,8 +19,8 @@ export type DevicesResult =
   | { readonly ok: false; readonly detail: string };
 
 /**
- * Resolves the requested devices. A directory such as /dev/dri expands to all devices in it. Of two devices
- * at one path, the later wins.
+ * Resolves the requested devices. A directory such as /dev/dri expands to all devices in it. If two devices
+ * have the same container path, the later one wins.
  */
 export function devicesOf(requested: readonly Device[] = []): DevicesResult {
   const devices: OciDevice[] = [];

@@ -1,6 +1,6 @@
 /**
- * Finds the init program for containers with `init: true`. The candidates are those that other container
- * engines use. They are statically linked, so they run in any image.
+ * Finds the init program for containers with `init: true`. The candidates are the init programs of other
+ * container engines, which are statically linked and so run in any image.
  */
 import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
 import { badSpec } from "../../monitored/runtime-failure.ts";

@@ -18,8 +18,8 @@ export interface OciMount {
 export interface MountsInput {
   readonly mounts: readonly ContainerMount[];
   /**
-   * Mounts for the image's `VOLUME`s. They are mounted first, so a user's mount at the same path covers them,
-   * even if the paths are equal only through a symlink.
+   * Mounts for the image's `VOLUME`s. They precede the user's mounts, so a user's mount at the same path
+   * covers the image volume, even if the paths are equal only through a symlink.
    */
   readonly imageVolumes: readonly ContainerMount[];
   readonly files: readonly ContainerFile[];
@@ -32,8 +32,8 @@ export interface MountsInput {
   /** False for a runtime with its own kernel, such as gVisor, where `ro` always covers submounts. */
   readonly sharesKernel: boolean;
   /**
-   * True if the container's user namespace does not own its network (or IPC) namespace. The kernel then
-   * refuses a new sysfs (or mqueue) mount.
+   * True if the container's user namespace does not own its network (or IPC) namespace. In that case the
+   * kernel refuses a new sysfs (or mqueue) mount.
    */
   readonly isNetworkForeign: boolean;
   readonly isIpcForeign: boolean;
@@ -89,7 +89,7 @@ function userMount(mount: ContainerMount, { canRecurseReadOnly, sharesKernel }: 
   const isTree = isMountTree(mount.source);
   const readOnly = [
     // Omit `ro` for a mount tree that the agent has assembled (mounts/nested.ts). Such a tree is already
-    // read-only, and crun's remount would make it writable.
+    // read-only, and the remount that crun performs for `ro` would make it writable.
     ...(isTree && !sharesKernel ? [] : ["ro"]),
     ...(canRecurseReadOnly && !isFile && !isTree ? ["rro"] : []),
   ];

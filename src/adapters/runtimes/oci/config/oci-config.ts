@@ -95,7 +95,9 @@ const readonlyPaths = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc
 
 const cpuPeriodUs = 100_000;
 
-/** Masked when the host's /sys is bind-mounted, because they would show the host's network interfaces. */
+/**
+ * Paths to mask when the host's /sys is bind-mounted, because they would show the host's network interfaces.
+ */
 const maskedForeignPaths = ["/sys/class/net", "/sys/devices/virtual/net"] as const;
 
 /** Returns Docker's default network sysctls, which let all users bind ports below 1024 and send pings. */
@@ -207,7 +209,7 @@ function namespaces({ spec, sandbox, idRange }: ConfigInput): object[] {
     joined("ipc", sandbox?.ipcNamespace),
     joined("network", spec.networkNamespace),
   ];
-  // A namespace that is not listed is inherited from the runtime, and so is the host's.
+  // The container inherits any unlisted namespace from the OCI runtime, and so shares it with the host.
   const machines: ReadonlySet<string> = new Set(spec.machineNamespaces);
   return all.filter(({ type }) => !machines.has(type));
 }
@@ -229,7 +231,8 @@ function resources(input: ConfigInput): object {
     // The runtime adds the default devices (null, zero, full, random, urandom, tty, pts).
     devices: [
       { allow: false, access: "rwm" },
-      // Allow all devices, including hot-plugged ones, whose nodes the container can create.
+      // Allow all devices, including those plugged in later. The container can create device nodes for them
+      // itself.
       ...(input.spec.privileged === true ? [{ allow: true, access: "rwm" }] : []),
       ...input.devices.map(({ type, major, minor, access }) => ({ allow: true, type, major, minor, access })),
     ],

@@ -1,6 +1,6 @@
 /**
- * Generates a container's resolv.conf(5). The nameserver is the node or, if the node serves no DNS, those of
- * the host's nameservers that are reachable from another network namespace.
+ * Generates a container's resolv.conf(5). The nameserver is the node's DNS server. If the node serves no DNS,
+ * the container gets the host's nameservers that are reachable from another network namespace.
  */
 import { noDomain, type Resolvers } from "../../../../model/deployment/spec.ts";
 import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
@@ -33,8 +33,8 @@ export function resolverFile(read: (path: string) => string | undefined, spec: D
   const written = read(machineFile) ?? "";
   const machine = withOverrides(names === undefined ? written : withoutRetryOptions(written), resolvers);
   if (names !== undefined) {
-    // List only the node: musl queries all nameservers in parallel and accepts the first response, even
-    // NXDOMAIN.
+    // List only the node's DNS server. musl queries all nameservers in parallel and accepts the first
+    // response, so NXDOMAIN from another server could hide a fleet name.
     const search = ["search", ...names.domains, ...domainsOf(machine)].join(" ");
     return [search, ...linesOf(machine, ["options", "sortlist"]), `nameserver ${names.server}`, ""].join(
       "\n",

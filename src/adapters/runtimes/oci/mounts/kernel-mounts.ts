@@ -139,8 +139,8 @@ export class KernelMounts {
   }
 
   /**
-   * Creates an IPC namespace and pins it with a bind mount on the file `target`. Only this thread enters it,
-   * and only during this call.
+   * Creates an IPC namespace and keeps it alive with a bind mount on the file `target`. Only the calling
+   * thread enters the namespace, and only during this call.
    */
   ipcNamespace(target: string): void {
     const home = openSync(ownIpcNamespace, "r");
