@@ -16,15 +16,18 @@ export class Descendants {
     waitpid: { args: ["i32", "ptr", "i32"], returns: "i32" },
   });
 
-  /** Makes this process a child subreaper, so that orphans are reparented to it instead of PID 1. */
+  /**
+   * Makes this process a child subreaper, so that orphaned descendants are reparented to this process instead
+   * of PID 1.
+   */
   constructor() {
     if (this.#libc.symbols.prctl(setChildSubreaper, 1, 0, 0, 0) !== 0)
       throw new SystemCallError("prctl(PR_SET_CHILD_SUBREAPER)", this.#libc.errno());
   }
 
   /**
-   * Signals every descendant and returns their number. Reaps zombies, except for the child `own`, which Bun
-   * waits for.
+   * Signals every descendant and returns their count. Reaps zombies, except for the child with the pid `own`,
+   * which Bun waits for.
    */
   signal(signal: NodeJS.Signals | 0, own: number): number {
     const all = readdirSync("/proc").flatMap((name) => (/^\d+$/.test(name) ? (statOf(name) ?? []) : []));
@@ -44,8 +47,8 @@ export class Descendants {
 }
 
 /**
- * Returns whether this process is in the terminal's foreground process group, so that Ctrl-C signals it and
- * its children.
+ * Returns whether this process is in the terminal's foreground process group, in which case Ctrl-C signals
+ * this process and its children.
  */
 export function isInForeground(): boolean {
   return statOf("self")?.isInForeground ?? false;

@@ -1,5 +1,5 @@
 /**
- * An inter-process lock based on flock(2). The kernel releases it when the owning process exits for any
+ * An inter-process lock based on flock(2). The kernel releases the lock when the owning process exits for any
  * reason.
  */
 import { closeSync, constants, fstatSync, openSync } from "node:fs";

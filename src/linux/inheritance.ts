@@ -1,4 +1,7 @@
-/** The ignored signals and open files that a process has inherited, and a way to pass them on. `Bun.spawn` resets both. */
+/**
+ * Reads the ignored signals and open files that this process has inherited, and passes them on to a child.
+ * `Bun.spawn` would reset both.
+ */
 import { ptr } from "bun:ffi";
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
@@ -14,13 +17,13 @@ export interface Inheritance {
 
 const { SIGPIPE, SIGXFSZ, SIGCHLD } = constants.signals;
 /**
- * Bun always ignores these two signals at startup, so it is unknown whether the parent process ignored them
+ * Bun always ignores SIGPIPE and SIGXFSZ at startup, so it is unknown whether the parent process ignored them
  * too.
  */
 const ignoredByBun = [SIGPIPE, SIGXFSZ];
 /**
- * glibc's two internal signals. Its posix_spawn would leave them ignored in the child, so they are reset
- * explicitly. sigaddset refuses them, so their bits are set directly.
+ * glibc's two internal signals. glibc's posix_spawn would leave them ignored in the child, so they are reset
+ * explicitly. sigaddset rejects both numbers, so their bits are set directly.
  */
 const libcSignals = [32, 33];
 /** Constants from signal.h, fcntl.h, spawn.h and sys/wait.h. They are the same in glibc and musl. */
@@ -68,8 +71,8 @@ function openFds(): readonly number[] {
 }
 
 /**
- * Returns the path behind a descriptor, or undefined if it has been closed, like the one that listed
- * /proc/self/fd.
+ * Returns the path behind a descriptor, or undefined if the descriptor is closed. For example, the descriptor
+ * used to list /proc/self/fd appears in that list but is closed afterwards.
  */
 function targetOf(fd: number): string | undefined {
   try {

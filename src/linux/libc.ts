@@ -5,9 +5,9 @@ import { constants } from "node:os";
 import { dlopen, read, type FFIFunction, type Library } from "bun:ffi";
 
 /**
- * The name of the C library. This is glibc's name, but musl also resolves every name that begins with `libc.`
- * to itself (ldso/dynlink.c). Trying other names would be unsafe: Bun searches the working directory for a
- * library that the system cannot find, and this code runs as root.
+ * The C library's name under glibc. The name also works under musl, which resolves every name that begins
+ * with `libc.` to itself (ldso/dynlink.c). Trying other names would be unsafe: Bun searches the working
+ * directory for a library that the system cannot find, and this code runs as root.
  */
 const libraryName = "libc.so.6";
 

@@ -4,7 +4,7 @@ import { omitUndefined } from "../model/omit-undefined.ts";
 export interface ProgramOptions {
   /** The complete standard input. */
   readonly input?: string;
-  /** Replaces the environment of this process. */
+  /** The program's whole environment, used instead of the environment of this process. */
   readonly env?: Readonly<Record<string, string | undefined>>;
   /**
    * The program is killed after `timeoutMs`, when `signal` aborts, or when its output exceeds

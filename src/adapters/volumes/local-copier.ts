@@ -1,8 +1,8 @@
 /**
  * Copies volumes between nodes when a replica is moved. A volume is copied in passes, each of which sends the
- * changes since the previous one. The copy is stored in the same directory as its deployment's volumes, under
- * a name that no volume can have. The name encodes the copy's whole state, so each state change is one
- * rename, which is atomic on power loss and works on a full disk.
+ * changes since the previous pass. The copy is stored in the same directory as its deployment's volumes,
+ * under a name that no volume can have. The name encodes the copy's whole state, so each state change is one
+ * rename, which is atomic on power loss and works on a full disk. MOVE is the ID of the move.
  *
  *     .incoming,VOLUME,MOVE/data    being received; the receiving child is chrooted to the parent of `data`
  *     .whole,VOLUME,MOVE/data       complete, after the last pass
@@ -52,8 +52,8 @@ interface Found {
 }
 
 /**
- * Prefix of copies that are being deleted. It must differ from the prefix in local-volumes.ts: that one also
- * marks temporary directories that are in use while a volume is populated from an image.
+ * Prefix of copies that are being deleted. `.removed-` (local-volumes.ts) cannot be reused here, because that
+ * prefix also marks temporary directories that are in use while a volume is populated from an image.
  */
 const trashPrefix = ".dropped-";
 const copyName = /^\.(incoming|whole|old),([^,]+),([^,]+)(?:,(-?\d+),([^,]*))?$/;

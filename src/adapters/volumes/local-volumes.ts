@@ -33,14 +33,14 @@ const privateMode = 0o700;
 /** Mode of a volume, so that a container can write to it as any user. */
 const worldWritableMode = 0o777;
 /**
- * Metadata file next to a deployment's volumes, with the deployment's name and the replicas that used them.
- * No volume can have this name.
+ * Metadata file next to a deployment's volumes, with the deployment's name and the replicas that used the
+ * volumes. No volume can have this file name.
  */
 const ownerFile = ".deployment";
 const ownerSchema = v.object({
   namespace: v.string(),
   name: v.exactOptional(v.string()),
-  /** For each replica number: the latest promise that used the volumes, and when it first used them. */
+  /** By replica slot: the latest promise that used the volumes, and the time of that promise's first use. */
   users: v.optional(v.record(v.string(), v.object({ promise: v.string(), atMs: v.number() })), {}),
   /** When a container last stopped using each volume. */
   released: v.exactOptional(v.record(v.string(), v.number())),
@@ -138,8 +138,8 @@ export class LocalVolumes implements VolumeStore {
   }
 
   /**
-   * Records a replica's use of the volumes, and returns when its promise first used them. Serialized, because
-   * each call rewrites the whole file.
+   * Records a replica's use of the volumes, and returns the time of its promise's first use. Calls are
+   * serialized, because each one rewrites the whole `.deployment` file.
    */
   #recordUse(parent: string, { namespace, name }: VolumeOwner, user: VolumeUser): Promise<number> {
     return this.#ownerFileLock.run(parent, async () => {
@@ -164,8 +164,8 @@ export class LocalVolumes implements VolumeStore {
   }
 
   /**
-   * Durably records the owner of volumes that will arrive from another node, and the replicas that used them
-   * there.
+   * Durably records the owner of volumes that will arrive from another node, and the replicas that used the
+   * volumes on that node.
    */
   async expect(
     { deployment, namespace, name }: VolumeOwner,
@@ -208,7 +208,7 @@ export class LocalVolumes implements VolumeStore {
   }
 
   /**
-   * Returns whether a path exists. Keeps at most one stat pending per path, because one on a dead network
+   * Returns whether a path exists. Keeps at most one stat pending per path, because a stat on a dead network
    * filesystem may never return.
    */
   async #exists(path: string): Promise<boolean> {
@@ -299,8 +299,9 @@ async function isLink(path: string): Promise<boolean> {
 }
 
 /**
- * If `share` has moved the volume at `path` to a new owner, returns its new path. If the volume has since
- * been removed there, deletes the symlink, so that the deployment gets a new empty volume.
+ * If `share` has moved the volume at `path` to a new owner, returns the volume's new path. If the moved
+ * volume has since been removed, deletes the symlink at `path`, so that the deployment gets a new empty
+ * volume.
  */
 async function sharedPath(path: string): Promise<string | undefined> {
   if (!(await isLink(path))) return undefined;

@@ -24,14 +24,14 @@ const passSchema = v.object({
 const responseSchema = v.object({ failure: v.exactOptional(v.string()) });
 
 /**
- * Each operation takes simulated time, so that an agent can die between any two. One character of a file
- * counts as one byte.
+ * Simulated duration of each operation, so that an agent can die between any two operations. For transfer
+ * time, one character of a file counts as one byte.
  */
 const stepMs = 2;
 const sentBytesPerMs = 100;
 
 /**
- * Fake volume copier for simulated machines. It belongs to one agent run; durable state is in
+ * Fake volume copier for simulated machines. Each agent run has its own copier; durable state is in
  * `MemoryVolumes`.
  */
 export class MemoryCopier implements VolumeCopier {

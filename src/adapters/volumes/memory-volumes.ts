@@ -17,8 +17,8 @@ export class MemoryVolumes implements VolumeStore {
   /** Host paths that do not exist. All others do. */
   readonly absent = new Set<string>();
   /**
-   * The state of `MemoryCopier`: copies being received, and the old copies that moves leave. It is stored
-   * here so that it outlives an agent.
+   * The state of `MemoryCopier`: copies being received, and the old copies that volume moves leave behind.
+   * The state is stored here so that it outlives an agent.
    */
   readonly incoming = new Map<string, IncomingCopy & { readonly files: MemoryFiles }>();
   readonly old = new Map<string, OldCopy & { readonly files: MemoryFiles }>();

@@ -119,8 +119,8 @@ class OciContainers implements ContainerKind {
 
   async begin({ id, paths }: MonitoredContainer, pid: number | undefined): Promise<void> {
     const { exitCode, stderr } = await this.#commands.start(id, paths, pid);
-    // If the runtime refuses because the container has already started, an earlier agent started it but did
-    // not write the `started` file. Treat that as success.
+    // An "already started" error means that an earlier agent started the container but did not write the
+    // `started` file. Treat that error as success.
     const isBegun = /already running|already been started/.test(stderr);
     if (exitCode !== 0 && !isBegun) throw describeFailure(id, "start", stderr);
   }
@@ -188,7 +188,7 @@ class OciContainers implements ContainerKind {
     const sandbox = metas.read(paths)?.sandbox;
     if (sandbox === undefined) return;
     // Drop this container's cached metadata first. Otherwise two concurrent removals could each see that the
-    // other container still uses the sandbox, and neither would remove it.
+    // other container still uses the sandbox, and neither would remove the sandbox.
     metas.forget(paths);
     await this.#sandboxes.release(sandbox);
   }

@@ -24,7 +24,7 @@ export interface RuntimeCommandsOptions {
   readonly defaultRuntimes: readonly string[];
 }
 
-/** Keeps a hung runtime from blocking its container forever. */
+/** Timeout for a runtime command, so that a hung runtime cannot block operations on a container forever. */
 const commandTimeoutMs = 60_000;
 
 type CommandResult = Pick<ProgramResult, "exitCode" | "stderr">;
@@ -127,8 +127,8 @@ export class RuntimeCommands {
 
   /**
    * Kills a `start` command left by an agent that was killed. `crun start` blocks on the container's FIFO,
-   * and does so forever once the FIFO is unlinked. Call after the FIFO is unlinked, so that no command can
-   * begin to wait on it afterwards.
+   * and never returns once the FIFO is unlinked. Call after the FIFO is unlinked, so that no new command can
+   * begin to wait on the FIFO.
    */
   #killStaleStart(id: string, paths: BundlePaths): void {
     try {
@@ -154,7 +154,7 @@ export class RuntimeCommands {
 
 /**
  * Returns whether the entry `name` in the runtime's state directory belongs to the container. runc and crun
- * use a directory named after the container; runsc uses files prefixed with its ID.
+ * use a directory named after the container; runsc uses files prefixed with the container's ID.
  */
 function isStateOf(name: string, id: string): boolean {
   return name === id || name.startsWith(`${id}_sandbox:`);

@@ -2,10 +2,10 @@
  * Identifies OCI runtime binaries and handles their quirks. A binary is identified by its `--version`,
  * because `runc` is sometimes a symlink to crun.
  *
- * - runc runs with GOMAXPROCS=1. It runs for about 50 ms, of which idle Go threads would take a sixteenth.
- * - crun 1.8 fails on hybrid cgroups, so there it runs in a mount namespace without the v2 mount and uses
- *   only v1. It also chowns the container's standard streams to the container's user. conmon's stdin is the
- *   host's /dev/null, which must not be chowned, so an empty pipe is passed instead.
+ * - runc runs with GOMAXPROCS=1. Idle Go threads would otherwise take a sixteenth of its run of about 50 ms.
+ * - crun 1.8 fails on hybrid cgroups, so on such hosts crun runs in a mount namespace without the v2 mount.
+ * - crun chowns the container's standard streams to the container's user. conmon's stdin is the host's
+ *   /dev/null, which must not be chowned, so an empty pipe is passed instead.
  * - runsc (gVisor) runs with `--network=host`, because its own network stack would take over the namespace's
  *   interfaces and does not start on all kernels. Signals go through `runsc kill`, since the host sees only
  *   the gVisor process. Each container has its own kernel, so the containers of one replica do not share

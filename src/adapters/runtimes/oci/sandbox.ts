@@ -1,12 +1,13 @@
 /**
  * A sandbox is the set of containers of one replica, like a Kubernetes pod. This file manages the resources
- * that they share besides the network: an IPC namespace, pinned by a bind mount, and /dev/shm.
+ * that those containers share besides the network: an IPC namespace, kept alive by a bind mount, and
+ * /dev/shm.
  *
  *     <root>/sandboxes/<name>/ipc   the namespace
  *     <root>/sandboxes/<name>/shm   a tmpfs
  *
  * A sandbox is created with its first container and removed with its last. After a power loss the directory
- * remains without its mounts, which are then recreated.
+ * remains without its mounts, and `ensure` recreates the mounts.
  */
 import { existsSync, mkdirSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -43,8 +44,8 @@ export class Sandboxes {
   }
 
   /**
-   * Creates any missing parts of a sandbox. The metadata of the container that needs it must already exist.
-   * Otherwise a concurrent `release` would find the sandbox unused and delete it.
+   * Creates any missing parts of a sandbox. The metadata of the container that needs the sandbox must already
+   * exist. Otherwise a concurrent `release` would find the sandbox unused and delete it.
    */
   ensure(name: string, sharedMemoryBytes = sharedMemoryBytesDefault): Promise<Sandbox> {
     return this.#lock.run(name, async () => {
@@ -53,8 +54,8 @@ export class Sandboxes {
       const sharedMemory = join(directory, "shm");
       mkdirSync(sharedMemory, { recursive: true, mode: 0o711 });
       if (!existsSync(ipcNamespace)) writeFileSync(ipcNamespace, "", { mode: 0o600 });
-      // Nothing is mounted at `shm` yet if it is on its parent's device. Checking for tmpfs would not work,
-      // because the whole data directory may be on tmpfs.
+      // Nothing is mounted at `shm` yet if `shm` has the same device number as its parent. Checking for tmpfs
+      // would not work, because the whole data directory may be on tmpfs.
       if (statSync(sharedMemory).dev === statSync(directory).dev)
         this.#ports.mounts.tmpfs(sharedMemory, `mode=1777,size=${sharedMemoryBytes}`);
       if (statfsSync(ipcNamespace).type !== namespaceType) this.#ports.mounts.ipcNamespace(ipcNamespace);

@@ -1,16 +1,16 @@
 /**
  * A cheaper replacement for `runc start`. A container created by runc blocks until a process reads
  * `exec.fifo` (the "start gate") in runc's state directory. `runc start` reads the FIFO and then removes it,
- * which marks the container as running. That command takes a sixth of the CPU time of a container start, and
- * a shell that reads the FIFO needs only a fifth as much.
+ * which marks the container as running. `runc start` takes a sixth of the CPU time of a container start. A
+ * shell that reads the FIFO needs only a fifth of the CPU time of `runc start`.
  *
- * The FIFO is not part of the OCI spec, but is unchanged since runc 1.0. If it is missing or the read times
- * out, `runc start` is used. Other runtimes always use their own `start`; crun has a FIFO of the same name,
- * but reads it in the container's process. Reading the FIFO directly would skip OCI start hooks, but Muster
- * configures none.
+ * The FIFO is not part of the OCI spec, but is unchanged since runc 1.0. If the FIFO is missing or the read
+ * times out, `runc start` is used. Other runtimes always use their own `start`; crun has a FIFO of the same
+ * name, but reads it in the container's process. Reading the FIFO directly would skip OCI start hooks, but
+ * Muster configures none.
  *
  * If the agent dies before removing the FIFO, the program runs while runc's state says "created". The next
- * start sees that the process has closed the FIFO, and removes it.
+ * `start` call sees that the container's process has closed the FIFO, and removes the FIFO.
  */
 import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import type { Subprocess } from "bun";
@@ -28,9 +28,9 @@ const shell = "/bin/sh";
 const readerScript = 'read -r go && exec <"$1" && { read -r byte || :; }';
 
 /**
- * A process that reads one container's FIFO, spawned while runc is still creating the container. The reader
- * must be able to outlive the agent: dying between opening and reading the FIFO would break the pipe and kill
- * the container. If the agent dies before triggering the read, the reader exits.
+ * A process that reads one container's FIFO, spawned while runc is still creating the container. The agent
+ * does not read the FIFO itself: if it died between opening and reading, the broken pipe would kill the
+ * container. If the agent dies before triggering the read, the reader exits.
  */
 export class GateReader {
   readonly #child: Subprocess<"pipe", "ignore", "ignore">;
@@ -71,9 +71,9 @@ export class GateReader {
 }
 
 /**
- * Starts the program of the created container with this `pid`. Returns true also if an earlier agent had
- * already started it. Returns false if that failed or the FIFO is not runc's; the caller must then run the
- * runtime's `start`.
+ * Starts the program of the created container with this `pid`. Returns true if the program has started, even
+ * if an earlier agent started it. Returns false if the start failed or the FIFO is not runc's, in which case
+ * the caller must run the runtime's `start`.
  */
 export async function openStartGate(
   fifo: string,

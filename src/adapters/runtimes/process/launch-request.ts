@@ -1,6 +1,6 @@
 /**
- * The input of the process runtime's launcher (launch.ts). It is passed as a file in the bundle, to keep
- * secrets off the command line.
+ * The input of the process runtime's launcher (launch.ts). The request is passed as a file in the bundle, to
+ * keep secrets off the command line.
  */
 import * as v from "valibot";
 

@@ -1,7 +1,7 @@
 /**
- * `muster internal-launch FILE`: the launcher of the process runtime. It waits on a FIFO until the container
- * is started, joins the cgroups and network namespace, drops privileges, and execs the program that FILE
- * describes. The program thus has the pid that conmon knows, and the launcher leaves nothing in memory.
+ * `muster internal-launch FILE`: the launcher of the process runtime. The launcher waits on a FIFO until the
+ * container is started, joins the cgroups and network namespace, drops privileges, and execs the program that
+ * FILE describes. The program thus has the pid that conmon knows, and the launcher leaves nothing in memory.
  */
 import { ptr, type Pointer } from "bun:ffi";
 import { closeSync, openSync, readFileSync, readSync, writeFileSync, writeSync } from "node:fs";
@@ -69,7 +69,8 @@ function launch(request: LaunchRequest): never {
   limitOpenFiles(libc);
   for (const [number, soft, hard] of request.rlimits)
     check("set a ulimit", libc.setrlimit(number, ptr(BigUint64Array.of(BigInt(soft), BigInt(hard)))));
-  // Join the cgroups as the last privileged step, so that little of the launcher counts towards their limits.
+  // Join the cgroups as late as possible, so that little of the launcher's resource usage counts towards the
+  // container's limits.
   for (const file of request.groupFiles) writeFileSync(file, String(process.pid));
   const gids = Uint32Array.from(request.additionalGids);
   check("set the supplementary groups", libc.setgroups(BigInt(gids.length), ptr(gids)));
@@ -82,7 +83,8 @@ function launch(request: LaunchRequest): never {
   libc.syscall(closeRangeNumber, 3, 0xffff_ffff, closeRangeOnExec);
   const [path = cString(""), ...argv] = strings;
   check(
-    // Do not reword: agents of every release redact by this text (model/permissions/redaction.ts).
+    // Do not reword "exec: ": agents of every release match this prefix to redact errors
+    // (model/permissions/redaction.ts).
     `exec: "${request.args[0] ?? request.path}"`,
     libc.execve(ptr(path), ptr(pointers(argv)), ptr(pointers(lines))),
   );

@@ -53,8 +53,8 @@ export function processRuntime(
 
 /**
  * The script that conmon runs as `runtime create`: starts the remaining arguments in the background and
- * writes the pid. A shell gives background jobs an empty stdin, so the real one is passed through descriptor
- * 3.
+ * writes the pid. A shell gives background jobs /dev/null as stdin, so the real stdin is passed through
+ * descriptor 3.
  */
 const createScript = 'exec 3<&0; "$@" <&3 3<&- & printf %s "$!" >"$0"';
 
@@ -86,11 +86,12 @@ class ProcessContainers implements ContainerKind {
 
   async begin({ id, paths, cgroup }: MonitoredContainer): Promise<void> {
     const pid = defined(readPid(paths.pid), "a created container has a process");
-    // Recreate the cgroup: while it is empty, it may have been removed along with its parents.
+    // Recreate the cgroup. It has been empty since `make`, so it may have been removed along with its
+    // parents.
     createCgroup(this.#tree, cgroup, launchRequestIn(paths).limits);
-    // The launcher has exec'd the program once it no longer has the request file as an argument. A process
-    // also shows no arguments while the launcher itself is being exec'd, so require that it has joined the
-    // cgroup too.
+    // The launcher has exec'd the program once the request file is no longer among the process's arguments.
+    // The arguments are also empty while the launcher itself is being exec'd, so require that the process has
+    // joined the cgroup too.
     const hasLeft = (): boolean =>
       existsSync(paths.exit) ||
       !hasThreads(pid) ||

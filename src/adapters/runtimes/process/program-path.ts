@@ -12,7 +12,8 @@ const pathDefault = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
  * resolved against the working directory.
  */
 export function findProgram(program: string, env: readonly string[], workingDirectory: string): ProgramPath {
-  // Do not reword "exec: ": agents of every release redact by this text (model/permissions/redaction.ts).
+  // Do not reword "exec: ": agents of every release match this prefix to redact errors
+  // (model/permissions/redaction.ts).
   if (program.includes("/")) {
     const path = isAbsolute(program) ? program : join(workingDirectory, program);
     const detail = executableProblem(path);

@@ -11,8 +11,8 @@ const gateTimeoutMs = 10_000;
 const pauseMs = 2;
 
 /**
- * Releases the launcher, and waits until `hasLeft` reports that it has exec'd or exited. Returns false on
- * timeout.
+ * Releases the launcher, and waits until `hasLeft` reports that the launcher has exec'd or exited. Returns
+ * false on timeout.
  */
 export async function openGate(path: string, hasLeft: () => boolean, clock: Clock): Promise<boolean> {
   const end = clock.now() + gateTimeoutMs;

@@ -41,15 +41,15 @@ export class BlockSender {
     this.#out = ports.out;
   }
 
-  /** Returns the record for a file that the receiver has just created. */
+  /** Returns the `SentBlocks` for a file that the receiver has just created. */
   ofNewFile({ allocatedBytes }: Status): SentBlocks {
     return { blockBytes: this.#blockBytesFor(allocatedBytes), size: 0, pages: new Map() };
   }
 
   /**
-   * Sends the changes of the file `fd`, which the receiver has already opened. `before` describes the
-   * receiver's copy. Returns its new description, or undefined for a file that is too small to track and is
-   * always sent whole.
+   * Sends the changes of the file `fd`, whose copy the receiver has already opened. `before` describes the
+   * receiver's copy. Returns the updated description, or undefined for a file that is too small to track and
+   * is always sent whole.
    */
   send(fd: number, status: Status, before: SentBlocks | undefined): SentBlocks | undefined {
     const sent = before ?? this.ofNewFile(status);
@@ -133,7 +133,8 @@ function exchangeHash({ blockBytes, pages }: SentBlocks, at: number, hash: numbe
 }
 
 /**
- * Clears the hashes of the blocks that start in this range, and returns the offsets of those that had one.
+ * Clears the hashes of the blocks that start between `from` and `to`, and returns the offsets of the blocks
+ * that had a hash.
  */
 function takeHashes({ blockBytes, pages }: SentBlocks, from: number, to: number): readonly number[] {
   const pageBytes = blockBytes * pageBlocks;

@@ -10,8 +10,8 @@ class PathError extends Error {
 const pathLengthMax = 300;
 
 /**
- * Adds the path in the volume to an error, unless it already has one. The path is quoted because a container
- * chose its names.
+ * Adds the file's path within the volume to an error, unless the error already has a path. The path is quoted
+ * because its names come from a container and are untrusted.
  */
 export function failureAt(components: readonly string[], error: unknown): Error {
   if (error instanceof PathError) return error;

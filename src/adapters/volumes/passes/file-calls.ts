@@ -16,8 +16,8 @@ const waitBeforeAndWrite = 0x03;
 const attributeBytesMax = 65_536;
 const tmpfs = 0x01021994;
 /**
- * The statfs(2) types of ext4, XFS and Btrfs. sync_file_range(2) works on these, unlike on stacked
- * filesystems such as overlayfs, whose page cache belongs to an underlying file.
+ * The statfs(2) types of ext4, XFS and Btrfs, on which sync_file_range(2) works. The call does not work on
+ * stacked filesystems such as overlayfs, whose page cache belongs to an underlying file.
  */
 const plainSystems = new Set([0xef53, 0x58465342, 0x9123683e]);
 
@@ -127,9 +127,9 @@ export class FileCalls {
   }
 
   /**
-   * Flushes a file's dirty pages, so that any later write changes its timestamps. A write through mmap(2) to
-   * a page that is already dirty would not change them. Returns false on tmpfs, where pages cannot be
-   * flushed.
+   * Flushes a file's dirty pages, so that any later write changes the file's timestamps. A write through
+   * mmap(2) to a page that is already dirty would leave the timestamps unchanged. Returns false on tmpfs,
+   * where pages cannot be flushed.
    */
   flushDirtyPages(fd: number): boolean {
     if (this.#system === tmpfs) return false;

@@ -1,9 +1,9 @@
 /**
  * `muster internal-move send|receive DIRECTORY`: one end of a volume copy. The process chroots into DIRECTORY
- * first, so that no symlink can lead outside it. This is needed because a container may change the source
+ * first, so that no symlink can lead outside. The chroot is needed because a container may change the source
  * during the copy, and because another node chooses the names that the receiver writes.
  *
- * A volume is copied in passes, each of which sends the changes since the previous one. `send` runs one pass
+ * A volume is copied in passes, each of which sends the changes since the previous pass. `send` runs one pass
  * for each byte on stdin (1 for the last pass, otherwise 0) and writes records (records.ts) to stdout.
  * `receive` reads records from stdin. Both write a line of JSON to stderr after each pass and on failure.
  */

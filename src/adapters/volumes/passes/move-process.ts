@@ -60,7 +60,7 @@ export class SendingProcess implements VolumeSender {
   }
 
   async #report(isLast: boolean): Promise<PassCounts> {
-    // A write fails if the child has failed. The child then reports the reason.
+    // Ignore a failed write. It means that the child has failed, and the child's report gives the reason.
     await feed(this.#child.stdin, Uint8Array.of(Number(isLast))).catch(() => {});
     const report = await this.#reports.next();
     if ("failure" in report) throw new Error(report.failure);
@@ -75,8 +75,8 @@ export class SendingProcess implements VolumeSender {
 
 /**
  * Feeds the stream to a receiving child, and acknowledges every pass except the last. Resolves once the child
- * has synced and verified the last pass, which the caller must acknowledge. The child has always exited when
- * the promise settles.
+ * has synced and verified the last pass, which the caller must acknowledge. The child has always exited by
+ * the time this function resolves or rejects.
  */
 export async function receivePasses(args: readonly string[], stream: Duplex): Promise<void> {
   const child = Bun.spawn([...args], { stdio: ["pipe", "ignore", "pipe"], env: {} });

@@ -1,8 +1,8 @@
 /**
  * The wire format of a volume copy: a sequence of records, each of which is one operation on the receiver's
- * tree. A record has two 4-byte lengths, then JSON of the first length and file data of the second. Names are
- * byte strings (one character per byte), relative to the directory entered last. Records contain no paths, so
- * a tree may be deeper than PATH_MAX allows.
+ * tree. A record consists of the JSON length (4 bytes), the data length (4 bytes), the JSON, and the file
+ * data. Names are byte strings (one character per byte), relative to the directory entered last. Records
+ * contain no paths, so a tree may be deeper than PATH_MAX allows.
  */
 import { readSync, writeSync } from "node:fs";
 import * as v from "valibot";
@@ -56,7 +56,10 @@ const recordSchema = v.variant("op", [
     major: countSchema,
     minor: countSchema,
   }),
-  /** Assigns a number to a file with several hard links, which `link` uses to create the others. */
+  /**
+   * Assigns an ID (`number`) to a file with several hard links. `link` records use the ID to create the other
+   * links.
+   */
   v.object({ op: v.literal("number"), name: nameSchema, number: countSchema }),
   v.object({ op: v.literal("link"), name: nameSchema, number: countSchema }),
   v.object({ op: v.literal("forget"), number: countSchema }),

@@ -10,8 +10,8 @@ import type { FileCalls } from "./file-calls.ts";
 import { depthMax, treeName, type PassRecord, type Traits } from "./records.ts";
 
 /**
- * A directory next to the tree. It holds an extra link to each file with several hard links, named by the
- * number that the sender gave the file, so that `link` records can find it.
+ * Name of a directory next to the tree that holds an extra link to each file with several hard links. Each
+ * extra link is named by the ID from the file's `number` record, so that `link` records can find the file.
  */
 const numberedName = "numbered";
 /**
@@ -150,8 +150,8 @@ export class TreeReceiver {
   }
 
   /**
-   * Ends a copy pass. After the last pass, verifies the file and byte counts. Syncs after every pass, so that
-   * the last pass, during which the replica is stopped, waits only for its own changes.
+   * Ends a copy pass. After the last pass, verifies the file and byte counts. The replica is stopped during
+   * the last pass, so every pass ends with a sync, which leaves little for the last pass to flush.
    */
   #end(end: Extract<PassRecord, { op: "end" }>): void {
     if (this.#above.length > 0 || this.#file !== undefined)

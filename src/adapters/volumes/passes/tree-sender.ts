@@ -19,16 +19,19 @@ import { depthMax, type PassRecord, type RecordWriter } from "./records.ts";
  */
 const settledNs = 1_000_000_000n;
 
-/** The model of one entry at the receiver. Hard links to one inode share it. */
+/** The model of one entry at the receiver. All hard links to one inode share one `Sent`. */
 interface Sent {
   readonly type: number;
-  /** Hash of the inode, size and times when sent; undefined if these cannot be trusted to reveal a change. */
+  /**
+   * Hash of the inode, size and times at the last send. Undefined if a later change might leave that hash the
+   * same.
+   */
   stamp: number | undefined;
   /** Set for a regular file. */
   blocks?: SentBlocks | undefined;
   /** Set for a directory. */
   names?: Map<string, Sent>;
-  /** The number by which the receiver knows this file. Set if the file has had several hard links. */
+  /** The ID by which `link` records refer to this file. Set if the file has had several hard links. */
   number?: number;
   /** The last pass that visited this entry. */
   pass: number;
@@ -95,7 +98,7 @@ export class TreeSender {
       } catch (error) {
         throw failureAt([...this.#path, name], error);
       }
-    // Any change at the receiver updates the directory's times, so they must be set again.
+    // Any change in the directory updates its times at the receiver, so the times must be sent again.
     if (status !== undefined && (stamp === undefined || stamp !== sent.stamp || out.records !== sentBefore))
       this.#sendTraits(directory, undefined, status);
     sent.stamp = stamp;
@@ -175,8 +178,8 @@ export class TreeSender {
       try {
         if (sent.stamp !== undefined && !this.#isLast && !calls.flushDirtyPages(fd)) sent.stamp = undefined;
         this.#put({ op: "open", name });
-        // A file that was never sent is new and empty at the receiver. Say so, to avoid a truncation, after
-        // which ext4 would flush the file to disk when it is closed.
+        // A file that was never sent is new and empty at the receiver. Describing it as empty avoids a
+        // truncation, after which ext4 would flush the file to disk on close.
         const before = sent.pass === 0 ? this.#blocks.ofNewFile(status) : sent.blocks;
         sent.blocks = this.#blocks.send(fd, status, before);
         this.#put({ op: "close" });

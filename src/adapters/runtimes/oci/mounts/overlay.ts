@@ -18,8 +18,9 @@ export interface OverlayLayers {
 const optionBytesMax = 4_000;
 
 /**
- * Mounts the overlay at `target`. The writable layer never outlives its container, so it is `volatile`, which
- * skips all syncs including the one at unmount (overlayfs documentation, "Volatile mount").
+ * Mounts the overlay at `target` with the `volatile` option, which skips all syncs including the one at
+ * unmount (overlayfs documentation, "Volatile mount"). Syncs are not needed, because the writable layer never
+ * outlives its container.
  */
 export function mountOverlay(mounts: KernelMounts, target: string, overlay: OverlayLayers): void {
   const opened: number[] = [];

@@ -42,8 +42,8 @@ export interface PathRequest {
 }
 
 /**
- * Opens `wanted.path` inside `directory`, and calls `use` with a /proc/self/fd path to it, which stays valid
- * despite renames. As in Docker, a missing path is created, as directories or an empty file.
+ * Opens `wanted.path` inside `directory`, and calls `use` with a /proc/self/fd path that stays valid even if
+ * the entry is renamed. As in Docker, a missing path is created, as directories or an empty file.
  */
 export function withPathInside<T>(directory: string, wanted: PathRequest, use: (place: string) => T): T {
   using place = openPathInside(directory, wanted);
@@ -92,7 +92,7 @@ function openStep(path: string, isDirectory: boolean): { readonly fd: number; re
     if (isDirectory) mkdirSync(path, { mode: 0o755 });
     else closeSync(openSync(path, newFile, 0o644));
   } catch (error) {
-    // Another container that uses this volume created it first.
+    // Another container that uses this volume created the entry first.
     if (!isErrno(error, "EEXIST")) throw error;
     return { fd: openSync(path, step), isMade: false };
   }
@@ -100,8 +100,8 @@ function openStep(path: string, isDirectory: boolean): { readonly fd: number; re
 }
 
 /**
- * Gives a new directory its parent's owner and mode. Only an empty directory is changed, because a container
- * may have replaced it since it was created.
+ * Gives a new directory its parent's owner and mode. A non-empty directory is left unchanged, because a
+ * container may have swapped it in for the new one.
  */
 function inherit(fd: number, { uid, gid, mode }: Stats): void {
   const path = heldPath(fd);

@@ -29,8 +29,8 @@ export const treesName = "trees";
 export const partsName = "parts";
 
 /**
- * Returns the staging directory for a bundle directory. Several runtimes on one machine get separate
- * directories.
+ * Returns the staging directory for a bundle directory. Each runtime root on the machine gets a separate
+ * parent directory.
  */
 export function stagingDirectory(container: string): string {
   const runtime = Bun.hash(dirname(container)).toString(16).padStart(16, "0");
@@ -47,7 +47,7 @@ export function isMountTree(path: string): boolean {
 
 /**
  * Creates the staging directory, accessible only to root or to `owner`, the root user of a user namespace.
- * Other users must stay out, because the mounts expose volumes and the replica's socket.
+ * Other users must stay out, because the mounts expose volumes and the replica's API socket.
  */
 export function makeStaging(directory: string, owner?: number): void {
   mkdirSync(directory, { recursive: true });

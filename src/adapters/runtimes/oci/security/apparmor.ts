@@ -1,7 +1,7 @@
 /**
- * The AppArmor profile for containers, used if the kernel has AppArmor enabled, as on Debian and Ubuntu. The
- * profile is defense in depth: capabilities and mounts already enforce the same rules, but it still protects
- * the host if an OCI runtime bug leaves a kernel setting writable.
+ * The AppArmor profile for containers, used if the kernel has AppArmor enabled, as on Debian and Ubuntu.
+ * Capabilities and mounts already enforce the same rules. The profile is defense in depth, in case an OCI
+ * runtime bug leaves a kernel setting writable.
  */
 import { readIfExists } from "../../../../linux/files.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
@@ -12,8 +12,8 @@ import type { Logger } from "../../../../ports/logger.ts";
 const profileName = "muster-container";
 
 /**
- * The profile's text. It has no `mount` rule, so mounting is denied. The denied paths are masked or read-only
- * in a container anyway.
+ * The profile's text. Mounting is denied, because the profile has no `mount` rule. The denied paths are
+ * masked or read-only in a container anyway.
  */
 const profile = `profile ${profileName} flags=(attach_disconnected,mediate_deleted) {
   file,
@@ -52,7 +52,9 @@ export class AppArmor {
   readonly #log: Pick<Logger, "warn">;
   readonly #options: AppArmorOptions;
   readonly #isOn: boolean;
-  /** The result of loading the profile. The first load replaces any profile left by another release. */
+  /**
+   * The result of loading the profile. The first load replaces any profile left by another Muster release.
+   */
   #loading: Promise<boolean> | undefined;
 
   constructor({ log }: { readonly log: Pick<Logger, "warn"> }, options = appArmorDefaults) {

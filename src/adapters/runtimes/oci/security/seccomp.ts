@@ -1,7 +1,7 @@
 /**
- * The seccomp filter for containers: an allowlist that matches Docker's default profile. Capabilities add
- * their related calls. Known calls that are not allowed fail with EPERM. All others fail with ENOSYS, as on
- * an older kernel, so that a newer C library falls back to an older call.
+ * The seccomp filter for containers: an allowlist that matches Docker's default profile. Each granted
+ * capability also allows its related system calls. Known calls that are not allowed fail with EPERM. Unknown
+ * calls fail with ENOSYS, as on an older kernel, so that a newer C library falls back to an older call.
  */
 import { ordinaryCalls } from "./allowed-syscalls.ts";
 
@@ -140,8 +140,8 @@ export function seccompFilter(
 
 function cloneRules(capabilities: readonly string[]): readonly SeccompRule[] {
   if (capabilities.includes("CAP_SYS_ADMIN")) return [{ names: ["clone", "clone3"], action: allow }];
-  // seccomp cannot inspect the flags of clone3, which are behind a pointer. It gets ENOSYS, so that C
-  // libraries fall back to clone.
+  // seccomp cannot inspect the flags of clone3, which are behind a pointer. clone3 therefore fails with
+  // ENOSYS, so that C libraries fall back to clone.
   const masked = (value: number, valueTwo: number): NonNullable<SeccompRule["args"]> => [
     { index: 0, op: "SCMP_CMP_MASKED_EQ", value, valueTwo },
   ];

@@ -2,10 +2,10 @@
  * Image volumes: the directories that an image declares with VOLUME. Each starts with the image's content and
  * is writable even if the root is read-only.
  *
- * A replacement container inherits them, so that a restarted database keeps its data. They are therefore
- * stored outside the writable layer, which may be lost on power failure. With a user namespace they stay in
- * the writable layer and are removed with the container, because their files belong to that container's ID
- * range.
+ * A replacement container inherits the image volumes, so that a restarted database keeps its data. The
+ * volumes are therefore stored outside the writable layer, which may be lost on power failure. With a user
+ * namespace, the volumes stay in the writable layer and are removed with the container, because their files
+ * belong to that container's uid range.
  */
 import { createHash } from "node:crypto";
 import { chownSync, existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
@@ -70,8 +70,8 @@ export async function createImageVolumes(
 }
 
 /**
- * Returns the host directory, under `kept`, of the image volume at `path`. If it does not exist yet, it is
- * first copied from the image.
+ * Returns the host directory, under `kept`, of the image volume at `path`. A missing directory is first
+ * copied from the image.
  */
 async function inheritableVolume(id: string, kept: string, merged: string, path: string): Promise<string> {
   const volume = join(kept, createHash("sha256").update(path).digest("hex"));

@@ -52,7 +52,7 @@ export async function fillVolumes(
   const volumes = (spec.mounts ?? []).filter(
     (mount): mount is Volume => mount.kind === "bind" && mount.isVolume === true,
   );
-  // Lock the volumes, so that containers that share one wait until it is populated.
+  // Lock the volumes, so that other containers that share a volume wait until it is populated.
   const sources = [...new Set(volumes.map(({ source }) => source))].toSorted();
   const fillAll = sources.reduceRight(
     (next, source) => () => fills.run(source, next),
@@ -64,7 +64,8 @@ export async function fillVolumes(
         paths,
         mounts,
       );
-      // Subpaths come last, because creating one makes its volume non-empty.
+      // Subpaths come last, because creating a subpath makes its volume non-empty, and only empty volumes are
+      // populated.
       for (const part of volumes.filter(isSubpathMount)) {
         using place = openSubpath(spec.id, part);
         const fillable = { source: place.path, target: part.target, completedCopy: completedCopyOf(part) };

@@ -1,7 +1,7 @@
 /**
  * Volume mounts with a `subpath`. Running containers may change the volume at any time, so the OCI runtime
- * never gets a path into it. The subpath is opened one component at a time, and bind-mounted where only root
- * can reach it.
+ * never gets a path inside the volume. The subpath is opened one component at a time, and bind-mounted in a
+ * directory that only root can enter.
  */
 import { mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
