@@ -237,8 +237,8 @@ function firewall({ blockingChains, hasUfw }: MachineFacts): Finding {
 }
 
 /**
- * Returns the commands that allow replica traffic in this firewall chain. The rule must go into the chain
- * itself, because an accept in another nftables table does not override a drop.
+ * Returns the commands that allow replica traffic in this firewall chain. The rule must go into the blocking
+ * chain itself, because an accept in another nftables table does not override a drop.
  */
 function howToAllow(chain: string, hasUfw: boolean): string {
   const [family, table] = chain.split(" ");

@@ -31,8 +31,8 @@ export function install(facts: MachineFacts, ...needs: readonly Need[]): string 
 }
 
 /**
- * Returns a program's "Error:" line, or else its last non-empty line. nft prints the error's position below
- * the error line.
+ * Returns the "Error:" line of a program's standard error, or else the last non-empty line. The last line
+ * alone is not enough, because nft prints the error's position below the error line.
  */
 export function causeOf({ stderr, exitCode }: ProgramResult): string {
   return (

@@ -35,7 +35,7 @@ const filterParts: Readonly<Record<string, string>> = {
   nft_reject_inet: "type filter hook forward priority filter; meta l4proto tcp reject with tcp reset",
 };
 
-/** Rules like the agent's, which the kernel validates but does not install. */
+/** Rules like the agent's, for `nft --check`: the kernel validates the rules but does not install them. */
 const rulesToCheck = `table inet muster-doctor {
 map publish { type inet_proto . inet_service : ipv4_addr . inet_service; }
 chain inbound { type nat hook prerouting priority dstnat; policy accept;
@@ -117,7 +117,7 @@ async function missingModules(): Promise<readonly string[]> {
     }),
   );
   const lacking = results.flat();
-  // If every rule fails, the cause is not one of these modules.
+  // If every rule fails, the cause is not one of the modules in `filterParts`.
   return lacking.length === Object.keys(filterParts).length ? [] : lacking;
 }
 

@@ -1,10 +1,10 @@
 /**
- * Determines from the output of `nft -j list ruleset` whether the local firewall accepts incoming packets for
- * a port. Does no I/O.
+ * A check of whether the local firewall accepts incoming packets for a port, based on the output of `nft -j
+ * list ruleset`. Does no I/O.
  *
  * A packet must pass every base chain on the prerouting and input hooks. Some conditions, such as the source
- * address, cannot be evaluated here. To avoid false warnings, a rule with such a condition is assumed to
- * match if it accepts the packet, and not to match if it drops it.
+ * address, cannot be evaluated here. To avoid false warnings, an accept rule with such a condition is assumed
+ * to match, and a drop rule is assumed not to match.
  */
 export interface Arrival {
   readonly protocol: "tcp" | "udp";
@@ -111,7 +111,8 @@ function conditionOf(statement: Fields, rule: readonly Fields[], walk: Walk): bo
     const { type, name } = fieldsOf(xt);
     if (type === "target") return true;
     // nft does not show the arguments of an iptables `conntrack` or `state` match. Unless the rule also
-    // matches a port, assume that it accepts only established connections, and so not this packet.
+    // matches a port, assume that the rule applies only to established connections, and so not to the
+    // incoming packet.
     const isForReplies = name === "conntrack" || name === "state";
     return isForReplies && !rule.some((one) => isPort(fieldsOf(one["match"])["left"])) ? false : undefined;
   }

@@ -72,7 +72,9 @@ export interface MachineFacts {
   readonly wireguard: ProgramResult | undefined;
   /** The result of creating a VXLAN device in a temporary network namespace. */
   readonly vxlan: ProgramResult | undefined;
-  /** The UDP port of the VXLAN tunnel between machines, and its current users. */
+  /**
+   * The UDP port of the VXLAN tunnel between machines, and the processes and interfaces that hold that port.
+   */
   readonly tunnel: {
     readonly port: number;
     readonly uses: readonly PortUse[];
@@ -93,10 +95,13 @@ export interface MachineFacts {
   readonly forwarding: { readonly ipv4: boolean; readonly ipv6: boolean };
   readonly port: number;
   readonly portUses: readonly PortUse[];
-  /** The pid of the agent that listens on the socket. */
+  /** The pid of the agent that listens on the API socket, or undefined if no agent responds. */
   readonly agentPid: number | undefined;
   readonly disk: DiskFacts;
-  /** `synchronized` if systemd reports so, `kept` if a time daemon is running, and `alone` otherwise. */
+  /**
+   * The state of the clock: `synchronized` if systemd reports so, `kept` if a time daemon is running, and
+   * `alone` otherwise.
+   */
   readonly time: "synchronized" | "kept" | "alone";
   readonly openFilesMax: number;
 }

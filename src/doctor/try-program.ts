@@ -10,8 +10,8 @@ export function findProgram(name: string): string | undefined {
 }
 
 /**
- * Returns the program's result, or undefined if it is not installed. On timeout the program is killed, and
- * the result says so.
+ * Returns the program's result, or undefined if the program is not installed. On timeout the program is
+ * killed, and a note about the timeout is appended to `stderr`.
  */
 export async function tryProgram(
   command: readonly [string, ...string[]],

@@ -6,8 +6,8 @@ const top = "/sys/fs/cgroup";
 const goneWaitMs = 2_000;
 
 /**
- * Removes the cgroups of a lab or one of its machines. Waits up to 2 s for their processes to exit, and
- * returns whether it succeeded.
+ * Removes the cgroups of a lab or one of its machines. Waits up to 2 s for the processes in the cgroups to
+ * exit, and returns whether all cgroups were removed.
  */
 export async function removeCgroups(group: string): Promise<boolean> {
   const until = performance.now() + goneWaitMs;
@@ -20,8 +20,8 @@ export async function removeCgroups(group: string): Promise<boolean> {
 }
 
 /**
- * Returns the pids in each container of one machine's cgroup. This shows what really runs, independently of
- * the agent.
+ * Returns the pids in each container of one machine's cgroup. The cgroups show what really runs,
+ * independently of the agent.
  */
 export function processesByContainer(group: string): ReadonlyMap<string, readonly number[]> {
   const found = new Map<string, readonly number[]>();

@@ -26,7 +26,10 @@ interface Summary {
   readonly recoverAfterMs?: number;
 }
 
-/** Creates `--kill`. Help and errors list `leader`, and existing scripts may still pass `steward`. */
+/**
+ * Creates the `--kill` option. Help and errors list `leader`. The old name `steward` is still accepted, for
+ * existing scripts.
+ */
 function killOption() {
   const option = new Option(
     "--kill <kind...>",
@@ -59,7 +62,7 @@ export function registerChaos(program: Program, context: CliContext): void {
       if (options.rounds < 1 || options.rounds > roundsMax)
         throw usageFailure(`--rounds must be between 1 and ${roundsMax}`);
       const key = deploymentTarget(name, flags.namespace);
-      // `leader` is another name for `steward`, which the JSON output keeps.
+      // Map `leader` to `steward`, the name that the code and the JSON output use.
       const chosen: readonly Victim[] = options.kill.map((kind) => (kind === "leader" ? "steward" : kind));
       const kinds = victims.filter((kind) => chosen.includes(kind));
       const { json } = flags;

@@ -1,6 +1,6 @@
 /**
- * Injects failures and measures how long a deployment takes to recover. A deployment counts as recovered only
- * when a live node's report matches the processes that really run on the machines.
+ * Failure injection that measures how long a deployment takes to recover. A deployment counts as recovered
+ * only when the state that a live node returns matches the processes that really run on the machines.
  */
 import type { DeploymentKey } from "../api/deployments.ts";
 import { LabError } from "./errors.ts";
@@ -56,8 +56,8 @@ export interface ChaosOptions {
 }
 
 /**
- * Resolves when all machines are alive, every voter has the complete log, and exactly the desired replicas
- * run.
+ * Resolves when all machines are alive, every voter has the complete Raft log, and exactly the desired
+ * replicas run.
  */
 export async function waitRestored(
   lab: Lab,
@@ -94,7 +94,7 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
     throw new LabError(`${key.name} has no leader`, { code: "unsuitable", what: "steward" });
   if (victim === "agent") {
     const holders = holdersOf(view);
-    // Prefer the leader's agent, because losing it is the worst case.
+    // Prefer the leader's agent, because the death of that agent is the worst case.
     return agentRound(lab, holders.includes(steward) ? steward : pick(holders, options.rng), options);
   }
   const injection = chooseInjection(lab, view, { ...options, cohort, steward });
@@ -129,8 +129,8 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
       const now = await observer.deployment();
       const missing = now === undefined ? "no node responds" : observer.missing(now);
       if (missing !== undefined) return missing;
-      // A leader that has lost its quorum takes a moment to notice, and still reports the deployment as
-      // healthy. So check that a majority of the voters has power.
+      // A leader that has lost its quorum takes a moment to notice, and meanwhile still reports the
+      // deployment as healthy. So check that a majority of the voters has power.
       const cohort = await observer.cohort();
       return cohort !== undefined && hasMajority(cohort, (name) => lab.isOn(name))
         ? undefined
@@ -159,14 +159,14 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
 }
 
 /**
- * How long a killed agent stays down. This is long enough for the other nodes to detect the failure, but
- * shorter than the grace period after which they would replace its replicas.
+ * How long a killed agent stays down. The time is long enough for the other nodes to detect the failure, but
+ * shorter than the grace period after which the node's replicas would be replaced.
  */
 const agentDownMs = 3_000;
 
 /**
  * Kills an agent and restarts it. There is no recovery to wait for: the round fails if any container of the
- * deployment stopped or a new one started.
+ * deployment stopped or a new container started.
  */
 async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Promise<ChaosRound> {
   const observer = new DeploymentObserver(lab, options.key);
@@ -312,7 +312,7 @@ function votersOf({ members }: CohortView): readonly CohortMember[] {
   return members.filter(({ roles }) => roles.includes("voter"));
 }
 
-/** Returns the members that replicate the Raft log: voters and learners. */
+/** Returns the cohort members that replicate the Raft log: voters and learners. */
 function membersWithLog({ members }: CohortView): readonly CohortMember[] {
   return members.filter(({ roles }) => roles.includes("voter") || roles.includes("learner"));
 }

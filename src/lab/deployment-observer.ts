@@ -26,7 +26,10 @@ export class DeploymentObserver {
     this.#key = key;
   }
 
-  /** Returns the running containers of deployments with this name, on powered machines. */
+  /**
+   * Returns the running containers, on powered machines, of all deployments with the observed name, in any
+   * namespace.
+   */
   live(): readonly LiveContainer[] {
     // A container name consists of the deployment name, replica, promise hash, container index and attempt.
     const pattern = new RegExp(`^${this.#key.name}-(\\d+)-[0-9a-f]{16}-\\d+-\\d+$`);
@@ -49,7 +52,7 @@ export class DeploymentObserver {
 
   /**
    * Returns why the deployment is not healthy, or undefined if its leader reports all replicas as running and
-   * each has a process.
+   * each replica has a process.
    */
   missing(view: DeploymentView): string | undefined {
     if (view.freshness.source !== "steward")

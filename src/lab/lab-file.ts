@@ -7,7 +7,7 @@ import { LabError } from "./errors.ts";
 export interface LabLocation {
   /** The directory of the lab's file, disks, sockets and logs. */
   readonly directory: string;
-  /** Used in the names of namespaces and cgroups. Matches `[a-z0-9]{1,8}`. */
+  /** The lab's name, used in the names of network namespaces and cgroups. Matches `[a-z0-9]{1,8}`. */
   readonly name: string;
 }
 
@@ -65,7 +65,10 @@ export function removePid(directory: string, machine: string): void {
   rmSync(join(directory, `${machine}.pid`), { force: true });
 }
 
-/** Returns the absolute path of a machine's binary, or undefined if it runs the lab's default. */
+/**
+ * Returns the absolute path of a machine's Muster binary, or undefined if the machine runs the lab's default
+ * binary.
+ */
 export function readProgram(directory: string, machine: string): string | undefined {
   const path = programPath(directory, machine);
   return existsSync(path) ? readFileSync(path, "utf8").trimEnd() : undefined;

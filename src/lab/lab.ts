@@ -1,7 +1,7 @@
 /**
- * A fleet on one computer. Every lab machine runs the real binary in its own namespaces, and all are
- * connected to one switch. Machines outlive the process that created them, and later processes find the lab
- * by its directory.
+ * A fleet on one computer. Every lab machine runs the real binary in its own Linux namespaces, and all
+ * machines are connected to one switch. Machines outlive the process that created them, and later processes
+ * find the lab by its directory.
  */
 import { accessSync, constants, existsSync, mkdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -52,7 +52,10 @@ export interface LabUpOptions {
   readonly registryMirrors?: readonly string[];
   /** The address on which each machine serves its metrics, such as `[::]:9440`. */
   readonly metricsListen?: string | undefined;
-  /** Passed to every agent. If undefined, the flag is omitted so that older releases can run. */
+  /**
+   * Passed to every agent. If undefined, the flag is omitted, so that older releases without the flag can
+   * run.
+   */
   readonly failureTimeoutFactor?: number | undefined;
   /** Absolute paths of the binaries that override `binary`, by machine name. */
   readonly programs?: ReadonlyMap<string, string>;
@@ -100,7 +103,8 @@ export class Lab {
   }
 
   /**
-   * Creates the switch, boots the machines, creates the fleet on the first one, and joins the others to it.
+   * Creates the switch, boots the machines, creates the fleet on the first machine, and joins the other
+   * machines to the fleet.
    */
   static async up(place: LabLocation, up: LabUpOptions): Promise<Lab> {
     if (readLabFile(place.directory) !== undefined) {
@@ -144,8 +148,8 @@ export class Lab {
   }
 
   /**
-   * Stops and removes a lab, even if it is half created, has lost its file, or does not exist. Resolves with
-   * true if anything was removed.
+   * Stops and removes a lab, even if the lab is half created, has no lab.json, or does not exist. Resolves
+   * with true if anything was removed.
    */
   static async down(place: LabLocation): Promise<boolean> {
     const file = readLabFile(place.directory);
@@ -248,8 +252,8 @@ export class Lab {
   }
 
   /**
-   * Simulates a power loss. The link goes down first, so that no FIN or RST reaches the others, and then all
-   * processes die simultaneously.
+   * Simulates a power loss. The link goes down first, so that no FIN or RST reaches other machines, and then
+   * all processes die simultaneously.
    */
   async kill(name: string): Promise<void> {
     const one = this.machine(name);
@@ -275,7 +279,7 @@ export class Lab {
     await this.#startAgent(one, []);
   }
 
-  /** Kills only the agent, with SIGKILL. Its containers keep running. */
+  /** Kills only the agent, with SIGKILL. The machine's containers keep running. */
   async killAgent(name: string): Promise<void> {
     const one = this.machine(name);
     if (await killAgent(this.#agentPlace(one, this.#mustBeOn(one)))) return;

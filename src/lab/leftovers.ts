@@ -1,6 +1,6 @@
 /**
- * Finds and removes a lab's processes, network namespaces and cgroups by their names, which contain the lab's
- * name. This needs no state file, so it also works after `lab up` was killed halfway.
+ * Cleanup of a lab's processes, network namespaces and cgroups, found by their names, which contain the lab's
+ * name. The cleanup needs no state file, so it also works after `lab up` was killed halfway.
  */
 import { existsSync, readdirSync } from "node:fs";
 import { removeCgroups } from "./cgroups.ts";
@@ -62,8 +62,8 @@ async function killProcessesIn(namespace: string): Promise<void> {
   for (let pass = 0; pass < passesMax; pass++) {
     const listed = (await command(["ip", "netns", "pids", namespace], { mayFail: true })) ?? "";
     const pids = (listed.match(/\d+/g) ?? []).map(Number);
-    // Do nothing if this process is itself inside the namespace, because it would kill itself and its own
-    // `ip`.
+    // Do nothing if this process is itself inside the namespace, because it would kill itself and its `ip`
+    // child process.
     if (pids.length === 0 || pids.includes(process.pid)) return;
     for (const pid of pids) killProcess(pid);
     await Bun.sleep(pauseMs);

@@ -61,7 +61,9 @@ export async function killAgent(place: AgentLocation): Promise<boolean> {
   return pids.length > 0;
 }
 
-/** Finds agents by their command line instead of a pid file, because users may also start one manually. */
+/**
+ * Finds agents by their command line instead of a pid file, because users may also start an agent manually.
+ */
 export function agentPids(place: AgentLocation): readonly number[] {
   const namespace = pidNamespace(place.pid);
   if (namespace === undefined) return [];

@@ -1,8 +1,7 @@
 /**
  * A lab machine: its own network, PID, mount, UTS and IPC namespaces, a private /run, and a directory as its
- * disk. Its init process (PID 1) plays the role of the kernel. Killing it instantly kills all of the
- * machine's processes, including containers, and removes its mounts. The disk is preserved, as after a power
- * cut.
+ * disk. Killing the machine's init process (PID 1) instantly kills all of the machine's processes, including
+ * containers, and removes the machine's mounts. The disk is preserved, as after a power cut.
  */
 import { readFileSync } from "node:fs";
 import { LabError } from "./errors.ts";
@@ -10,7 +9,7 @@ import { allPids, argumentsOf, isAlive, killProcess, parentOf } from "./processe
 
 export interface MachineOptions {
   readonly name: string;
-  /** A command-line argument of the init process by which later commands find it. Contains `LAB/NAME`. */
+  /** A command-line argument by which later commands find the init process. Contains `LAB/NAME`. */
   readonly mark: string;
   readonly networkNamespace: string;
 }
@@ -82,7 +81,7 @@ export function isMachine(pid: number, mark: string): boolean {
 
 /**
  * Cuts the power, killing all of the machine's processes simultaneously. Resolves when the last process has
- * exited, including the one that held its namespaces.
+ * exited, including the `unshare` process that held the machine's namespaces.
  */
 export async function powerOff(pid: number): Promise<void> {
   const outer = parentOf(pid);
@@ -103,8 +102,8 @@ export function findMarked(isMark: (argument: string) => boolean): readonly numb
 }
 
 /**
- * Kills all processes that have a machine's marker argument (see `machineMark`), including half-booted
- * machines. Resolves with their number.
+ * Kills all processes that have a machine's marker argument (see `machineMark`), including those of
+ * half-booted machines. Resolves with the count of killed processes.
  */
 export async function powerOffMarked(isMark: (argument: string) => boolean): Promise<number> {
   const found = findMarked(isMark);
@@ -116,8 +115,8 @@ export async function powerOffMarked(isMark: (argument: string) => boolean): Pro
 
 /**
  * Kills the nsenter processes that wait on the host for a command inside the machine. If such a command is
- * suspended, its nsenter suspends itself too, and would never reap the killed command. The machine's init
- * process cannot exit until all its processes are reaped.
+ * suspended, its nsenter suspends itself too, and would never reap the killed command. The power-off would
+ * then hang, because the machine's init process cannot exit until all of the machine's processes are reaped.
  */
 function killNsenters(machine: number): void {
   const entry = inMachine(machine, []);

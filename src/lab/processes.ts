@@ -14,9 +14,9 @@ export function argumentsOf(pid: number): readonly string[] | undefined {
 }
 
 /**
- * Returns whether any thread of the process is still running. The main thread of a killed process becomes a
- * zombie before the last thread has closed its files, and its listening sockets accept connections until
- * then.
+ * Returns whether any thread of the process is still running. The main thread of a killed process can be a
+ * zombie while other threads are still exiting, and the process's listening sockets accept connections until
+ * the last thread has exited.
  */
 export function isAlive(pid: number): boolean {
   let threads: readonly string[];

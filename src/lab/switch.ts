@@ -12,13 +12,15 @@ export interface SwitchOptions {
 /** The indexes of two partitioned machines, lower index first. */
 export type Cut = readonly [number, number];
 
-/** The switch's own addresses. Servers shared by all machines, such as a registry, listen on them. */
+/**
+ * The switch's own addresses. Servers shared by all machines, such as a registry, listen on these addresses.
+ */
 export const switchAddress4 = "10.99.255.254";
 export const switchAddress6 = "fd99::fe";
 
 /**
- * The bridge needs a fixed MAC address. By default it uses the lowest address among its ports. When that port
- * is removed, the address changes, and the bridge is unreachable for about half a minute.
+ * The bridge needs a fixed MAC address. By default a bridge uses the lowest MAC address among its ports. When
+ * that port is removed, the bridge's address changes, and the bridge is unreachable for about half a minute.
  */
 const switchHardwareAddress = hardwareAddress(0);
 
@@ -88,8 +90,8 @@ export async function plug(options: SwitchOptions, index: number, machineNamespa
 }
 
 /**
- * Takes the machine's link down. Called before its processes are killed, so that no FIN or RST reaches the
- * others.
+ * Takes the machine's link down. Called before the machine's processes are killed, so that no FIN or RST
+ * reaches other machines.
  */
 export async function unplug(options: SwitchOptions, index: number): Promise<void> {
   await command(["ip", "-n", options.namespace, "link", "set", portName(index), "down"], { mayFail: true });

@@ -9,8 +9,8 @@ export interface UntilOptions {
 const pollIntervalMs = 5;
 
 /**
- * Polls until `missing` returns undefined. Otherwise `missing` returns why the state is not reached yet, and
- * the last such reason is included in the error on timeout or abort.
+ * Polls until `missing` returns undefined. Until the state is reached, `missing` returns the reason, and the
+ * last reason is included in the error on timeout or abort.
  */
 export async function until(
   what: string,

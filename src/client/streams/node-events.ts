@@ -13,7 +13,7 @@ export interface NodeEvent {
   readonly kind: "joined" | "dead" | "back" | "restarted" | "left" | "forgotten" | "open" | MemberCondition;
   /** A human-readable description. */
   readonly cause: string;
-  /** For `dead`: when the node was last seen, in milliseconds since the Unix epoch. */
+  /** For `dead`: when the node was last heard from, in milliseconds since the Unix epoch. */
   readonly heardMs?: number;
 }
 
@@ -31,15 +31,15 @@ interface Known {
   readonly condition: MemberCondition | undefined;
   readonly life: number | undefined;
   /**
-   * When the node last came back. A reported comeback before this time is already known, and produces no
-   * event.
+   * When the node last returned from being dead. A reported return before this time is already known, and
+   * produces no event.
    */
   readonly upSinceMs: number;
 }
 
 /**
- * Two reports that a node came back are the same event if they are less than this far apart. Agents notice a
- * comeback at slightly different times, and a real second death takes longer to detect.
+ * Two reported return times of a node count as one return if they are less than this far apart. Agents notice
+ * a return at slightly different times, and detecting a real second death takes longer than this interval.
  */
 const sameReturnMs = 1_000;
 
@@ -54,7 +54,7 @@ const conditionMessages: Readonly<Record<MemberCondition | "open", string>> = {
 
 export class NodeEventTracker {
   readonly #known = new Map<NodeId, Known>();
-  /** Includes forgotten nodes, because histories still refer to them. */
+  /** Node names by ID. Includes forgotten nodes, because deployment histories still refer to them. */
   readonly #names = new Map<NodeId, string>();
 
   nameOf(node: NodeId): string | undefined {
@@ -62,8 +62,8 @@ export class NodeEventTracker {
   }
 
   /**
-   * Returns the events that a watch line implies. `isFirst` marks a line of the initial state, for which only
-   * dead nodes are reported.
+   * Returns the events that one message of the watch stream implies. `isFirst` marks a message of the initial
+   * state, for which only dead nodes are reported.
    */
   observe(
     line: NodeLine,
@@ -98,7 +98,8 @@ export class NodeEventTracker {
 
 function knownOf(view: NodeView, before: Known | undefined, nowMs: number): Known {
   const { name, status, condition, life, returnedMs = 0 } = view;
-  // The self-reported state of an unresponsive node may be stale, or loaded from an agent's disk.
+  // The `condition` and `life` fields are reported by the node itself. For an unresponsive node they may be
+  // stale, for example loaded from an agent's disk.
   const isSelfReportCurrent = status === "alive" || condition !== undefined;
   const silent = status === "dead" || status === "left" ? status : (before?.standing ?? "up");
   return {

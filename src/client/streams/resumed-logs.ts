@@ -1,4 +1,4 @@
-/** Tracks the position in a followed log, so that it can resume on another machine without duplicates. */
+/** The position in a followed log, so that the stream can resume through another agent without duplicates. */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 
@@ -24,8 +24,8 @@ export class ResumedLogs {
       [...this.#positions].map(([replica, at]) => [replica, at.resume<LogQuery>(all).sinceMs ?? 0]),
     );
     if (this.#deliveredUntil.size > 0) return { ...all, sinceMs: Math.min(...this.#deliveredUntil.values()) };
-    // No line has arrived yet, so resume from the start time. Repeating `tail: 0` would lose the lines
-    // written during the disconnect.
+    // No line has arrived yet, so resume from the time at which following began. Repeating `tail: 0` would
+    // lose the lines written during the disconnect.
     return tail === 0 && !isFirst ? { ...all, sinceMs: this.#beganMs } : this.#query;
   }
 

@@ -24,8 +24,8 @@ export interface Resuming {
 
 export interface Source<T> {
   /**
-   * Called for each attempt, and must resume after the items delivered so far. If it ends without an error,
-   * the whole stream ends.
+   * Called for each attempt, and must resume after the items delivered so far. If the returned iterable ends
+   * without an error, the whole stream ends.
    */
   readonly open: (signal: AbortSignal) => AsyncIterable<T>;
   /** Idle time after which the stream counts as broken. If undefined, the stream may be idle indefinitely. */
@@ -60,7 +60,7 @@ export async function* resumed<T>(
       let isFirst = true;
       for await (const item of attempt(source, hasReceived, signal)) {
         if (isFirst) {
-          // The request itself may have failed over to another machine.
+          // Read the connection again, because the request may have failed over to another machine.
           connection = await client.connection();
           onReceived?.();
           [isFirst, hasReceived] = [false, true];

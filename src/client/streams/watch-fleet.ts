@@ -1,7 +1,7 @@
 /**
- * The `/v1/watch` client for programs. It tracks the received versions and sends them as `have` when it
- * reconnects, so the caller sees one continuous stream across agents. Only a `gone` message deletes an
- * object. A deployment whose state may be stale (`unsure`) is kept.
+ * The `/v1/watch` client for programs. The client tracks the version tag of each received object and sends
+ * the tags as `have` when it reconnects, so the caller sees one continuous stream across agents. Only a
+ * `gone` message deletes an object. A deployment whose state may be stale (`unsure`) is kept.
  */
 import { ProblemError } from "../../model/problems/problem.ts";
 import { watchSilenceMs, type Have, type WatchLine, type WatchRequest } from "../../model/watch/stream.ts";
@@ -14,7 +14,8 @@ export interface WatchOptions extends Resuming {
 }
 
 /**
- * Yields lines until the signal aborts. `synced` is repeated after each reconnect. Throws permanent errors.
+ * Yields watch messages until the signal aborts. `synced` is repeated after each reconnect. Throws permanent
+ * errors.
  */
 export async function* watchFleet(
   client: Pick<MusterClient, "watch" | "connection" | "passOver">,
@@ -46,7 +47,7 @@ function unreachable(message: string, next: string): ProblemError {
   return new ProblemError({ code: "unreachable", message, next });
 }
 
-/** The last received version of each object. */
+/** The last received version tag of each watched object. */
 class ReceivedVersions {
   readonly #versions: Readonly<Record<keyof Have, Map<string, string>>>;
 
@@ -69,8 +70,9 @@ class ReceivedVersions {
   }
 
   /**
-   * Returns the received versions, for the request's `have` field. With `isComplete` it includes kinds
-   * without any version, so that the agent treats the client as reconnecting and sends what it missed.
+   * Returns the received version tags, for the request's `have` field. With `isComplete`, kinds without any
+   * object are included too (except routes and values), so that the agent treats the client as reconnecting
+   * and sends what the client missed.
    */
   shown(isComplete: boolean): Have {
     const kinds = Object.entries(this.#versions).filter(

@@ -23,8 +23,8 @@ export interface HeldThere {
 export const dataReason = "has its data there";
 
 /**
- * Returns the replicas on the node with the id `node`. If a deployment's cohort does not respond, its
- * replicas are taken from `promises`, which the nodes report directly.
+ * Returns the replicas on the node with the ID `node`. If a deployment's cohort does not respond, the
+ * deployment's replicas are taken from `promises`, which the nodes report directly.
  */
 export function heldOn(
   node: string,

@@ -1,18 +1,22 @@
 /**
- * Decides from repeated polls whether replicas are running stably ("settled").
+ * A check, over repeated polls, of whether replicas are running stably ("settled").
  *
- * A process that crashes right after its start is briefly reported as running. The crash shows up when the
- * container has restarted, which takes about as long as the first start, or after 250 ms at the latest. A
+ * A process that crashes right after its start is briefly reported as running. The crash becomes visible when
+ * the container has restarted, which takes about as long as the first start, or after 250 ms at the latest. A
  * replica is therefore settled once it has run for twice its startup time, up to `firstRunMsMax`. A replica
  * that was already running adds no delay. A replica whose startup or readiness probes have succeeded is
  * settled immediately. A replica that restarts during the wait must run for `laterRunMs`.
  *
- * All times are measured on the client, because the nodes' clocks, and so `sinceMs`, may be hours off.
+ * All times are measured on the client, because a node's clock, and therefore a replica's `sinceMs`, may be
+ * hours off.
  */
 import type { PromiseId } from "../../model/ids.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 
-/** The 250 ms after which an exit is reported, plus the time for the report to arrive. */
+/**
+ * The 250 ms within which a node reports a container's exit, plus the time for that status to reach the
+ * client.
+ */
 const firstRunMsMax = 350;
 const laterRunMs = 1_000;
 

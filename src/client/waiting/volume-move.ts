@@ -11,8 +11,8 @@ import { poll } from "./wait.ts";
 
 export interface Moved extends MoveView {
   /**
-   * Downtime as this client observed it, from the stop until the replicas were ready again. Absent if none
-   * was running.
+   * Downtime as this client observed it, from the stop until the replicas were ready again. Absent if no
+   * replica was running.
    */
   readonly outageMs?: number;
 }
@@ -86,7 +86,10 @@ async function followed(
   return { view, stoppedAt };
 }
 
-/** Tolerates errors, because the queried agent may restart during the move, and may itself be the source. */
+/**
+ * Treats most errors as an unreachable source node, because the queried agent may restart during the move,
+ * and may itself be on the source node.
+ */
 function ignoringAgents(error: unknown): { moves: readonly MoveView[]; unreachable: readonly string[] } {
   if (error instanceof Interrupted || (error instanceof ProblemError && error.problem.code === "forbidden"))
     throw error;
@@ -94,12 +97,12 @@ function ignoringAgents(error: unknown): { moves: readonly MoveView[]; unreachab
 }
 
 /**
- * Infers a move's result from the volume lists, after the source has lost track of the move in an agent
- * restart.
+ * Infers a move's result from the volume lists. Needed when the agent of the source node has restarted and no
+ * longer knows the move.
  */
 async function endOf(client: MusterClient, view: MoveView): Promise<MoveView> {
   const { nodes } = await client.allVolumes();
-  // A source that did not list its volumes may still have them.
+  // A source node that did not list its volumes may still have the data, so the result is not known yet.
   if (!nodes.some(({ node }) => node === view.from)) return view;
   const has = (node: string): boolean =>
     nodes

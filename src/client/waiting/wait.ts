@@ -17,11 +17,11 @@ export interface WaitOptions {
   /** Start of the timeout on the `performance` clock. Defaults to the time of the call. */
   readonly beganMs?: number;
   /**
-   * Shared by concurrent waits: when any of them last saw a job running. The timeout restarts from then,
-   * because a run may take hours.
+   * Shared by concurrent waits: the last time that any of the waits saw a job running. The timeout restarts
+   * at that time, because a run may take hours.
    */
   readonly work?: { seenMs: number };
-  /** Called with a human-readable progress line whenever it changes. */
+  /** Called with a human-readable progress line whenever that line changes. */
   readonly onState?: (state: string) => void;
 }
 
@@ -42,7 +42,10 @@ function arrival({ name, namespace }: DeploymentKey): WaitSubject {
   return { name: `${namespace}/${name}`, lacks: "is still not ready", next };
 }
 
-/** The hint suggests `inspect`, because a deployment's history is not served while it is being deleted. */
+/**
+ * Returns the error text for a deletion that is not finished. The hint suggests `inspect` instead of
+ * `events`, because a deployment's history is not served while the deployment is being deleted.
+ */
 function deletion({ name, namespace }: DeploymentKey): WaitSubject {
   const next = `the deletion continues; muster inspect ${name} -n ${namespace} shows what is left`;
   return { name: `${namespace}/${name}`, lacks: "is still not deleted", next };
@@ -69,8 +72,8 @@ function transientMessage(error: unknown): string | undefined {
 }
 
 /**
- * Resolves with the deployment once exactly the desired replicas run the written version. Rejects if that can
- * no longer happen: see `WriteProgress`.
+ * Resolves with the deployment once exactly the desired replicas run the version that `write` declared.
+ * Rejects if that can no longer happen: see `WriteProgress`.
  */
 export function waitUntilReady(
   client: MusterClient,
@@ -96,7 +99,7 @@ export function readinessWaiter(
     });
 }
 
-/** Resolves once the replica's restart count exceeds `before`, and it is ready or completed. */
+/** Resolves once the replica's restart count exceeds `before`, and the replica is ready or completed. */
 export function waitUntilRestarted(
   client: MusterClient,
   key: DeploymentKey,
@@ -118,7 +121,10 @@ export function waitUntilRestarted(
   });
 }
 
-/** Resolves once the deleted deployment is completely gone. A new deployment may have its name by then. */
+/**
+ * Resolves once the deleted deployment is completely gone. A new deployment with the same name also counts as
+ * the old one being gone.
+ */
 export async function waitUntilGone(
   client: MusterClient,
   key: DeploymentKey,

@@ -18,8 +18,8 @@ import { counted } from "../../format/counting.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
 /**
- * Grace period for problems that are derived from other nodes or deployments, because that state may be
- * slightly stale.
+ * How long a problem must persist before it fails the wait, if the problem is derived from the state of other
+ * nodes or deployments. That state may be slightly stale.
  */
 const staleGraceMs = 1_000;
 
@@ -58,7 +58,8 @@ export class WriteProgress {
     const { job } = view;
     const state = job === undefined ? this.#describe(view, problems, nowMs) : formatStatus(view, problems);
     if (!hasSeen(view, this.#write)) return { isDone: false, state };
-    // While the update is held, problems of the previous version do not fail the wait either.
+    // While the write's update is held, the previous version keeps running, and that version's problems do
+    // not fail the wait.
     if (view.heldUpdate?.templateHash === this.#write.templateHash)
       return { isDone: false, state: `its update ${formatSchedulingReasons(view.heldUpdate.reasons)}` };
     const failure = problems.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, this.#write);
@@ -111,7 +112,7 @@ export class WriteProgress {
   }
 }
 
-/** Returns whether the problem says more than that some replicas are not running yet. */
+/** Returns whether the problem adds information beyond "some replicas are not running yet". */
 function addsDetail(problem: DeploymentProblem): boolean {
   if (problem.kind === "starting") return problem.message !== undefined || problem.pulls.length > 0;
   return problem.kind !== "changing" && problem.kind !== "updating";
@@ -123,9 +124,9 @@ export function waitFailure(view: DeploymentView, problem: DeploymentProblem): C
 }
 
 /**
- * Finds a failure of the written version that is no longer current because a later version has started. For
- * example, after an update of both an image and a secret is rolled back, the leader immediately starts a
- * version with only the new secret.
+ * Finds a failure of the version that the write declared, after a later version has replaced it as the
+ * current one. For example, after an update of both an image and a secret is rolled back, the leader
+ * immediately starts a version with only the new secret.
  */
 function pastFailure(view: DeploymentView, { templateHash }: WriteResponse): DeploymentProblem | undefined {
   const { rollout } = view;
@@ -149,7 +150,7 @@ function hasSeen(view: DeploymentView, write: WriteResponse): boolean {
   return view.freshness.index >= write.index;
 }
 
-/** Throws if another write has superseded the awaited one. An identical later write does not count. */
+/** Throws if another write has superseded `write`. An identical later write does not count. */
 function refuseOthers(view: DeploymentView, write: WriteResponse): void {
   const { desired, name, namespace, spec, status } = view;
   const isSameTemplate = view.templateHash === write.templateHash;
