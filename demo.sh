@@ -159,7 +159,7 @@ done
 on n1 ps
 
 say "showing the deployment's events since the recovery"
-muster lab exec n1 -- muster events web | sed -n '/recovered after quorum loss/,$p'
+muster lab exec n1 -- muster events web | sed -n '/after quorum loss/,$p'
 
 say "done in $((SECONDS - started)) s; times until all three replicas ran again"
 for what in replica holder leader; do
