@@ -58,7 +58,7 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
     }
     await fleet.untilExactly("n1", "web", 3);
     const events = await fleet.text("n1", "events", "web");
-    expect(events.match(/recovered after quorum loss/g)?.length).toBe(2);
+    expect(events.match(/ recovered .* after quorum loss/g)?.length).toBe(2);
   });
 });
 

@@ -84,7 +84,7 @@ test("apply rejects a secret file with no content to keep, or with content seale
   const foreign = await node.muster("apply -f -", manifest(`muster-sealed:${"a".repeat(128)}`));
   expect([foreign.code, foreign.errors]).toEqual([1, expect.stringContaining("sealed by another fleet")]);
   const open = manifest(`muster-sealed:${"a".repeat(128)}`).replace("secret: true, ", "");
-  expect((await node.muster("apply -f -", open)).errors).toContain("only secret files are unsealed");
+  expect((await node.muster("apply -f -", open)).errors).toContain("only secret files are decrypted");
   expect(await node.muster("ps --json")).toMatchObject({ out: "[]\n" });
 });
 
