@@ -1,6 +1,6 @@
 /**
- * Formats byte counts. `formatMemory` is also used in the scheduling reasons that are stored in a cohort's
- * state.
+ * Formatters for byte counts. A cohort's state stores the output of `formatMemory` in the reasons why a
+ * replica cannot be placed, so changing the format changes stored text.
  */
 
 /** The exponent (base 2) of each binary suffix. */

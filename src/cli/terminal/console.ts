@@ -58,9 +58,9 @@ export interface Remote {
   readonly client: MusterClient;
   /** Runs the `muster` binary on the remote machine. */
   run<T>(command: RemoteCommand<T>): Promise<T>;
-  /** Returns whether a request can be sent without a new login. */
+  /** Returns whether the SSH or HTTPS connection is still open, so that a request need not reconnect. */
   isOpen(): boolean;
-  /** Stops later logins from prompting or printing. Full-screen commands call this. */
+  /** Prevents prompts and terminal output when the connection is reopened. Full-screen commands call this. */
   keepOffTerminal(): void;
   close(): Promise<void>;
 }

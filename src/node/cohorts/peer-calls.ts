@@ -20,7 +20,10 @@ export interface PendingCallPorts {
 }
 
 const callTimeoutMs = 1_000;
-/** Maximum time that stopping a replica waits for nodes that still route connections to it. */
+/**
+ * How long to wait for all nodes to stop routing to a replica before it is stopped. A deployment with
+ * `programs` uses `ackTimeoutMs` instead.
+ */
 const settledTimeoutMs = 2_000;
 /** Longer than `callTimeoutMs`, because the receiver of an award writes to its promise table on disk. */
 const awardTimeoutMs = 5_000;

@@ -35,8 +35,8 @@ export type Resolution =
   /** An empty non-terminal: the name has no records, but names below it exist (RFC 8020). */
   | { readonly kind: "branch" }
   /**
-   * NXDOMAIN. `namespace` is set if the name may be an external name, but was not forwarded because its last
-   * label is that fleet namespace.
+   * NXDOMAIN. A short name whose last label matches a fleet namespace is not forwarded upstream, even though
+   * it could be external. `namespace` then holds that label.
    */
   | { readonly kind: "no-such-name"; readonly namespace?: string }
   /** The name belongs to the fleet, but the lookup failed. */

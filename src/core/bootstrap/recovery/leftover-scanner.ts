@@ -24,7 +24,7 @@ import type { Member, Survey } from "./protocol.ts";
 import type { LineageMerger } from "./lineage-merge.ts";
 import { isForgottenBy, anyHasLeader, countUnknownGroup } from "./voter-responses.ts";
 
-/** Maximum number of remote directory lookups per scan. Records that this node stores itself do not count. */
+/** Batch size: the maximum number of entries that one scan takes from each list passed to `#batchOf`. */
 const lookUpsMax = 16;
 export const scanIntervalMs = 10_000;
 
@@ -36,7 +36,8 @@ export class LeftoverScanner {
   readonly #promisees = new StalePromiseTracker();
   #turn = 0;
   /**
-   * The phase of the scan that waits for a `survey`, the driver's list of local Raft members and promises.
+   * The scan phase to run when the pending survey arrives. A survey is the driver's list of local Raft
+   * members and promises.
    */
   #awaited: "members" | "promises" | undefined;
   /** The remaining steps of this scan. Each step sends a request and ends by calling `#next`. */

@@ -1,10 +1,11 @@
-/** Returns why the fleet cannot accept this spec, regardless of existing deployments. */
+/** Checks of a spec that do not depend on existing deployments. */
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { behindProblem, protocolOfSpec } from "../../../model/fleet/protocol.ts";
 import { replicasMax, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { membersBehind } from "../../fleet/membership/fleet-state.ts";
 
+/** Returns a problem if the replica count is invalid or a node's protocol version is too old for the spec. */
 export function specAcceptanceProblem(
   spec: DeploymentSpec,
   members: readonly MemberRecord[],

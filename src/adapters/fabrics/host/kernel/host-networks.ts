@@ -34,9 +34,9 @@ async function lookUp(host: string): Promise<string | undefined> {
 }
 
 /**
- * Returns true if an interface with one of the `own` addresses has a carrier. Behind NAT, no interface may
- * have such an address. In that case, returns true if the machine has any address that is not loopback or
- * link-local.
+ * Returns true if an interface with one of the `own` addresses has a carrier. If no interface has one of
+ * these addresses, as can happen behind NAT, returns true if the machine has any address that is not loopback
+ * or link-local.
  */
 function isLinked(own: readonly string[]): boolean {
   const links = Object.entries(networkInterfaces())

@@ -69,7 +69,8 @@ export class ImageArchive implements ImageSource {
 
   /**
    * Returns the images of the OCI layout, plus any listed only in `manifest.json` (images that `docker save`
-   * saved by ID). Rejects with ImageError `bad-archive`.
+   * saved by ID). Rejects with ImageError `bad-archive` if the archive is malformed or empty, or with
+   * `bad-manifest` if it has only invalid manifests.
    */
   async images(): Promise<readonly ArchivedImage[]> {
     const isLayout = (await this.#files.size("index.json")) !== undefined;

@@ -30,7 +30,10 @@ const addressBytes = 2 + pathBytesMax;
 /** The size of conmon's input buffer. */
 const packetBytesMax = 8_192;
 const standardError = 3;
-/** Limit on unread output. If the limit is exceeded, the session ends and the program keeps running. */
+/**
+ * Limit on unread output. Exceeding it ends the session. The container's process keeps running, unless
+ * `guardedPid` is set and the input is incomplete.
+ */
 const outputBytesMax = 16 * 1024 * 1024;
 /**
  * In a session attached before the start (`isFromStart`), reading from the socket pauses at this much unread
