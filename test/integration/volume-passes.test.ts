@@ -319,7 +319,7 @@ describe.skipIf(!canRun("volume copy passes", ["unshare"]))("passes", () => {
       const disk = `/proc/${holder.pid}/root${top}`;
       await using move = await moving(localMachine(fs.mkdtempSync(`${disk}/`)));
       fs.writeFileSync(join(move.from, "large"), Buffer.alloc(8 * mebibyte, 1));
-      expect(await move.pass().catch(String)).toContain('at the target: "/large": the disk is full');
+      expect(await move.pass().catch(String)).toContain('on the target node: "/large": the disk is full');
       expect(await move.received).toBe(false);
       await move.target.copier.removeLeftovers();
       expect(await move.target.copier.freeBytes()).toBeGreaterThan(0.9 * mebibyte);

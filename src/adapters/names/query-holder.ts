@@ -168,7 +168,7 @@ export class QueryHolder {
       if (length < 0) {
         const errno = this.#libc.errno();
         if (errno === constants.errno.EAGAIN) return;
-        throw new SystemCallError("read buffered DNS queries", errno);
+        throw new SystemCallError("cannot read buffered DNS queries", errno);
       }
       yield {
         packet: Uint8Array.from(packet.subarray(0, Number(length))),

@@ -1,7 +1,7 @@
 /** An in-process transport, for the simulator and tests. Timeouts use only the network's clock. */
 import { assert } from "../../model/assert.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import type { NodeId } from "../../model/ids.ts";
+import { shortId, type NodeId } from "../../model/ids.ts";
 import {
   TransportError,
   datagramBytesMax,
@@ -291,7 +291,11 @@ function tooLarge(bytes: number, bytesMax: number): TransportError {
 
 function remoteError(peer: NodeId, error: unknown): TransportError {
   const detail = errorMessage(error);
-  return new TransportError(`the peer answered with an error: ${detail}`, { code: "remote", peer, detail });
+  return new TransportError(`node ${shortId(peer)} responded with an error: ${detail}`, {
+    code: "remote",
+    peer,
+    detail,
+  });
 }
 
 function refusal(kind: "refused" | "stranger", peer: NodeId): TransportError {

@@ -34,7 +34,7 @@ export class JsonLines<Schema extends v.GenericSchema> {
     this.#text = this.#text.slice(end + 1);
     const value = parseJson(this.#schema, line);
     if (value === undefined)
-      throw new Error(`unexpected message during the copy: ${JSON.stringify(line.slice(0, 200))}`);
+      throw new Error(`unexpected message during the volume copy: ${JSON.stringify(line.slice(0, 200))}`);
     return value;
   }
 }

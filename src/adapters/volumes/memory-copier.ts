@@ -65,7 +65,7 @@ export class MemoryCopier implements VolumeCopier {
       await pause(this.#clock, stepMs + sentBytes / sentBytesPerMs);
       await stream.write(jsonLine({ written, removed, isLast }));
       const { failure } = await responses.next();
-      if (failure !== undefined) throw new Error(`at the target: ${failure}`);
+      if (failure !== undefined) throw new Error(`on the target node: ${failure}`);
       sender.sentBytes += sentBytes;
       return { readBytes: sentBytes, sentBytes, files: sent.size, bytes: bytesOf(sent) };
     };

@@ -51,7 +51,7 @@ export async function runNft(script: string): Promise<void> {
   if (nft === null) throw new Error("nft is not installed; install the nftables package");
   const end = await runProgram([nft, "-f", "-"], { input: script, timeoutMs: nftTimeoutMs });
   if (end.isKilled) throw new Error(`nft timed out after ${nftTimeoutMs / 1000} s`);
-  if (end.exitCode !== 0) throw new Error(`nft: ${end.stderr.trim()}`);
+  if (end.exitCode !== 0) throw new Error(`nft failed to apply the nftables rules: ${end.stderr.trim()}`);
 }
 
 /**

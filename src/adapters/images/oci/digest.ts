@@ -5,7 +5,7 @@ export function sha256(bytes: Uint8Array): string {
 }
 
 export function digestMismatch(expected: string, actual: string): ImageError {
-  return new ImageError(`digest mismatch: expected ${expected}, got ${actual}`, {
+  return new ImageError(`image content digest mismatch: expected ${expected}, got ${actual}`, {
     code: "digest-mismatch",
     expected,
     actual,

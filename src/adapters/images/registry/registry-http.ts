@@ -168,7 +168,7 @@ export class RegistryHttp {
           detail: `a login redirected to ${target.origin}`,
         });
     }
-    throw new ImageError(`${target.host} redirects too many times`, {
+    throw new ImageError(`the registry request was redirected too many times, last to ${target.host}`, {
       code: "failed",
       detail: `more than ${redirectsMax} redirects`,
     });

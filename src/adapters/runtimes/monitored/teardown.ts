@@ -47,12 +47,13 @@ export async function tearDown(
   else await killProcess(pid, container, clock);
   if (cgroupProcesses(tree, cgroup).length > 0) killCgroup(tree, cgroup);
   const isEmpty = () => cgroupProcesses(tree, cgroup).length === 0;
-  if (!(await waitUntil(clock, isEmpty))) throw new Error(`processes of ${id} did not exit after SIGKILL`);
+  if (!(await waitUntil(clock, isEmpty)))
+    throw new Error(`the processes of container ${id} did not exit after SIGKILL`);
   // Wait for conmon, which records the exit in directories that are removed below.
   await stopMonitor(id, paths, clock);
   await release();
   if (!(await waitUntil(clock, () => removeCgroup(tree, cgroup))))
-    throw new Error(`the cgroup of ${id} is still in use`);
+    throw new Error(`cannot remove the cgroup of container ${id}: the cgroup is still in use`);
   await rm(paths.exit, { force: true });
   await rm(paths.directory, { recursive: true, force: true });
 }

@@ -108,7 +108,7 @@ function waitAt(gate: string): void {
   const fd = openSync(gate, "r");
   const begun = readSync(fd, Buffer.alloc(1), 0, 1, null);
   closeSync(fd);
-  if (begun === 0) throw new Error("the start was cancelled");
+  if (begun === 0) throw new Error("the container's start was cancelled before its program ran");
 }
 
 function openCalls() {

@@ -6,7 +6,7 @@
  */
 import type { X509Certificate } from "node:crypto";
 import { errorMessage } from "../../../model/error-message.ts";
-import type { NodeId } from "../../../model/ids.ts";
+import { shortId, type NodeId } from "../../../model/ids.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { TransportError, type Address, type TransportHandlers } from "../../../ports/transport.ts";
 import { formatAddress } from "./address.ts";
@@ -121,10 +121,13 @@ export class Acceptor {
     try {
       bound.listener = this.#listener(bound.host, bound.port);
     } catch (error) {
-      this.#ports.logger.error("another process took the port during a key rotation; retrying", {
-        port: bound.port,
-        error: String(error),
-      });
+      this.#ports.logger.error(
+        "cannot listen for other nodes after a key rotation: another process may have taken the port; retrying",
+        {
+          port: bound.port,
+          error: String(error),
+        },
+      );
       setTimeout(() => {
         if (this.#bound.includes(bound)) this.#listenAgain(bound);
       }, relistenMs);
@@ -236,7 +239,12 @@ export class Acceptor {
       silent: () => undefined,
       awake: () => undefined,
       closed: (reason) => {
-        session.fail(new TransportError(`the connection broke: ${reason}`, { code: "unreachable", peer }));
+        session.fail(
+          new TransportError(`the connection from node ${shortId(peer)} broke: ${reason}`, {
+            code: "unreachable",
+            peer,
+          }),
+        );
         if (this.#newest.get(peer) === connection) this.#newest.delete(peer);
       },
     });

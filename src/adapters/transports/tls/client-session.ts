@@ -2,7 +2,7 @@
  * The client end of a connection to one peer, with its posts (one-way messages), pending calls and open
  * streams.
  */
-import type { NodeId } from "../../../model/ids.ts";
+import { shortId, type NodeId } from "../../../model/ids.ts";
 import { TransportError } from "../../../ports/transport.ts";
 import type { StreamEnd } from "../stream-end.ts";
 import type { Connection } from "./connection.ts";
@@ -88,7 +88,7 @@ export class ClientSession {
         return;
       case frameTypes.fail: {
         const detail = decodeText(message.body);
-        const error = new TransportError(`the peer answered with an error: ${detail}`, {
+        const error = new TransportError(`node ${shortId(this.#peer)} responded with an error: ${detail}`, {
           code: "remote",
           peer: this.#peer,
           detail,
@@ -108,7 +108,7 @@ export class ClientSession {
       }
       default:
         if (!this.#streams.take(message))
-          throw new FrameError(`unexpected frame type ${message.type} from the server`);
+          throw new FrameError(`unexpected frame type ${message.type} from the peer node`);
     }
   }
 
@@ -132,7 +132,7 @@ export class ClientSession {
   }
 
   #queueFullError(): TransportError {
-    return new TransportError("the send queue for the peer is full", {
+    return new TransportError(`the send queue for node ${shortId(this.#peer)} is full`, {
       code: "unreachable",
       peer: this.#peer,
     });

@@ -121,7 +121,7 @@ export class FrameDecoder {
       if (left < frameHeaderBytes) break;
       const size = 4 + view.getUint32(at);
       if (size < frameHeaderBytes || size > frameHeaderBytes + Math.min(fragmentBytes, this.#bodyMax))
-        throw new FrameError(`invalid frame size of ${size} bytes`);
+        throw new FrameError(`the peer node sent an invalid frame size of ${size} bytes`);
       this.#wanted = size;
       if (left < size) break;
       const message = this.#frame(
@@ -142,10 +142,12 @@ export class FrameDecoder {
     if (type === frameTypes.more) {
       const bytes = (assembly?.bytes ?? 0) + body.byteLength;
       if (bytes > this.#bodyMax || body.byteLength === 0)
-        throw new FrameError(`a message has an empty fragment or exceeds ${this.#bodyMax} bytes`);
+        throw new FrameError(
+          `a message from the peer node has an empty fragment or exceeds ${this.#bodyMax} bytes`,
+        );
       if (assembly === undefined) {
         if (this.#assemblies.size === assembliesMax)
-          throw new FrameError("too many fragmented messages in progress");
+          throw new FrameError("the peer node has too many fragmented messages in progress");
         this.#assemblies.set(id, { parts: [copyOf(body)], bytes });
       } else {
         assembly.parts.push(copyOf(body));
@@ -156,7 +158,8 @@ export class FrameDecoder {
     if (assembly === undefined || !isFragmented(type)) return { type, id, body: copyOf(body) };
     this.#assemblies.delete(id);
     const bytes = assembly.bytes + body.byteLength;
-    if (bytes > this.#bodyMax) throw new FrameError(`a message exceeds ${this.#bodyMax} bytes`);
+    if (bytes > this.#bodyMax)
+      throw new FrameError(`a message from the peer node exceeds ${this.#bodyMax} bytes`);
     return { type, id, body: concat([...assembly.parts, body], bytes) };
   }
 

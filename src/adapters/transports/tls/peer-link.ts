@@ -274,7 +274,10 @@ export class PeerLink {
     if (this.#session === session) this.#session = undefined;
     this.#unresponsiveSessions.delete(session);
     session.fail(
-      new TransportError(`the connection broke: ${reason}`, { code: "unreachable", peer: this.#peer }),
+      new TransportError(`the connection to node ${shortId(this.#peer)} broke: ${reason}`, {
+        code: "unreachable",
+        peer: this.#peer,
+      }),
     );
   }
 
@@ -326,16 +329,19 @@ export class PeerLink {
       });
     switch (failure.kind) {
       case "refused":
-        return new TransportError(`the machine refused: ${failure.detail}`, { code: "refused", peer });
+        return new TransportError(
+          `node ${shortId(peer)} refused or closed the connection: ${failure.detail}`,
+          { code: "refused", peer },
+        );
       case "stranger":
-        return new TransportError(`could not authenticate with the peer: ${failure.detail}`, {
+        return new TransportError(`could not authenticate with node ${shortId(peer)}: ${failure.detail}`, {
           code: "identity",
           peer,
           detail: failure.detail,
           ...omitUndefined({ verdict: failure.verdict }),
         });
       case "unreachable":
-        return new TransportError(`the peer cannot be reached: ${failure.detail}`, {
+        return new TransportError(`node ${shortId(peer)} cannot be reached: ${failure.detail}`, {
           code: "unreachable",
           peer,
         });

@@ -67,7 +67,7 @@ export class ServerSession {
         return;
       default:
         if (!this.#streams.take(message))
-          throw new FrameError(`unexpected frame type ${message.type} from the client`);
+          throw new FrameError(`unexpected frame type ${message.type} from the peer node`);
     }
   }
 

@@ -69,7 +69,7 @@ export class SendingProcess implements VolumeSender {
 
   async #awaitResponse(): Promise<void> {
     const { failure } = await this.#responses.next();
-    if (failure !== undefined) throw new Error(`at the target: ${failure}`);
+    if (failure !== undefined) throw new Error(`on the target node: ${failure}`);
   }
 }
 
@@ -93,7 +93,7 @@ export async function receivePasses(args: readonly string[], stream: Duplex): Pr
     let isTaking = true;
     for await (const chunk of stream.incoming)
       if (isTaking) await feed(child.stdin, chunk).catch(() => (isTaking = false));
-    throw new Error("the sender aborted the copy");
+    throw new Error("the source node aborted the volume copy");
   };
   try {
     await Promise.race([awaitResponse(), forward()]);

@@ -83,7 +83,7 @@ export class RecordWriter {
 
   put(record: PassRecord, data?: Uint8Array): void {
     const text = JSON.stringify(record);
-    if (text.length > textBytesMax) throw new Error("its extended attributes are too large");
+    if (text.length > textBytesMax) throw new Error("the file's extended attributes are too large to copy");
     this.records += 1;
     const start = this.#length + headerBytes;
     this.#buffer.writeUInt32BE(text.length, this.#length);
@@ -129,7 +129,7 @@ export class RecordReader {
     }
     while (this.#end - this.#start < length) {
       const count = readSync(this.#fd, this.#buffer, this.#end, this.#buffer.length - this.#end, null);
-      if (count === 0) throw new Error("the sender aborted the copy");
+      if (count === 0) throw new Error("the source node aborted the volume copy");
       this.#end += count;
     }
     this.#start += length;

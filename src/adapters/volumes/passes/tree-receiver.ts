@@ -67,7 +67,8 @@ export class TreeReceiver {
       case "traits":
         return this.#setTraits(record.name ?? ".", record.traits);
       case "enter":
-        if (this.#above.length > depthMax) throw new Error(`it is more than ${depthMax} directories deep`);
+        if (this.#above.length > depthMax)
+          throw new Error(`the path is more than ${depthMax} directories deep`);
         this.#directory = this.#openDirectory(directory, record.name);
         this.#above.push({ directory, name: record.name });
         return;
@@ -104,7 +105,7 @@ export class TreeReceiver {
   #open(name: string): void {
     if (this.#file !== undefined) throw new Error("invalid volume copy stream: another file is open");
     if ((this.#typeOf(name) ?? nodeTypes.file) !== nodeTypes.file)
-      throw new Error("it is not a regular file");
+      throw new Error("the path exists in the copy, but is not a regular file");
     this.#file = {
       name,
       fd: this.#tree.openAt(this.#directory, name, openFlags.writeOnly | openFlags.create, 0o600),
@@ -144,7 +145,8 @@ export class TreeReceiver {
 
   #leave(): void {
     const above = this.#above.pop();
-    if (above === undefined) throw new Error("cannot leave the volume's root directory");
+    if (above === undefined)
+      throw new Error("invalid volume copy stream: cannot leave the volume's root directory");
     this.#tree.close(this.#directory);
     this.#directory = above.directory;
   }

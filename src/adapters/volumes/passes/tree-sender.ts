@@ -84,7 +84,7 @@ export class TreeSender {
 
   #sendDirectory(directory: number, sent: Sent): void {
     const { calls, out } = this.#ports;
-    if (this.#path.length > depthMax) throw new Error(`it is more than ${depthMax} directories deep`);
+    if (this.#path.length > depthMax) throw new Error(`the path is more than ${depthMax} directories deep`);
     const status = calls.status(directory);
     const stamp = status && settledStampOf(status);
     const names = (sent.names ??= new Map<string, Sent>());
@@ -205,7 +205,7 @@ export class TreeSender {
     const after = this.#ports.calls.status(fd);
     if (before === undefined || after === undefined || stampOf(before) !== stampOf(after))
       throw new Error(
-        "it changed during the final copy of the volume; stop any process that writes to it, and try again",
+        "the file changed during the final copy of the volume; stop any process that writes to it, and try again",
       );
   }
 

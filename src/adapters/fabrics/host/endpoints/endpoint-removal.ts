@@ -49,5 +49,6 @@ async function deleteLink(link: string, isGone: () => boolean): Promise<void> {
   const { exitCode, stderr } = await runProgram(["ip", "link", "delete", link], {
     timeoutMs: deleteTimeoutMs,
   });
-  if (exitCode !== 0 && !isGone()) throw new Error(`delete link ${link}: ${stderr.trim()}`);
+  if (exitCode !== 0 && !isGone())
+    throw new Error(`cannot delete the network interface ${link}: ${stderr.trim()}`);
 }

@@ -110,7 +110,7 @@ export class NetlinkSocket {
   constructor(libc: NetworkCalls, family: number = netlinkFamily.route) {
     this.#libc = libc;
     this.#fd = libc.symbols.socket(addressFamilyNetlink, rawCloseOnExec, family);
-    if (this.#fd < 0) throw new SystemCallError("open a netlink socket", libc.errno());
+    if (this.#fd < 0) throw new SystemCallError("cannot open a netlink socket", libc.errno());
   }
 
   /** Enables strict checking. Without it, the kernel ignores the filters in dump requests. */
@@ -118,7 +118,7 @@ export class NetlinkSocket {
     const yes = uint32(1);
     const { setsockopt } = this.#libc.symbols;
     if (setsockopt(this.#fd, optionsOfNetlink, strictCheck, ptr(yes), yes.length) !== 0)
-      throw new SystemCallError("enable netlink strict checking", this.#libc.errno());
+      throw new SystemCallError("cannot enable netlink strict checking", this.#libc.errno());
   }
 
   /**
@@ -130,7 +130,7 @@ export class NetlinkSocket {
     address.writeUInt16LE(addressFamilyNetlink, 0);
     address.writeUInt32LE(routingGroups, 8);
     if (this.#libc.symbols.bind(this.#fd, ptr(address), address.length) !== 0)
-      throw new SystemCallError("subscribe to netlink notifications", this.#libc.errno());
+      throw new SystemCallError("cannot subscribe to netlink notifications", this.#libc.errno());
   }
 
   /** Drains the notifications, and returns true if any arrived since the last call. */

@@ -69,7 +69,7 @@ export class NetworkNamespaces {
     while (this.#libc.symbols.umount2(ptr(target), detach) === 0);
     const errno = this.#libc.errno();
     if (errno !== constants.errno.EINVAL && errno !== constants.errno.ENOENT)
-      throw new SystemCallError(`unmount ${path}`, errno);
+      throw new SystemCallError(`cannot unmount ${path}`, errno);
     rmSync(path, { force: true });
   }
 

@@ -54,7 +54,7 @@ export class EchoSocket {
   constructor(type: keyof typeof echoTypes) {
     const { socket, setsockopt } = this.#libc.symbols;
     this.#fd = socket(familyV6, rawNotBlocking, protocolIcmp);
-    if (this.#fd < 0) throw new SystemCallError("open an ICMPv6 socket", this.#libc.errno());
+    if (this.#fd < 0) throw new SystemCallError("cannot open an ICMPv6 socket", this.#libc.errno());
     const number = echoTypes[type];
     // In ICMP6_FILTER, a set bit blocks that message type.
     const filter = Buffer.alloc(32, 0xff);
@@ -97,7 +97,7 @@ export class EchoSocket {
     program.writeBigUInt64LE(BigInt(ptr(steps)), 8);
     const { setsockopt } = this.#libc.symbols;
     if (setsockopt(this.#fd, optionsOfSocket, optionAttachFilter, ptr(program), program.length) !== 0)
-      throw new SystemCallError("attach a filter to the ICMPv6 socket", this.#libc.errno());
+      throw new SystemCallError("cannot attach a filter to the ICMPv6 socket", this.#libc.errno());
   }
 
   /**

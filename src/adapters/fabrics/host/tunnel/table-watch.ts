@@ -79,7 +79,7 @@ export class TableWatch {
     address.writeUInt16LE(addressFamilyNetlink, 0);
     address.writeUInt32LE(groups, 8);
     if (socket < 0 || this.#libc.symbols.bind(socket, ptr(address), address.length) !== 0)
-      throw new SystemCallError("subscribe to netlink notifications", this.#libc.errno());
+      throw new SystemCallError("cannot subscribe to netlink notifications", this.#libc.errno());
     return socket;
   }
 

@@ -82,7 +82,8 @@ export class Wireguard {
       await this.#create();
     }
     const index = found?.index ?? fabric.link(name)?.index;
-    if (index === undefined) throw new Error(`the link ${name} disappeared right after it was created`);
+    if (index === undefined)
+      throw new Error(`the WireGuard interface ${name} disappeared right after it was created`);
     if (found?.mtuBytes !== mtuBytes) this.resize(index, mtuBytes);
     return { index, isNew: found === undefined };
   }
@@ -188,7 +189,8 @@ export class Wireguard {
       }),
     );
     const [output, stderr] = await Promise.all([child.stdout.text(), child.stderr.text()]);
-    if ((await child.exited) !== 0) throw new Error(`${command.slice(0, 2).join(" ")}: ${stderr.trim()}`);
+    if ((await child.exited) !== 0)
+      throw new Error(`${command.slice(0, 2).join(" ")} failed: ${stderr.trim()}`);
     return output;
   }
 }

@@ -102,20 +102,27 @@ async function* blobFile(
   const handle = await open(blobs.path(digest), "r");
   try {
     yield tarHeader({ kind: "file", path: blobName(digest), sizeBytes: size });
-    yield* contentOf(handle, size, signal);
+    yield* contentOf(handle, { digest, size }, signal);
     yield tarPadding(size);
   } finally {
     await handle.close();
   }
 }
 
-async function* contentOf(handle: FileHandle, size: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+async function* contentOf(
+  handle: FileHandle,
+  { digest, size }: Pick<Descriptor, "digest" | "size">,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array> {
   let at = 0;
   while (at < size) {
     signal.throwIfAborted();
     const buffer = Buffer.allocUnsafe(Math.min(chunkBytes, size - at));
     const { bytesRead } = await handle.read(buffer, 0, buffer.length, at);
-    if (bytesRead === 0) throw new Error(`an image blob is shorter than its expected size of ${size} bytes`);
+    if (bytesRead === 0)
+      throw new Error(
+        `cannot save the image: its local blob ${digest} is shorter than the expected ${size} bytes`,
+      );
     at += bytesRead;
     yield buffer.subarray(0, bytesRead);
   }

@@ -179,7 +179,7 @@ export class LayerStore {
       case "disk-full":
         return diskFull(this.#options.directory);
       case "failed":
-        return new ImageError(`unpacking ${diffId} failed: ${report.detail}`, {
+        return new ImageError(`unpacking the image layer ${diffId} failed: ${report.detail}`, {
           code: "failed",
           detail: report.detail,
         });
@@ -192,7 +192,7 @@ export class LayerStore {
     const { exitCode, stderr } = await runProgram(["sync", "-f", directory]);
     if (exitCode === 0) return;
     const detail = stderr.slice(0, stderrBytesMax).trim();
-    throw new ImageError(`layers cannot be written to the disk of ${directory}: ${detail}`, {
+    throw new ImageError(`cannot sync the image layers in ${directory} to disk: ${detail}`, {
       code: "failed",
       detail,
     });

@@ -98,7 +98,7 @@ export class InotifyWatcher {
     const libc = openLibc(calls);
     const fd = libc.symbols.inotify_init1(notBlocking | closeOnExec);
     if (fd < 0) {
-      const error = new SystemCallError("watch directories", libc.errno());
+      const error = new SystemCallError("cannot create an inotify instance", libc.errno());
       libc.close();
       throw error;
     }
@@ -162,6 +162,6 @@ function startWatch({ libc, fd }: Queue, directory: string): number {
   const path = cString(directory);
   const wanted = closedAfterWriting | movedTo | onlyDirectories;
   const watch = libc.symbols.inotify_add_watch(fd, ptr(path), wanted);
-  if (watch < 0) throw new SystemCallError(`watch ${directory}`, libc.errno());
+  if (watch < 0) throw new SystemCallError(`cannot watch ${directory} with inotify`, libc.errno());
   return watch;
 }

@@ -57,7 +57,7 @@ export class KernelMounts {
 
   tmpfs(target: string, options: string): void {
     const errno = this.mountFileSystem("tmpfs", target, options, sealedFlags);
-    if (errno !== 0) throw new SystemCallError(`mount tmpfs on ${target}`, errno);
+    if (errno !== 0) throw new SystemCallError(`cannot mount tmpfs on ${target}`, errno);
   }
 
   /** Mounts a tmpfs, with `noswap` if the kernel supports it (Linux 6.4). */
@@ -116,12 +116,13 @@ export class KernelMounts {
     const path = cString(target);
     const nothing = cString("");
     const fd = this.#call(openTreeCall, currentDirectory, from, cloneTree, null, 0);
-    if (fd < 0) throw new SystemCallError(`open the tree ${source}`, this.#libc.errno());
+    if (fd < 0)
+      throw new SystemCallError(`cannot clone the mount of ${source} (open_tree)`, this.#libc.errno());
     try {
       // struct mount_attr: attr_set, attr_clr, propagation, userns_fd.
       const attributes = new BigUint64Array([idMapAttribute, 0n, 0n, BigInt(namespaceFd)]);
       if (this.#call(mountSetattrCall, fd, nothing, emptyPath, attributes, attributes.byteLength) !== 0)
-        throw new SystemCallError(`map the users of ${source}`, this.#libc.errno());
+        throw new SystemCallError(`cannot create an ID-mapped mount of ${source}`, this.#libc.errno());
       if (this.#call(moveMountCall, fd, nothing, currentDirectory, path, moveEmptyPath) !== 0)
         throw new SystemCallError(`bind ${source} to ${target}`, this.#libc.errno());
     } finally {
@@ -146,7 +147,7 @@ export class KernelMounts {
     const home = openSync(ownIpcNamespace, "r");
     try {
       if (this.#libc.symbols.unshare(newIpcNamespace) !== 0)
-        throw new SystemCallError(`make an IPC namespace for ${target}`, this.#libc.errno());
+        throw new SystemCallError(`cannot create an IPC namespace for ${target}`, this.#libc.errno());
       try {
         this.bind(ownIpcNamespace, target);
       } finally {
@@ -167,7 +168,7 @@ export class KernelMounts {
       if (this.#libc.symbols.umount2(ptr(path), detach) === 0) continue;
       const errno = this.#libc.errno();
       if (errno === constants.errno.EINVAL || errno === constants.errno.ENOENT) return;
-      throw new SystemCallError(`unmount ${target}`, errno);
+      throw new SystemCallError(`cannot unmount ${target}`, errno);
     }
   }
 

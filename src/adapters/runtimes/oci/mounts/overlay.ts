@@ -33,7 +33,7 @@ export function mountOverlay(mounts: KernelMounts, target: string, overlay: Over
     let errno = mounts.mountFileSystem("overlay", target, `${options},volatile`);
     // Kernels before 5.10 do not support `volatile`.
     if (errno === constants.errno.EINVAL) errno = mounts.mountFileSystem("overlay", target, options);
-    if (errno !== 0) throw new SystemCallError(`mount overlay on ${target}`, errno);
+    if (errno !== 0) throw new SystemCallError(`cannot mount overlay on ${target}`, errno);
   } finally {
     for (const fd of opened) closeSync(fd);
   }
