@@ -102,7 +102,7 @@ async function throwIfMembersAlive(
   throw new ProblemError({
     code: "conflict",
     message: `nothing was restored: machines of the fleet in ${file} are still running: ${alive.slice(0, 5).join(", ")}`,
-    next: "join them with an invite; or run muster down on each of them, and then restore again",
+    next: "join this machine to that fleet with an invite; or run muster down on each running machine, and then restore again",
   });
 }
 

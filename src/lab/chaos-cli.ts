@@ -76,7 +76,10 @@ export function registerChaos(program: Program, context: CliContext): void {
         const rounds: ChaosRound[] = [];
         for (let round = 0; round < options.rounds * kinds.length; round++) {
           if (context.console.interrupted.aborted)
-            throw new CommandFailure({ code: "interrupted", message: `interrupted after ${round} rounds` });
+            throw new CommandFailure({
+              code: "interrupted",
+              message: `the chaos test was interrupted after ${round} rounds`,
+            });
           const victim = kinds[round % kinds.length] ?? "replica";
           const result = await chaosRound(lab, {
             ...waiting,

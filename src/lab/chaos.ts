@@ -91,7 +91,10 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   const cohort = await observer.cohort();
   const steward = cohort?.members.find((member) => member.roles.includes("steward"))?.name;
   if (cohort === undefined || steward === undefined)
-    throw new LabError(`${key.name} has no leader`, { code: "unsuitable", what: "steward" });
+    throw new LabError(`cannot inject a failure: the deployment ${key.name} has no leader`, {
+      code: "unsuitable",
+      what: "steward",
+    });
   if (victim === "agent") {
     const holders = holdersOf(view);
     // Prefer the leader's agent, because the death of that agent is the worst case.
@@ -101,13 +104,13 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   const isMajorityLost = !hasMajority(cohort, (name) => !injection.poweredOff.includes(name));
   if (injection.poweredOff.length === lab.machines.length)
     throw new LabError(
-      `the lab has ${lab.machines.length === 1 ? "one machine" : `${lab.machines.length} machines`}: none would be left running`,
+      `the lab has ${lab.machines.length === 1 ? "one machine" : `${lab.machines.length} machines`}, and this failure would leave no machine running`,
       { code: "unsuitable", what: victim },
       { next: "create a larger lab: muster lab down, then muster lab up 3" },
     );
   if (isMajorityLost && view.spec.guarantee === "exclusive")
     throw new LabError(
-      `${key.name} is exclusive: without a majority of its voters, it waits until they are back`,
+      `the deployment ${key.name} cannot recover from this failure: it has guarantee: exclusive, and would lose a majority of its Raft voters`,
       { code: "unsuitable", what: victim },
       { next: "in a lab of three or more machines, --kill holder powers off only one machine" },
     );
@@ -243,7 +246,10 @@ function chooseInjection(
     const pids = new DeploymentObserver(lab, view).processesOf(replica);
     const first = pids.find((pid) => innerPid(pid) === 1) ?? pids[0];
     if (first === undefined)
-      throw new LabError("the replica has no running process", { code: "unsuitable", what: "replica" });
+      throw new LabError(
+        `the replica of ${view.name} on ${replica.nodeName} has no running process to kill`,
+        { code: "unsuitable", what: "replica" },
+      );
     const inject = async (): Promise<void> => killProcess(first);
     const hasHit = (): boolean => !isAlive(first);
     return { machines: [replica.nodeName], poweredOff: [], hasHit, inject, repair: async () => {} };

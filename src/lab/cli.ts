@@ -97,7 +97,7 @@ export function registerLab(program: Program, context: CliContext): void {
     )
     .action(async (machines, options, self) => {
       if (machines < 1 || machines > machinesMax)
-        throw usageFailure(`a lab has 1 to ${machinesMax} machines`);
+        throw usageFailure(`the number of lab machines must be between 1 and ${machinesMax}`);
       if (process.getuid?.() !== 0)
         throw usageFailure("a lab needs root to create network namespaces and mounts");
       const globals = self.optsWithGlobals();

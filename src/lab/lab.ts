@@ -404,11 +404,14 @@ export class Lab {
     for (const { name } of this.machines) {
       while ((await membersAlive(this.socketOf(name))) < this.machines.length) {
         if (performance.now() > until)
-          throw new LabError(`${name} does not see all machines after ${waitMs / 1000} s`, {
-            code: "timeout",
-            what: "fleet",
-            afterMs: waitMs,
-          });
+          throw new LabError(
+            `the agent of ${name} does not see all lab machines as alive after ${waitMs / 1000} s`,
+            {
+              code: "timeout",
+              what: "fleet",
+              afterMs: waitMs,
+            },
+          );
         await Bun.sleep(5);
       }
     }

@@ -142,7 +142,7 @@ async function waitUntilPaused(client: MusterClient, self: Instance, options: Wa
     if (version === undefined)
       throw new CommandFailure({
         code: "conflict",
-        message: `${name} was resumed by another user before it confirmed the pause`,
+        message: `another user resumed the GitOps add-on ${name} before the pause was confirmed`,
         next: `muster gitops pause -n ${self.namespace} pauses it again`,
       });
     const { status } = await readStatus(client, self, false);

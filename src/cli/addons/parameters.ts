@@ -37,7 +37,7 @@ export async function readParameters(
     (one, at) => pairs.findIndex((other) => other.parameter === one.parameter) < at,
   );
   if (duplicate !== undefined)
-    throw usageFailure(`${duplicate.parameter.name} is given twice`, "give it once");
+    throw usageFailure(`the parameter ${duplicate.parameter.name} is given twice`, "give it once");
   if (pairs.filter(({ text }) => text === "-").length > 1)
     throw usageFailure("standard input can be read only once", "give the other values as KEY=@FILE");
   const values: Record<string, string> = {};
@@ -77,7 +77,7 @@ async function valueOf({ name }: Parameter, text: string, console: Console): Pro
       : await readSetting(text.slice(1), { what: `the file of ${name}`, next }, console.interrupted);
   if (bytes === undefined) throw usageFailure(`${name}: the value is longer than 64 KiB`);
   const all = decodeUtf8(bytes)?.replaceAll(/\r\n?/g, "\n");
-  if (all === undefined) throw usageFailure(`${name}: expected UTF-8 text`);
+  if (all === undefined) throw usageFailure(`the value of the parameter ${name} is not UTF-8 text`);
   const line = onlyLineOf(all);
   const value = line?.trim() ?? all.replace(/\n$/, "");
   if (line !== undefined && line !== value)

@@ -51,7 +51,7 @@ export function registerRemove(program: Program, context: CliContext): void {
           : added.filter(({ name, spec }) => name === defaultName && addonNameOf(spec) === defaultName);
       if (found.length > 1)
         throw usageFailure(
-          `${given} is installed more than once: ${found.map(deploymentName).join(", ")}`,
+          `the add-on ${given} is installed more than once: ${found.map(deploymentName).join(", ")}`,
           "select one with NAMESPACE/NAME",
         );
       const [view] = found;

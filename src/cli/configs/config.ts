@@ -204,7 +204,7 @@ function targetOf(text: string, namespace: string): DeploymentKey {
   const key = at < 0 ? { namespace, name: text } : { namespace: text.slice(0, at), name: text.slice(at + 1) };
   if (namePattern.test(key.namespace) && configNamePattern.test(key.name)) return key;
   throw usageFailure(
-    `expected ${configNameRule}`,
+    `invalid config or secret name: expected ${configNameRule}`,
     `use ${nameHelp}; the content comes from a file or standard input`,
   );
 }

@@ -135,7 +135,10 @@ async function keysOfLine(console: Console): Promise<string> {
     for await (const chunk of untilInterrupted(console.input(), ended)) {
       const more = decoder.decode(chunk, { stream: true });
       if (more.includes("\x03"))
-        throw new CommandFailure({ code: "interrupted", message: "nothing was set" });
+        throw new CommandFailure({
+          code: "interrupted",
+          message: "the prompt was interrupted; nothing was set",
+        });
       keys += more;
       if (keys.length > 2 * configBytesMax) break;
       if (timer === undefined && !["\r", "\n", "\x04"].some((end) => more.includes(end))) continue;

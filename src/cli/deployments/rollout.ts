@@ -148,8 +148,8 @@ function hasNewerValues(
 function unknownRollout(view: DeploymentView): Error {
   return new CommandFailure({
     code: "no-steward",
-    message: `no cohort member of ${deploymentName(view)} reports its version history`,
-    next: "muster cohort show NAME shows which members are reachable",
+    message: `cannot read the version history of the deployment ${deploymentName(view)}: none of its nodes reports the history`,
+    next: "muster cohort show NAME shows which of these nodes are reachable",
   });
 }
 

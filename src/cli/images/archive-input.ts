@@ -21,7 +21,7 @@ export function archiveAt(path: string): ReadableStream<Uint8Array> {
   } catch (error) {
     const why = error instanceof Error && "code" in error ? String(error.code) : "";
     throw usageFailure(
-      `${path} cannot be read: ${why}`,
+      `the archive ${path} cannot be read: ${why}`,
       "specify an archive on this computer; it is uploaded to the machine",
     );
   }

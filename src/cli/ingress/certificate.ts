@@ -81,7 +81,8 @@ async function pairOfInput(host: string, { console }: CliContext): Promise<ReadP
   if (console.terminal !== undefined)
     throw usageFailure("pass the key and the certificate chain on standard input", usage);
   const bytes = await readAtMost(console.input(), inputBytesMax, console.interrupted);
-  if (bytes === undefined) throw usageFailure("the input is larger than 1 MiB", usage);
+  if (bytes === undefined)
+    throw usageFailure("the key and certificate chain on standard input are larger than 1 MiB", usage);
   // PEM is ASCII, so removing the NUL bytes is enough to read a file that was saved as UTF-16.
   const pair = readPair(bytes.toString("latin1").replaceAll("\0", ""), host, Date.now());
   if (!("fault" in pair)) return pair;

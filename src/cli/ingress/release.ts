@@ -74,7 +74,7 @@ function formerOwner(host: string, owners: Owners, views: readonly ListedDeploym
   if (user === undefined) return owner.namespace;
   throw new ProblemError({
     code: "conflict",
-    message: `${deploymentName(user)} still declares ${host}; nothing was released`,
+    message: `the deployment ${deploymentName(user)} still declares ${host}; nothing was released`,
     next: `remove the name from its hosts, or run muster delete ${deploymentName(user)}; then release the name`,
   });
 }

@@ -47,7 +47,7 @@ export function registerLock(program: Program, context: CliContext): void {
         if (!wait || timeout === 0) throw notHeld();
         if (isFirstHolder && context.console.terminal !== undefined)
           void context.console.writeError(
-            formatProblem({ code: "conflict", message: `waiting for ${fullName}, held by ${by}` }),
+            formatProblem({ code: "conflict", message: `waiting for the lock ${fullName}, held by ${by}` }),
           );
       };
       const signal = AbortSignal.any([context.console.interrupted, waiting.signal]);

@@ -100,7 +100,7 @@ function hostsOf(urls: readonly string[]): readonly AnyHost[] {
   const hosts = urls.map((url, at) => {
     const host = parseAnyHost(url);
     if (!host.ok) throw usageFailure(host.error);
-    if (urls.indexOf(url) !== at) throw usageFailure(`${url} is listed twice`);
+    if (urls.indexOf(url) !== at) throw usageFailure(`the host ${url} is listed twice`);
     return host.value;
   });
   const fault = mixedHostsError(hosts);
@@ -110,7 +110,9 @@ function hostsOf(urls: readonly string[]): readonly AnyHost[] {
 
 function refuseLocal(name: string): void {
   if (name === localContext)
-    throw usageFailure(`the context ${localContext} is always the agent of this machine`);
+    throw usageFailure(
+      `the context ${localContext} is built in and cannot be changed: it always selects the agent of this machine`,
+    );
 }
 
 function refuseUnknown({ contexts }: ContextsFile, name: string): void {

@@ -12,7 +12,7 @@ import { usageFailure } from "../terminal/failure.ts";
 
 export function needsSshError(command: string, { url }: HttpsHost): Error {
   return usageFailure(
-    `${command} needs a specific machine, but ${url} may reach any of them; nothing was changed`,
+    `${command} needs a specific machine, but ${url} may reach any machine of the fleet; nothing was changed`,
     "run it on the machine, or select one with --host ssh://MACHINE",
   );
 }

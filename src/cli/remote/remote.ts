@@ -45,7 +45,7 @@ export function remoteFor(
     throw needsSshError(command || "backup", first);
   if (reach === "named-machine" && hosts.length > 1)
     throw usageFailure(
-      `${command} applies to one machine, but the context ${destination.context} has ${hosts.length}; nothing was changed`,
+      `${command} applies to one machine, but the context ${destination.context} has ${hosts.length} hosts; nothing was changed`,
       `select the machine${typed === undefined ? "" : " instead of using --context"}: ${hosts.map(({ url }) => `--host ${url}`).join(", or ")}`,
     );
   // `muster down` accepts an explicit `--host` or `--context`, but refuses a remote machine that only the

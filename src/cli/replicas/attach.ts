@@ -28,7 +28,7 @@ export function registerAttach(program: Program, context: CliContext): void {
           : template.containers.find((one) => one.name === options.container);
       if (container === undefined)
         throw usageFailure(
-          `${key.name} has no container ${options.container}`,
+          `the deployment ${key.name} has no container ${options.container}`,
           `its containers are ${template.containers.map((one) => one.name).join(", ")}`,
         );
       const terminal = container.terminal === true ? context.console.terminal : undefined;

@@ -18,7 +18,11 @@ export function parseCopyEndpoint(text: string, namespace: string): CopyEndpoint
   const colon = text.indexOf(":");
   if (colon <= 0 || text.startsWith("/") || text.startsWith(".")) return { kind: "local", path: text };
   const path = text.slice(colon + 1);
-  if (path === "") throw usageFailure(`${JSON.stringify(text)} has no path`, "use NAME/REPLICA:PATH");
+  if (path === "")
+    throw usageFailure(
+      `${JSON.stringify(text)} has no container path after the colon`,
+      "use NAME/REPLICA:PATH",
+    );
   const target = replicaTarget(text.slice(0, colon), namespace);
   return { kind: "container", target, path: path.startsWith("/") ? path : `/${path}` };
 }

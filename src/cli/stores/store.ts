@@ -117,7 +117,7 @@ function registerReads(store: StoreCommand, context: CliContext): void {
       if (value === undefined)
         throw new ProblemError({
           code: "not-found",
-          message: `there is no value ${what}`,
+          message: `the store ${storeName(target)} has no key ${key}`,
           next: "muster store ls lists the stores, and muster store ls STORE lists its keys",
         });
       const isSeen = console.isOutputTerminal ?? console.terminal !== undefined;
@@ -163,12 +163,12 @@ function registerWrites(store: StoreCommand, context: CliContext): void {
       const conditions = conditionsOf(options);
       if ((text === undefined) === (file === undefined))
         throw usageFailure(
-          "specify exactly one value",
+          "specify the value either as an argument or with --file, but not both",
           "pass the value as an argument, with --file PATH, or with --file - for standard input",
         );
       if (secret && text !== undefined)
         throw usageFailure(
-          "a secret passed as an argument is visible in the process list and the shell history",
+          "a secret cannot be passed as an argument, because arguments are visible in the process list and the shell history",
           "use --file PATH, or --file - for standard input",
         );
       const bytes = text ?? (await contentOf(file ?? "-", context));

@@ -84,7 +84,7 @@ function errorForQuestion({ question, message }: OpenQuestion): Error {
     case "is-whole":
       return usageFailure(
         "--prune deletes every deployment that is not in these files, but the files may be only part of the application",
-        `add --application ${question.application ?? "NAME"} if they are the complete application`,
+        `add --application ${question.application ?? "NAME"} if the files declare the complete application`,
       );
     case "may-give-way":
       return new ProblemError({

@@ -38,7 +38,9 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
       "this node has no old copy of volume data",
     );
     expect((await muster("volume move db --to n2")).out).toBe("default/db: the data is already on n2\n");
-    expect((await muster("volume move db --from n1")).errors).toContain("has data on n2, and none on n1");
+    expect((await muster("volume move db --from n1")).errors).toContain(
+      "nothing to move from n1: default/db has data on n2 only",
+    );
     expect((await muster("volume move files --shared")).errors).toContain(
       "namespace default has no shared volume files",
     );

@@ -76,7 +76,7 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
       if (view === undefined) {
         if (replica !== undefined || options.from !== undefined)
           throw usageFailure(
-            "a shared volume is on one machine and moves together with all its replicas",
+            "a shared volume cannot be moved for one replica or with --from: it is on one machine, and moves together with all replicas that mount it",
             "specify only the volume name, without a replica or --from",
           );
         await mover.move({ namespace: key.namespace, volume: key.name });
@@ -132,7 +132,7 @@ function selectReplicas(
   const where = `${deploymentName(view)} has data on ${joined(all.map(({ nodeName }) => nodeName))}`;
   const homes = all.filter((home) => from === undefined || isAt(home, from));
   if (homes.length === 0)
-    throw new ProblemError({ code: "not-found", message: `${where}, and none on ${from}` });
+    throw new ProblemError({ code: "not-found", message: `nothing to move from ${from}: ${where} only` });
   if (to === undefined && new Set(homes.map(({ node }) => node)).size > 1)
     throw usageFailure(
       where,

@@ -75,7 +75,7 @@ test("pruning with manifests requires --application to confirm that they are the
       out: "",
       errors:
         "muster: --prune deletes every deployment that is not in these files, but the files may be only part of the application\n" +
-        "next: add --application crm if they are the complete application\n",
+        "next: add --application crm if the files declare the complete application\n",
     });
   expect(await names("default")).toEqual(["a", "alone", "b"]);
   expect((await node.muster("apply -f - --prune --application blog", part("a"))).errors).toContain(

@@ -40,7 +40,10 @@ export async function progressOf(
   const [replica] = view.replicas;
   if (replica?.phase === "completed") return { replica, state: "ended" };
   if (view.status !== "active")
-    throw new ProblemError({ code: "conflict", message: `${name} was deleted before it finished` });
+    throw new ProblemError({
+      code: "conflict",
+      message: `the one-off run ${name} was deleted before it finished`,
+    });
   if (replica !== undefined && (hasBegun || replica.phase === "starting"))
     await throwIfNodeLost(client, name, replica);
   const problems = problemsOf(view, { nowMs: Date.now() });
@@ -81,6 +84,6 @@ export function exitCodeOf(
   if (exitCode !== undefined) return exitCode;
   throw new ProblemError({
     code: "unreachable",
-    message: `${deploymentName(key)}: ${message}; it may have run partially, and will not be restarted`,
+    message: `${deploymentName(key)}: ${message}; the command may have run partially, and will not be restarted`,
   });
 }

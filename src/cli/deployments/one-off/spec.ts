@@ -87,14 +87,14 @@ async function specFromDeployment(
       : all.find(({ name }) => name === line.container);
   if (chosen === undefined)
     throw usageFailure(
-      `${key.name} has no container ${line.container}`,
+      `the deployment ${key.name} has no container ${line.container}`,
       `its containers are ${all.map(({ name }) => name).join(", ")}`,
     );
   const slot = replica ?? 0;
   const holder = view.replicas.find((one) => one.replica === slot);
   if (holder === undefined && view.desired > 0 && slot >= view.desired)
     throw usageFailure(
-      `${key.name} has no replica ${slot}`,
+      `the deployment ${key.name} has no replica ${slot}`,
       `muster inspect ${deploymentName(key)} lists its replicas`,
     );
   const flags = await manifestOf({ ...line, image: imageAsWritten(chosen.image) }, signal);

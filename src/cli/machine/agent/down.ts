@@ -98,7 +98,7 @@ async function halt(context: CliContext, flags: AgentFlags & { readonly json?: t
 function lastCopyError(machine: string, stores: readonly string[]): ProblemError {
   return new ProblemError({
     code: "conflict",
-    message: `${machine} has not left: no other machine is up to take over ${formatStores(stores)}, and --forget removes the values`,
+    message: `${machine} has not left the fleet: no other machine is up to take over ${formatStores(stores)}, and --forget would delete the stored values`,
     next: "start another machine, or save the values with muster backup; use --force to leave anyway",
   });
 }

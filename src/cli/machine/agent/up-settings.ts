@@ -179,7 +179,8 @@ export async function withInvite(config: UpConfig, interrupted: AbortSignal): Pr
   } as const;
   const text = (await readSetting(path, { ...messageFields, what: "the invite" }, interrupted)).toString();
   const line = text.split("\n").find((one) => one.trim() !== "" && !one.startsWith("#"));
-  if (line === undefined) throw new ProblemError({ ...messageFields, message: `${path} contains no invite` });
+  if (line === undefined)
+    throw new ProblemError({ ...messageFields, message: `the invite file ${path} contains no invite token` });
   return { ...config, invite: line.trim() };
 }
 

@@ -155,7 +155,7 @@ async function restoredFleet(
   }
   if ((["join", "invite", "inviteFile"] as const).some((name) => origins.get(name) === "flag"))
     throw usageFailure(
-      "a machine can restore a fleet or join one, but not both",
+      "--restore cannot be used with --join, --invite or --invite-file: a machine either restores a fleet or joins one",
       "restore on the first machine, then join the others to it",
     );
   return restorable(restore, passphraseFile, dataDirectory, context.console.interrupted);

@@ -79,6 +79,6 @@ export async function isShuttingDown(): Promise<boolean> {
 
 async function run(...args: readonly string[]): Promise<string> {
   const { exitCode, stdout, stderr } = await runProgram(args, { timeoutMs });
-  if (exitCode !== 0) throw new Error(`${args[0]}: ${stderr.trim() || "no error output"}`);
+  if (exitCode !== 0) throw new Error(`${args[0]} failed: ${stderr.trim() || "no error output"}`);
   return stdout.trim();
 }

@@ -113,7 +113,7 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
       );
     if (parsedFlags["invite"] !== undefined)
       throw usageFailure(
-        "an invite is a secret, and every user on this machine can read a unit file",
+        "a systemd service cannot use --invite: the token is a secret, and every user on this machine can read a unit file",
         "write the token to a file that only root can read, and pass that with --invite-file",
       );
     for (const [flag, path] of Object.entries(parsedFlags))
@@ -187,7 +187,7 @@ async function unitAt(path: string): Promise<string | undefined> {
   if (text.startsWith(unitMark)) return text;
   throw new ProblemError({
     code: "conflict",
-    message: `${path} was not written by muster install`,
+    message: `the unit file ${path} already exists and was not written by muster install`,
     next: "move that file away, or choose another path with --unit",
   });
 }
