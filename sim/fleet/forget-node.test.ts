@@ -50,7 +50,10 @@ test("a forgotten node's replicas move to other nodes, and no node accepts it wh
   const others = fleet.nodes.filter((node) => node !== home);
   const [asked = home, away = home] = others;
   expect(await fleet.settle(forget(asked, home.name), 20_000)).toMatchObject({
-    error: { code: "conflict", message: `${home.name} is up and still a member` },
+    error: {
+      code: "conflict",
+      message: `cannot forget the node: ${home.name} is up and still a member of the fleet`,
+    },
   });
   expect(await fleet.settle(forget(asked, asked.name), 20_000)).toMatchObject({ ok: false });
   expect(await fleet.settle(forget(asked, "n9"), 20_000)).toMatchObject({ error: { code: "not-found" } });

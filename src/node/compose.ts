@@ -100,7 +100,7 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
   if (wireguardError !== undefined)
     throw new ProblemError({
       code: "unsupported",
-      message: `--encryption on: ${wireguardError}`,
+      message: `cannot start with --encryption on: ${wireguardError}`,
       ...advise`${{ kind: "run-doctor" }} shows what to install; or use --encryption auto to start without encryption`,
     });
   const clock = new SystemClock();

@@ -65,10 +65,13 @@ export class Groups {
         if (charter !== undefined) this.#create(charter, joiningState(), false).setAside(error);
         else {
           this.#unreadable.add(key);
-          this.#ports.logger.error("a cohort on disk cannot be read; this node does not participate in it", {
-            group: key,
-            error: String(error),
-          });
+          this.#ports.logger.error(
+            "cannot read the Raft state of a deployment or store from disk; this node does not rejoin that Raft group",
+            {
+              group: key,
+              error: String(error),
+            },
+          );
         }
       }
     }

@@ -53,7 +53,9 @@ export class Joining {
     else if (effect.kind === "make") this.#created.resolve(this.#ports.make(effect.isToLead));
     else {
       const end = this.#ports.forget().then(() => {
-        throw new Error(`the creation of the Raft group ${this.#group} was cancelled`);
+        throw new Error(
+          `the creation of a deployment or store was cancelled before this node joined its Raft group (${this.#group})`,
+        );
       });
       this.#acknowledged.resolve(end);
       this.#created.resolve(end);

@@ -184,7 +184,7 @@ export class ConfigRequests implements ConfigsApi {
       const problem = behindProblem(behind);
       return refused({
         ...problem,
-        message: `the ${formatKey(key)} would be binary, and ${problem.message}`,
+        message: `cannot store binary content in the ${formatKey(key)}: ${problem.message}`,
       });
     }
     const deliver = (version: StoredConfigVersion) =>

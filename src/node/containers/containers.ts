@@ -186,7 +186,7 @@ export class Containers implements ContainersApi {
         if (spec.template.restart === "never")
           throw new ProblemError({
             code: "conflict",
-            message: "cannot restart the replica: its restart policy is never",
+            message: `cannot restart replica ${replica} of ${name}: its restart policy is "never"`,
             ...advise`${{ kind: "restart", deployment: name }} replaces all replicas`,
           });
         const request = { promise, ...omitUndefined({ container }) };

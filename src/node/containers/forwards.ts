@@ -61,7 +61,7 @@ export class Forwards {
       throw new ProblemError(
         {
           code: "conflict",
-          message: `cannot connect to port ${port}: ${errorMessage(cause)}`,
+          message: `cannot connect to port ${port} of the replica: ${errorMessage(cause)}`,
           next: "check that the process listens on this port, and not only on 127.0.0.1",
         },
         { cause },

@@ -72,7 +72,8 @@ export class Sessions {
     if (this.#inputOwners.has(id))
       throw new ProblemError({
         code: "conflict",
-        message: "another client is attached to this run's stdin, and only one can be",
+        message:
+          "another client is attached to the container's stdin, which accepts only one client at a time",
         next: "read its logs instead",
       });
     const session = await runtime.attach(id, { terminal, ownsInput }).catch((error: unknown) => {

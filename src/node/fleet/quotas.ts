@@ -114,7 +114,7 @@ export class Quotas {
     if (this.#record.entries.length < quotaNamesMax) return this.#ports.namespaces.admit(name);
     return {
       code: "conflict",
-      message: `${quotaNamesMax} different namespaces have had a quota, which is the limit for a fleet`,
+      message: `cannot set the quota: ${quotaNamesMax} different namespaces have had a quota, which is the limit for a fleet`,
       next: "use a namespace that had a quota before",
     };
   }

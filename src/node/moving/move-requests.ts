@@ -66,7 +66,8 @@ export class MoveRequests implements MovesApi {
     if (!source.ok) return source;
     if (from !== undefined && from !== source.value) {
       const [is, wanted] = [source.value, from].map((node) => nodeNameOf(this.#ports.view, node));
-      return refused({ code: "not-found", message: `the current data is on ${is}, not on ${wanted}` });
+      const message = `the current data of ${request.namespace}/${request.name ?? request.volume} is on node ${is}, not on ${wanted}`;
+      return refused({ code: "not-found", message });
     }
     return this.#callSource(source.value, (node) =>
       this.#ports.peers.call(node, methods.beginMove, { ...request, ...asker }, beginTimeoutMs),
@@ -103,7 +104,7 @@ export class MoveRequests implements MovesApi {
       const name = nodeNameOf(this.#ports.view, node);
       return refused({
         code: "unreachable",
-        message: `${name} has the data but does not respond: ${error.message}`,
+        message: `node ${name}, the source of the volume move, does not respond: ${error.message}`,
         next: `run the command again when ${name} is up`,
       });
     }
@@ -167,7 +168,7 @@ export class MoveRequests implements MovesApi {
     departures.undertakings.delete(id);
     throw new ProblemError({
       code: "conflict",
-      message: "another move of these volumes has just started",
+      message: `another request has just started to move ${joined(moveSet.volumes.map(formatVolumeName))}`,
       next: "run the command again",
     });
   }
@@ -188,7 +189,11 @@ export class MoveRequests implements MovesApi {
     if (member.id === this.#ports.peers.self)
       throw new ProblemError({ code: "invalid-request", message: `the data is already on ${member.name}` });
     if (member.status === "dead")
-      throw new ProblemError({ code: "unreachable", message: `${member.name} is dead`, ...hint });
+      throw new ProblemError({
+        code: "unreachable",
+        message: `the target node ${member.name} is dead`,
+        ...hint,
+      });
     return member;
   }
 
@@ -204,7 +209,7 @@ export class MoveRequests implements MovesApi {
     if (departure !== undefined && move.to === (wanted?.id ?? move.to)) return viewOf(departure);
     throw new ProblemError({
       code: "conflict",
-      message: `the data is moving from ${nodeNameOf(view, move.from)} to ${nodeNameOf(view, move.to)}`,
+      message: `another request is already moving ${joined(moveSet.volumes.map(formatVolumeName))} from ${nodeNameOf(view, move.from)} to ${nodeNameOf(view, move.to)}`,
       next: "run the command again when that move has finished",
     });
   }
@@ -260,8 +265,7 @@ export class MoveRequests implements MovesApi {
     if (departure.reason !== undefined && !isRevocable(departure)) return viewOf(departure);
     throw new ProblemError({
       code: "conflict",
-      message:
-        "the move can no longer be cancelled: the target has the complete copy and decides the outcome",
+      message: `the volume move ${id} can no longer be cancelled: the target node already has a complete copy of the data`,
       next: "move the data back when this move has finished",
     });
   }

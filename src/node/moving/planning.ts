@@ -71,7 +71,10 @@ export async function planMove(
   const epochs = shared.map(async (volume) => {
     const home = await ports.volumeHomes.of(volume);
     if (home?.node === self) return { volume, epoch: home.epoch + 1 };
-    throw new ProblemError({ code: "conflict", message: `${volume} on ${here} is not the current copy` });
+    throw new ProblemError({
+      code: "conflict",
+      message: `cannot move the volume ${volume}: the copy on node ${here} is not the current one`,
+    });
   });
   return { cargo: { volumes, parties, epochs: await Promise.all(epochs) }, views };
 }

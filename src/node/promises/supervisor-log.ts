@@ -46,7 +46,7 @@ export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
     case "run-failed":
       return;
     case "gave-up":
-      logger.warn("cannot run the replica; returning it to its cohort", {
+      logger.warn("cannot run the replica on this node; asking the deployment's leader to reschedule it", {
         promise: event.promise,
         reason: event.reason,
       });

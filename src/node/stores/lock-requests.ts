@@ -82,12 +82,12 @@ export class LockRequests {
       response === undefined
         ? {
             code: "unreachable",
-            message: `the node through which this client holds the lock ${name} does not respond`,
+            message: `cannot renew the lock ${name}: the node on which the client requested the lock does not respond`,
             next: "try again while the lease lasts",
           }
         : {
             code: "not-found",
-            message: `the lock ${name} has no such holder`,
+            message: `cannot renew the lock ${name}: the holder ID in the request is unknown`,
             next: "request the lock again",
           },
     );
@@ -99,7 +99,7 @@ export class LockRequests {
     if (await this.#leave(charter.value, holding)) return ok({});
     return refused({
       code: "no-quorum",
-      message: `no leader of the store ${store.namespace}/${store.name} responds`,
+      message: `cannot release the lock: no leader of the store ${store.namespace}/${store.name} responds`,
       next: "the lock is still released when its lease expires",
     });
   }

@@ -52,7 +52,7 @@ export function tooManyStores(store: StoreKey): Problem {
 export function unsealable(store: StoreKey, key: string): Problem {
   return {
     code: "internal",
-    message: `the secret value ${storeName(store)}/${key} cannot be decrypted: it was sealed by another fleet, or is damaged`,
+    message: `the secret value ${storeName(store)}/${key} cannot be decrypted: it was encrypted with another fleet's key, or is damaged`,
     next: "set it again",
   };
 }
@@ -94,7 +94,7 @@ export function noResponseProblem(
   const stale = what === "read" ? "use a stale read to get a member's last known state; or " : "";
   return {
     code: "no-quorum",
-    message: `the store ${store} has no majority of its voters (${voters.join(", ")})${unsure}`,
+    message: `the store ${store} has no quorum: too few of its Raft voters respond (${voters.join(", ")})${unsure}`,
     ...advise`${stale}bring a voter back; or make sure that these machines are off, then give up ${recoveryLoss(charter)}: ${{ kind: "recover-store", store }}`,
   };
 }

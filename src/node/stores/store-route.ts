@@ -216,7 +216,7 @@ export class StoreRoute {
     if (response.error.isStale && !mayBeDone)
       return refused({
         code: "conflict",
-        message: "the store's cohort changed during the request",
+        message: `the store ${charter.namespace}/${storeKeyOf(charter).name} was deleted or moved to other nodes during the request`,
         next: "try again",
       });
     return refused(noResponseProblem(charter, view, "write", mayBeDone));

@@ -48,7 +48,7 @@ export class Watching implements WatchApi {
     if ((this.#driver?.size ?? 0) >= readersMax)
       return refused({
         code: "too-many-requests",
-        message: `this node already serves ${readersMax} watch streams`,
+        message: `this node already serves ${readersMax} watch streams, which is the limit`,
         next: "watch on another node, or close one of these streams",
       });
     const namespaces =
@@ -76,7 +76,7 @@ export class Watching implements WatchApi {
     if (this.#routes.size < readersMax) return ok(this.#routes.open(query));
     return refused({
       code: "too-many-requests",
-      message: `this node already serves ${readersMax} route streams`,
+      message: `this node already serves ${readersMax} route streams, which is the limit`,
       next: "close one of these streams",
     });
   }

@@ -82,7 +82,10 @@ test("apply rejects a secret file with no content to keep, or with content seale
       "next: provide the file's content once, either in the manifest or through the Compose file that it came from\n",
   ]);
   const foreign = await node.muster("apply -f -", manifest(`muster-sealed:${"a".repeat(128)}`));
-  expect([foreign.code, foreign.errors]).toEqual([1, expect.stringContaining("sealed by another fleet")]);
+  expect([foreign.code, foreign.errors]).toEqual([
+    1,
+    expect.stringContaining("encrypted with another fleet's key"),
+  ]);
   const open = manifest(`muster-sealed:${"a".repeat(128)}`).replace("secret: true, ", "");
   expect((await node.muster("apply -f -", open)).errors).toContain("only secret files are decrypted");
   expect(await node.muster("ps --json")).toMatchObject({ out: "[]\n" });

@@ -163,7 +163,7 @@ async function openMember(
   }
   return refused({
     code: "unreachable",
-    message: `no voter of ${charter.namespace}/${charter.name} can be reached`,
+    message: `cannot read the events of ${charter.namespace}/${charter.name}: none of the nodes that store them can be reached`,
     ...advise`${{ kind: "list-nodes" }} shows which nodes are up`,
   });
 }

@@ -28,7 +28,7 @@ export function logConsensus(
     );
   else if (event.kind === "self-forgot")
     logger.warn(
-      "this node's disk has lost log entries that it had acknowledged; it rejoins the cohort and fetches the log again",
+      "this node's disk has lost log entries that it had acknowledged; the node rejoins the Raft group and fetches the log again",
       {
         ...about,
         acknowledged: event.acknowledged,
@@ -43,7 +43,7 @@ export function logConsensus(
     });
   else if (event.kind === "voter-forgot")
     logger.warn(
-      "a voter lacks log entries: it missed the cohort's creation, or its disk was rolled back; it catches up before it votes",
+      "a Raft voter lacks log entries, because it missed the group's creation or its disk was rolled back; it must catch up before it can vote",
       {
         ...about,
         voter: event.member,

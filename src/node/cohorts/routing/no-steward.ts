@@ -40,7 +40,7 @@ export function noSteward(
   if (failure?.isStale === true) {
     return {
       code: "conflict",
-      message: `the cohort of ${charter.namespace}/${charter.name} changed during the request`,
+      message: `${charter.namespace}/${charter.name} was deleted, or its state moved to other nodes, during the request`,
       next: "run the command again",
     };
   }

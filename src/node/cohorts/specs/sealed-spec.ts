@@ -58,7 +58,7 @@ export function sealedSpec(
     if (plain === undefined) {
       problems.push({
         code: "invalid-spec",
-        message: `the content of ${file.path} in ${name} cannot be decrypted: it was sealed by another fleet, or is damaged; nothing was changed`,
+        message: `the content of ${file.path} in ${name} cannot be decrypted: it was encrypted with another fleet's key, or is damaged; nothing was changed`,
         next: "provide the file's content in plain text",
       });
       return file;

@@ -142,7 +142,10 @@ export class VolumeHomes {
       this.#here(volume, (known?.epoch ?? 0) + 1),
     );
     if (claim === undefined)
-      throw new ProblemError({ code: "unreachable", message: "the directory lookup timed out" });
+      throw new ProblemError({
+        code: "unreachable",
+        message: `timed out looking up which node has the volume ${volume}`,
+      });
     return this.#noted(claim.entry.node === this.#self ? await this.#publish(claim.entry) : claim.entry);
   }
 

@@ -204,7 +204,7 @@ export class Access implements AccessApi {
     if (this.#record.get(name) === undefined && this.#record.entries.length >= accessNamesMax)
       return {
         code: "conflict",
-        message: `${accessNamesMax} different names have had access, which is the limit for a fleet`,
+        message: `cannot grant access to ${name}: ${accessNamesMax} different names have had access, which is the limit for a fleet`,
         next: "use the name of an account that had access before",
       };
     return undefined;

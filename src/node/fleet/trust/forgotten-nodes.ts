@@ -167,7 +167,7 @@ export class ForgottenNodes {
         if (response.chain.changes.length >= chain.changes.length) return;
         throw new Error("the fleet member did not accept the fleet's new keys");
       } catch (error) {
-        logger.warn("a member has not received the fleet's new keys yet", {
+        logger.warn("a node has not received the fleet's new keys yet", {
           member: name,
           error: String(error),
         });
@@ -218,7 +218,7 @@ export class ForgottenNodes {
     if (rotationCountOf(meta.keys) > rotationCountOf(keyring.mark)) void this.#catchUp();
     else if (rotationCountOf(meta.keys) === rotationCountOf(keyring.mark))
       logger.error(
-        "this node and another member have conflicting fleet keys, from separate key rotations: one of the two must join the fleet again",
+        "this node and another node have conflicting fleet keys, from separate key rotations: one of the two must join the fleet again",
         {
           member: name,
         },
@@ -288,6 +288,6 @@ const concurrentRotationProblem: Problem = {
 
 const keysNotAcceptedProblem: Problem = {
   code: "unreachable",
-  message: "nothing was changed here: no other machine accepted the fleet's new keys",
+  message: "nothing was changed on this node: no other machine accepted the fleet's new keys",
   ...advise`see ${{ kind: "list-nodes" }}, and run the command again`,
 };

@@ -54,7 +54,7 @@ export function nodeToForget(wanted: string, known: KnownNodes): Outcome<Named, 
   if (isForgotten(id) || (status !== "alive" && status !== "suspect")) return ok(first);
   return refused({
     code: "conflict",
-    message: `${name} is ${status === "alive" ? "up and still a member" : "suspect: it may be up"}`,
+    message: `cannot forget the node: ${name} is ${status === "alive" ? "up and still a member of the fleet" : "suspect, so it may still be up"}`,
     ...(status === "alive"
       ? advise`run ${{ kind: "leave", nodeName: name }} on that machine to remove it permanently; if you do not control the machine, disconnect it from the network first`
       : advise`run the command again when ${{ kind: "list-nodes" }} shows it as dead`),

@@ -216,7 +216,7 @@ function undoTargetOf(
 function unknownProblem(key: DeploymentKey): Problem {
   return {
     code: "no-steward",
-    message: `no member of ${deploymentName(key)} responds, so its ports and priority are not known; nothing was changed`,
+    message: `cannot check the ports and priority of the deployment ${deploymentName(key)}, because none of the nodes that store its state responds; nothing was changed`,
     next: "try again in a moment",
   };
 }

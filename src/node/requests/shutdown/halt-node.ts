@@ -36,7 +36,7 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
     pause(clock, longestMs(promiseTable.entries()), over.signal),
   ]);
   over.abort();
-  if (isHalted !== true) logger.warn("some containers did not stop in time");
+  if (isHalted !== true) logger.warn("some containers did not stop in time; continuing the shutdown");
 }
 
 /**

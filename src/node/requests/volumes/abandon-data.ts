@@ -73,8 +73,8 @@ export class DataAbandonment {
     if (deployment === undefined) return ok(undefined);
     return refused({
       code: "no-steward",
-      message: `the data of ${deploymentName(key)} is abandoned, but ${missed.flat().join(", ")} shared it and still waits for ${node}, because its leader does not respond`,
-      ...advise`when it responds: ${{ kind: "forget-data", deployment, nodeName: node }}`,
+      message: `the data of ${deploymentName(key)} was abandoned, but these deployments share the data, could not be notified, and still wait for node ${node}: ${missed.flat().join(", ")}`,
+      ...advise`when the deployment's leader responds, run ${{ kind: "forget-data", deployment, nodeName: node }}`,
     });
   }
 

@@ -82,7 +82,7 @@ export async function lostData(
   if (isUp && !isMoved && !isRemoved)
     return refused({
       code: "conflict",
-      message: `${known.name} is up and still has the data`,
+      message: `cannot abandon the data of ${deploymentName(key)}: node ${known.name} is up and still has the data`,
       ...removalAdvice(
         key,
         known.name,
