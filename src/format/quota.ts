@@ -45,7 +45,7 @@ export function overQuotaProblem(namespace: string, breaches: readonly Breach[])
   ];
   return {
     code: "over-quota",
-    message: `the quota of ${namespace} does not allow this; nothing was changed`,
+    message: `the quota of the namespace ${namespace} does not allow this change; nothing was changed`,
     places: breaches.map((breach) => ({
       path: resourceNames[breach.resource],
       message: formatBreach(breach),
@@ -76,7 +76,7 @@ function someOf(all: readonly string[]): string {
 export function unknownUseProblem(namespace: string, machines: readonly string[]): Problem {
   return {
     code: "no-quorum",
-    message: `${namespace} has a quota, and its usage is not known while ${machines.join(", ")} cannot be reached; nothing was changed`,
-    ...advise`use another machine, or run the command again when the unreachable machines respond; for a machine that is gone for good: ${brieflyForEach("forget-node", machines)}`,
+    message: `cannot check the quota of the namespace ${namespace}, because ${machines.join(", ")} cannot be reached; nothing was changed`,
+    ...advise`run the command on another machine, or retry when the unreachable machines respond; for a machine that is gone for good: ${brieflyForEach("forget-node", machines)}`,
   };
 }

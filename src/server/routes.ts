@@ -120,7 +120,7 @@ function rejectUnauthorizedImpersonation(caller: Caller, { headers }: Request): 
   if (header === undefined || caller.through !== undefined) return;
   throw new ProblemError({
     code: "forbidden",
-    message: `only a program with api: fleet may send ${header}; ${formatCaller(caller)}`,
+    message: `only a program with api: fleet may send the header ${header}; ${formatCaller(caller)}`,
     next: "remove the header",
   });
 }

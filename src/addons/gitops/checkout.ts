@@ -122,7 +122,7 @@ export async function checkOut(
   if (commit !== undefined) return { commit, subject: subject.slice(0, 200), folder: join(exchange, "tree") };
   if (/No space left on device|unable to write file/.test(response))
     throw new Error(
-      `the commit exceeds the limit of ${checkoutMiBMax} MiB: narrow path=, and enable uploadpack.allowFilter on the git server`,
+      `the Git checkout exceeds the limit of ${checkoutMiBMax} MiB: set path= to a smaller directory, and enable uploadpack.allowFilter on the git server`,
     );
   const why =
     response

@@ -32,7 +32,7 @@ const working = { fault: undefined, hasRefused: () => false };
 const unreachable = [
   {
     id: "backends:shop.test/api/",
-    message: "the proxy cannot reach any replica of shop/web for shop.test/api: connection refused",
+    message: "HAProxy cannot reach any replica of shop/web for shop.test/api: connection refused",
     next: expect.stringContaining("port 80 on all addresses; muster ingress shop.test shows"),
   },
 ];

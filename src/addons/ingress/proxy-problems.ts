@@ -77,7 +77,7 @@ export class ProxyProblems {
       return [
         {
           id,
-          message: `the proxy cannot reach any replica of ${deployment} for ${nameOf(backend)}: ${reason}`,
+          message: `HAProxy cannot reach any replica of ${deployment} for ${nameOf(backend)}: ${reason}`,
           next: `check the host's protocol, and that the application listens on port ${site.port} on all addresses; muster ingress ${host} shows each replica`,
         },
       ];

@@ -100,7 +100,7 @@ test("a receiver that rejects messages is reported as a problem until it accepts
   );
   refusals = 1;
   start(client);
-  await until(() => taken, "muster/notify: problem: messages are not delivered: json returned 400");
+  await until(() => taken, "muster/notify: problem: cannot send notifications: json returned 400");
   await until(() => taken, "muster/notify is healthy again");
   await program.close();
 });

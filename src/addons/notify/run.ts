@@ -64,7 +64,7 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
     else
       problems.set(service, {
         id: service,
-        message: `messages are not delivered: ${service} ${cause}`,
+        message: `cannot send notifications: ${service} ${cause}`,
         next,
       });
     reporter.report([...problems.values()]);

@@ -234,7 +234,7 @@ async function untilServing(
   const staying = (cause: string): ProblemError =>
     new ProblemError({
       code: "conflict",
-      message: `${deploymentName(from)} keeps ${hosts.join(", ")}, because ${name} ${cause}`,
+      message: `cannot move ${hosts.join(", ")} from the deployment ${deploymentName(from)} to ${name}, because ${name} ${cause}`,
       next: `muster inspect ${name} shows its state; apply again once it runs`,
     });
   const needsReplica = successor.replicas > 0 && wanted.some(({ site }) => site.kind !== "redirect");

@@ -76,7 +76,9 @@ test.concurrent("a host name stays with its deployment if the new owner cannot s
   await running(web("d/blue", ["d.test"]));
   const { log, refusals } = await applied(web("d/blue", []), web("d/green", ["d.test"], { image: "typo" }));
   expect(log).toEqual(["blue [d.test]", "green [d.test]"]);
-  expect(refusals).toMatchObject([{ message: "d/blue keeps d.test, because d/green cannot start" }]);
+  expect(refusals).toMatchObject([
+    { message: "cannot move d.test from the deployment d/blue to d/green, because d/green cannot start" },
+  ]);
 });
 
 test.concurrent("an operator's apply moves a host name to another namespace immediately", async () => {

@@ -136,7 +136,9 @@ export class IngressControllers {
     const signal = AbortSignal.timeout(this.#responseTimeoutMs);
     const late = Promise.withResolvers<never>();
     const giveUp = (): void =>
-      late.reject(new Error(`no response within ${this.#responseTimeoutMs / 1000} s`));
+      late.reject(
+        new Error(`the ingress controller sent no response within ${this.#responseTimeoutMs / 1000} s`),
+      );
     signal.addEventListener("abort", giveUp);
     try {
       const cached = this.#take(promise);
@@ -172,7 +174,8 @@ export class IngressControllers {
       signal.throwIfAborted();
       await session.write(Buffer.from("\n"));
       const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), await lineOf(output));
-      if (!read.success) throw new Error("cannot parse its response; it may run a newer release");
+      if (!read.success)
+        throw new Error("the ingress controller may run a newer release: cannot parse its response");
       if (this.#isClosed || this.#cached.size >= cachedMax) end();
       else this.#cached.set(promise, connection);
       return read.output;
@@ -190,10 +193,10 @@ async function lineOf(output: Connection["output"]): Promise<string> {
   const parts: Uint8Array[] = [];
   for (let bytes = 0; bytes <= responseBytesMax;) {
     const next = await output.next();
-    if (next.done === true) throw new Error("the connection closed before the response");
+    if (next.done === true) throw new Error("the connection closed before the ingress controller responded");
     parts.push(next.value.data);
     bytes += next.value.data.length;
     if (next.value.data.includes(0x0a)) return Buffer.concat(parts).toString();
   }
-  throw new Error(`its response is longer than ${responseBytesMax / 2 ** 20} MiB`);
+  throw new Error(`the ingress controller's response is longer than ${responseBytesMax / 2 ** 20} MiB`);
 }

@@ -13,8 +13,12 @@ test("the wait fails when the drain is cancelled", () => {
   const watch = new DrainWatch(0);
   expect(watch.check(node, 2, 100)).toBeUndefined();
   expect(watch.check(draining, 2, 200)).toBeUndefined();
-  expect(watch.check(node, 2, 300)?.message).toContain("uncordon lets its replicas stay");
-  expect(watch.check({ ...node, condition: "cordoned" }, 2, 300)?.message).toContain("node cordon lets");
+  expect(watch.check(node, 2, 300)?.message).toContain(
+    "cancelled by muster node uncordon, so its remaining replicas stay",
+  );
+  expect(watch.check({ ...node, condition: "cordoned" }, 2, 300)?.message).toContain(
+    "by muster node cordon,",
+  );
 });
 
 test("the wait fails when the drain was cancelled before this node saw it", () => {
@@ -28,7 +32,7 @@ test("the wait fails when the node dies before its replicas have moved", () => {
   expect(watch.check(draining, 2, 100)).toBeUndefined();
   expect(watch.check({ ...draining, status: "suspect" }, 2, 200)).toBeUndefined();
   expect(watch.check({ ...draining, status: "dead" }, 0, 300)?.message).toBe(
-    "n1 is dead, and 2 replicas had not moved yet",
+    "the node n1 went down during the drain, and 2 replicas had not moved yet",
   );
 });
 

@@ -26,8 +26,8 @@ export class DrainWatch {
     if (status === "dead" && before > 0)
       return {
         code: "unreachable",
-        message: `${name} is dead, and ${before === 1 ? "1 replica" : `${before} replicas`} had not moved yet`,
-        next: "muster ps -A shows what runs again, and what waits for the machine",
+        message: `the node ${name} went down during the drain, and ${before === 1 ? "1 replica" : `${before} replicas`} had not moved yet`,
+        next: "muster ps -A shows which replicas were rescheduled, and which wait for the node",
       };
     if (condition === "draining") this.#hasReceived = true;
     const isOver = condition === undefined || condition === "cordoned";
@@ -35,7 +35,7 @@ export class DrainWatch {
     if (!this.#hasReceived && nowMs - this.#sinceMs < gossipDelayMs) return undefined;
     return {
       code: "changed",
-      message: `${name} is no longer draining: muster node ${condition === "cordoned" ? "cordon" : "uncordon"} lets its replicas stay`,
+      message: `the drain of the node ${name} was cancelled by muster node ${condition === "cordoned" ? "cordon" : "uncordon"}, so its remaining replicas stay`,
       next: `run muster node drain ${name} again to move them`,
     };
   }

@@ -79,7 +79,7 @@ async function followed(
     else
       throw new CommandFailure({
         code: "timeout",
-        message: `${fromName}, which has the data, does not respond`,
+        message: `the node ${fromName}, which has the volume's data, does not respond`,
         next: `the move finishes or is cancelled when ${fromName} is back; muster volume ls then shows where the data is`,
       });
   }
@@ -119,12 +119,12 @@ async function cancelled(client: MusterClient, move: MoveView): Promise<CommandF
     await client.cancelMove(move);
     return new CommandFailure({
       code: "interrupted",
-      message: `the move is cancelled: the data stays on ${move.fromName}`,
+      message: `the volume move was cancelled: the data stays on ${move.fromName}`,
     });
   } catch (error) {
     return new CommandFailure({
       code: "interrupted",
-      message: `stopped waiting, but the move to ${move.toName} continues: ${errorMessage(error)}`,
+      message: `stopped waiting, but the volume move to ${move.toName} continues: ${errorMessage(error)}`,
       next: "muster volume ls shows where the data is",
     });
   }

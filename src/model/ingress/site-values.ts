@@ -241,7 +241,7 @@ function users(given: Json): Read<readonly User[]> {
     const name = names[index];
     if (name === undefined || !userPattern.test(name))
       return refused(`expected a list of lines NAME:HASH, with letters, digits and ._@+- in the name`);
-    if (names.indexOf(name) < index) return refused(`${name} is named a second time`);
+    if (names.indexOf(name) < index) return refused(`the user ${name} is listed more than once`);
     const hash = line.slice(name.length + 1);
     const fault = hashFault(hash);
     return fault === undefined ? ok({ name, hash }) : refused(`${name} ${fault}`);

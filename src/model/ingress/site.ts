@@ -172,7 +172,7 @@ export function placeOfSite(site: Site): string {
 
 function clashesOf(site: Site, earlier: ReadonlyMap<string, Site>): readonly SiteError[] {
   if (earlier.has(placeOfSite(site)))
-    return [{ at: [], message: `${placeOfSite(site)} is named a second time` }];
+    return [{ at: [], message: `${placeOfSite(site)} is listed more than once` }];
   const isPassed = (one: Site): boolean => one.kind === "tls" && one.listen === httpsPort;
   // An item with `redirect: false` does not conflict with TLS passthrough for the same host. Such an item can
   // serve only plain HTTP, for example the replica's own ACME challenges.
@@ -209,7 +209,7 @@ function readSite(item: Json, ports: readonly PortSpec[]): Outcome<Site, readonl
     if (value.ok) Object.assign(values, { [key]: value.value });
     else faults.push({ at: [key], message: value.error });
   }
-  if (item["host"] === undefined) faults.push({ at: [], message: "host is missing" });
+  if (item["host"] === undefined) faults.push({ at: [], message: "the field host is missing" });
   if (values.host === undefined || faults.length > 0) return refused(faults);
   const site = siteOf(values.host, values, ports);
   return site.ok ? site : refused([site.error]);

@@ -69,5 +69,5 @@ export class ProblemError extends Error {
  */
 export const givenUpProblem: Problem = {
   code: "invalid-request",
-  message: "the caller has stopped waiting: nothing was changed",
+  message: "the client cancelled the request or timed out; nothing was changed",
 };

@@ -71,7 +71,7 @@ export async function* checked(
     if (bytes > bytesMax)
       throw new ProblemError({
         code: "invalid-request",
-        message: `${label} exceeds the ${formatBytes(Math.floor(bytesMax))} that it may use in ${tmpdir()}`,
+        message: `${label} exceeds the limit of ${formatBytes(Math.floor(bytesMax))} for a temporary image archive in ${tmpdir()}`,
         next: diskSpaceHint,
       });
     yield piece;

@@ -264,7 +264,7 @@ function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"]
       // exist.
       return refused({
         code: "not-found",
-        message: `${query} is not the name of a deployment in ${caller.namespaces.join(", ")}, for replicas in the namespace ${from}`,
+        message: `${query}, resolved from the namespace ${from}, is not the name of a deployment in your namespaces (${caller.namespaces.join(", ")})`,
         ...advise`${{ kind: "list-deployments" }} lists the deployments`,
       });
     },

@@ -107,7 +107,7 @@ export class Impersonation {
         : {
             code: "forbidden",
             message: `${subject}, who has access only by a token`,
-            next: `send it as ${tokenHeader}`,
+            next: `send the user's token in the header ${tokenHeader}`,
           },
     );
   }

@@ -135,7 +135,9 @@ test("a program scales itself only under a quota, and the history names it", asy
   expect((await as("grows", "scale grows 2")).errors).toContain("muster namespace quota shop");
   await must("namespace quota shop --replicas 7");
   expect(await as("grows", "scale grows 2 --wait")).toMatchObject({ code: 0 });
-  expect((await as("grows", "scale grows 3")).errors).toContain("the quota of shop does not allow this");
+  expect((await as("grows", "scale grows 3")).errors).toContain(
+    "the quota of the namespace shop does not allow this change",
+  );
   expect(await as("grows", "restart grows")).toMatchObject({ code: 0 });
   expect(await must("events grows -n shop")).toMatch(/scaled +shop\/grows\/0/);
   await must("namespace quota shop --none");

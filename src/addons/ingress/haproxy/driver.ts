@@ -276,7 +276,7 @@ export class Driver {
       if (after.hasFailed || (after.current !== undefined && !after.old.includes(after.current)))
         return after;
     }
-    throw new Error(`the reload did not finish within ${reloadTimeoutMs / 1000} s`);
+    throw new Error(`the HAProxy reload did not finish within ${reloadTimeoutMs / 1000} s`);
   }
 
   #write(wanted: DesiredState): void {

@@ -44,7 +44,7 @@ export function senderAt(socket: string): SendCommand {
       const connection = connect(socket).setEncoding("utf8");
       connection
         .setTimeout(responseTimeoutMs, () =>
-          connection.destroy(new Error(`no response within ${responseTimeoutMs / 1000} s`)),
+          connection.destroy(new Error(`HAProxy sent no response within ${responseTimeoutMs / 1000} s`)),
         )
         .on("data", (text: string) => {
           response += text;
@@ -80,7 +80,8 @@ export async function readProcesses(send: SendCommand): Promise<Processes> {
 export async function readServers(send: SendCommand): Promise<readonly ServerState[]> {
   // `-1 4 -1` selects the server rows of all proxies.
   const [head = "", ...rows] = (await send("show stat -1 4 -1")).split("\n");
-  if (!head.startsWith("# pxname,svname,")) throw new Error(`show stat: ${head}`);
+  if (!head.startsWith("# pxname,svname,"))
+    throw new Error(`unexpected response from HAProxy to "show stat": ${head}`);
   const [sessions = 0, status = 0, age = 0, check = 0] = ["scur", "status", "lastchg", "check_status"].map(
     (one) => head.split(",").indexOf(one),
   );
@@ -136,7 +137,9 @@ export async function sendChecked(send: SendCommand, command: string, expected =
   const response = await send(command);
   // Report only the command's first line, because its payload may be a private key.
   if (!expected.test(response))
-    throw new Error(`${command.split("\n")[0] ?? ""}: ${response.replaceAll("\n", " ")}`);
+    throw new Error(
+      `unexpected response from HAProxy to "${command.split("\n")[0] ?? ""}": ${response.replaceAll("\n", " ")}`,
+    );
   return response;
 }
 
