@@ -185,7 +185,7 @@ test.each(seeds(2, 40))(
     await heal();
     const [words = "", ...others] = inForce();
     expect(others).toEqual([]);
-    expect(words).toContain("kept viewer");
+    expect(words).toContain("kept has the viewer role");
     expect(words).not.toContain("gone");
   },
 );
