@@ -48,7 +48,7 @@ export function claimDataDirectory(path: string): void {
       {
         code: "internal",
         message: `cannot use ${path} as the data directory: ${reason}`,
-        next: "choose another with --data-dir",
+        next: "choose another directory with --data-dir",
       },
       { cause: error },
     );

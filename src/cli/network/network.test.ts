@@ -175,7 +175,7 @@ test("the allowed callers depend on the querying namespace", async () => {
   await node.muster("namespace close shop");
   expect(await letIn()).toStartWith("nothing from");
   const { code, errors } = await node.muster("namespace close shp");
-  expect([code, errors]).toEqual([1, expect.stringContaining("existing ones: default, shop")]);
+  expect([code, errors]).toEqual([1, expect.stringContaining("lists the namespaces: default, shop")]);
 });
 
 test("resolve fails for a name that does not exist", async () => {

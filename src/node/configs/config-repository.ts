@@ -143,7 +143,7 @@ export class ConfigRepository {
     return refused({
       code: "conflict",
       message: `the value ${name}@${version} in the store ${namespace}/${configStoreName} is not a config or secret of this fleet`,
-      next: "remove that value from the store",
+      next: `remove the key ${name}@${version} from the store ${namespace}/${configStoreName}`,
     });
   }
 }

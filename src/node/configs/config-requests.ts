@@ -149,7 +149,7 @@ export class ConfigRequests implements ConfigsApi {
       return refused({
         code: "conflict",
         message: `the ${formatKey(key)} is used by ${users.join(", ")}; nothing was removed`,
-        next: "remove it from these deployments, or delete them",
+        next: `remove the ${key.kind} from the listed deployments, or delete those deployments first`,
       });
     const unknown = unknownUserProblem(views, key);
     return unknown === undefined

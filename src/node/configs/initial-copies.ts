@@ -71,7 +71,7 @@ export function copiesProblem(spec: DeploymentSpec, copies: readonly ConfigCopy[
       return {
         code: "invalid-spec",
         message: `${deploymentName(spec)} uses ${name} in the variable ${variable}, but a variable cannot hold binary content; nothing was changed`,
-        next: "use it as a file, or set it to UTF-8 text",
+        next: `mount ${name} as a file, or change its content to UTF-8 text`,
       };
   }
   if (copies.reduce((sum, { content }) => sum + Buffer.byteLength(content), 0) <= copiesLengthMax)
@@ -79,6 +79,6 @@ export function copiesProblem(spec: DeploymentSpec, copies: readonly ConfigCopy[
   return {
     code: "invalid-spec",
     message: `the configs and secrets of ${deploymentName(spec)} would exceed ${copiesLengthMax / 1024} KiB in total; nothing was changed`,
-    next: "put the large ones into the image or onto a volume",
+    next: "move large files into the image or onto a volume",
   };
 }

@@ -90,7 +90,7 @@ export class Containers implements ContainersApi {
     if (query.previous === true && query.follow)
       return refused({
         code: "invalid-request",
-        message: "cannot follow the logs of a previous run: it has exited",
+        message: "cannot follow the logs of a previous run, because its container has exited",
       });
     if (query.previous !== true && query.version !== undefined)
       return refused({

@@ -74,7 +74,7 @@ export class Sessions {
         code: "conflict",
         message:
           "another client is attached to the container's stdin, which accepts only one client at a time",
-        next: "read its logs instead",
+        next: "wait until the other client detaches, or read the container's logs instead",
       });
     const session = await runtime.attach(id, { terminal, ownsInput }).catch((error: unknown) => {
       // The promise table records a container's ID before the container is created.

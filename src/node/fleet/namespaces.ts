@@ -237,7 +237,7 @@ export class Namespaces implements NamespacesApi {
       message: `there is no namespace ${namespace}`,
       ...(names.length === 0
         ? { next: "a namespace is created with its first deployment" }
-        : advise`${{ kind: "list-namespaces" }} shows the existing ones: ${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`),
+        : advise`${{ kind: "list-namespaces" }} lists the namespaces: ${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`),
     };
   }
 

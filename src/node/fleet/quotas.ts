@@ -92,7 +92,7 @@ export class Quotas {
     return refused({
       code: "conflict",
       message: `the quota of ${name} was changed on another machine at the same time, and that change took precedence`,
-      next: "run the command again to replace it",
+      next: "run the command again to override that change",
     });
   }
 
@@ -114,7 +114,7 @@ export class Quotas {
     if (this.#record.entries.length < quotaNamesMax) return this.#ports.namespaces.admit(name);
     return {
       code: "conflict",
-      message: `cannot set the quota: ${quotaNamesMax} different namespaces have had a quota, which is the limit for a fleet`,
+      message: `cannot set the quota: the fleet has reached its limit of ${quotaNamesMax} namespaces that have ever had a quota`,
       next: "use a namespace that had a quota before",
     };
   }

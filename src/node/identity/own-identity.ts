@@ -53,7 +53,7 @@ export async function identityFor(
       throw new ProblemError({
         code: "invalid-request",
         message: "joining a fleet requires an invite",
-        ...advise`run \`${{ kind: "invite" }}\` on any of its nodes and pass the token with --invite`,
+        ...advise`run \`${{ kind: "invite" }}\` on any node of the fleet and pass the token with --invite`,
       });
     }
     if (fleet === undefined) await bootstrapFleet(dataDirectory, { name: "muster", nowMs: Date.now() });

@@ -136,7 +136,7 @@ export class MoveRequests implements MovesApi {
     if (homes.every(({ node }) => node === first.node)) return first.node;
     throw new ProblemError({
       code: "invalid-request",
-      message: `${namespace}/${name} has data on ${joined(homes.map(({ nodeName }) => nodeName))}`,
+      message: `${namespace}/${name} has data on ${joined(homes.map(({ nodeName }) => nodeName))}, but a volume move can have only one source node`,
       next: "specify which replica to move",
     });
   }

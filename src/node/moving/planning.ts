@@ -59,7 +59,7 @@ export async function planMove(
   if (volumes.length === 0)
     throw new ProblemError({
       code: "not-found",
-      message: `${here} has no data of ${namespace}/${name ?? request.volume}`,
+      message: `node ${here} has no volume data for ${namespace}/${name ?? request.volume}`,
       ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
     });
   const views = deployments.filter(({ id }) => parties.some(({ deployment }) => deployment === id));
@@ -73,7 +73,7 @@ export async function planMove(
     if (home?.node === self) return { volume, epoch: home.epoch + 1 };
     throw new ProblemError({
       code: "conflict",
-      message: `cannot move the volume ${volume}: the copy on node ${here} is not the current one`,
+      message: `cannot move the volume ${volume}: node ${here} is not recorded as the node with the volume's current data`,
     });
   });
   return { cargo: { volumes, parties, epochs: await Promise.all(epochs) }, views };

@@ -323,7 +323,7 @@ export class Directory {
       return new ProblemError({
         code: "internal",
         message: `this node cannot serve the request: ${turn.failure ?? "its disk is too slow"}`,
-        next: "check its data directory, and use another node in the meantime",
+        next: "check the disk that holds this node's data directory, and use another node in the meantime",
       });
     });
   }

@@ -72,8 +72,8 @@ export class OwnLabels {
     if (bytes > labelsAndTaintsBytesMax && bytes > bytesOf(this.#current))
       return refused({
         code: "invalid-request",
-        message: `a node's labels and taints are limited to ${labelsAndTaintsBytesMax} bytes, and these would take ${bytes}`,
-        next: "remove some, or shorten them",
+        message: `a node's labels and taints are limited to ${labelsAndTaintsBytesMax} bytes, and this change would bring the total to ${bytes} bytes`,
+        next: "remove or shorten some labels or taints",
       });
     await this.#record.save({ change });
     this.#change = change;

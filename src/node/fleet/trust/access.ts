@@ -198,7 +198,7 @@ export class Access implements AccessApi {
     if (this.#grantOf(name) === undefined && this.#grants.length >= usersMax)
       return {
         code: "conflict",
-        message: `${usersMax} users have access, which is the limit for a fleet`,
+        message: `cannot grant access to ${name}: ${usersMax} users have access, which is the limit for a fleet`,
         next: "revoke another user's access first",
       };
     if (this.#record.get(name) === undefined && this.#record.entries.length >= accessNamesMax)
@@ -252,14 +252,14 @@ function tokenProblem(
     return {
       code: "conflict",
       message: `the token of ${name} has expired`,
-      next: "request a new token, or revoke the access",
+      next: "add --token to issue a new token, or revoke the access",
     };
   return ttlMs === undefined || before?.token !== undefined
     ? undefined
     : {
         code: "invalid-request",
         message: `only tokens can expire, and ${name} has no token`,
-        next: "request a token, or omit the expiry",
+        next: "add --token to issue a token, or omit --expires",
       };
 }
 

@@ -274,20 +274,20 @@ function minorityProblem(alive: readonly MemberRecord[], staying: readonly Membe
   const away = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
   return {
     code: "no-quorum",
-    message: `only ${alive.length} of the ${staying.length} remaining machines are up, and changing the fleet's keys needs a majority: ${away.join(", ")} may be running in another network partition, and would have to join again if the keys changed there too`,
-    next: "start more of them, or add --force if they are all gone",
+    message: `only ${alive.length} of the ${staying.length} remaining machines are up, and changing the fleet's keys needs a majority: ${away.join(", ")} may be running in another network partition, and would have to rejoin the fleet if both partitions changed the keys`,
+    next: "start the machines that are down, or add --force if all of those machines are permanently gone",
   };
 }
 
 const concurrentRotationProblem: Problem = {
   code: "conflict",
   message:
-    "nothing was changed: too few machines agreed to change the fleet's keys; another node may be changing them",
+    "nothing was changed: too few machines agreed to change the fleet's keys; another node may be changing the keys at the same time",
   next: "run the command again in a few seconds",
 };
 
 const keysNotAcceptedProblem: Problem = {
   code: "unreachable",
   message: "nothing was changed on this node: no other machine accepted the fleet's new keys",
-  ...advise`see ${{ kind: "list-nodes" }}, and run the command again`,
+  ...advise`check with ${{ kind: "list-nodes" }} that the other machines are up, and run the command again`,
 };

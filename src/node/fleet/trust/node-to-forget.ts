@@ -48,7 +48,7 @@ export function nodeToForget(wanted: string, known: KnownNodes): Outcome<Named, 
     return refused({
       code: "conflict",
       message: `${name} received this request and cannot forget itself`,
-      ...advise`remove it permanently with ${{ kind: "leave", nodeName: name }}`,
+      ...advise`remove ${name} from the fleet permanently with ${{ kind: "leave", nodeName: name }}`,
     });
   const status = members.find((member) => member.id === id)?.status;
   if (isForgotten(id) || (status !== "alive" && status !== "suspect")) return ok(first);
