@@ -100,7 +100,12 @@ export class HostFabric implements Fabric {
 
   async attach(requested: EndpointSpec): Promise<Endpoint> {
     if (!idPattern.test(requested.id) || !isIpv6(requested.ipv6))
-      throw failed(`attach ${requested.id}`, new Error("invalid endpoint ID or IPv6 address"));
+      throw failed(
+        `attach ${requested.id}`,
+        new Error(
+          idPattern.test(requested.id) ? `invalid IPv6 address ${requested.ipv6}` : "invalid endpoint ID",
+        ),
+      );
     const spec = { ...requested, ipv6: canonicalIpv6(requested.ipv6) };
     const kernel = this.managed.kernel();
     this.managed.prepareMachine();

@@ -159,7 +159,7 @@ export class NodeTable {
       .join(", ");
     if (chains !== "" && chains !== this.#stoppingChains)
       this.#ports.log.warn(
-        "a firewall drops or rejects forwarded packets; replicas are cut off until it allows their traffic",
+        "a firewall drops or rejects forwarded packets; replicas are cut off until the firewall allows replica traffic",
         {
           chains,
           allow: `interfaces ${interfacePrefix}*`,

@@ -98,7 +98,7 @@ export class Upkeep {
     const { clock, log } = this.#ports;
     const atMs = clock.wallMs();
     this.#repairs = [...this.#repairs, ...repairs.map((what) => ({ atMs, what }))].slice(-repairsMax);
-    log.warn("repaired external changes to the replica network", {
+    log.warn("reverted changes that were made to the replica network outside Muster", {
       repairs: repairs.join("; "),
     });
   }

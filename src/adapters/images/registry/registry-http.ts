@@ -163,10 +163,13 @@ export class RegistryHttp {
       await response.body?.cancel();
       target = this.#redirectTarget(target, location);
       if (request.isLogin === true && target.origin !== origin)
-        throw new ImageError(`${origin} redirects a login to ${target.origin}, which is not allowed`, {
-          code: "failed",
-          detail: `a login redirected to ${target.origin}`,
-        });
+        throw new ImageError(
+          `${origin} redirects a login to ${target.origin}, but credentials are not sent to a different origin`,
+          {
+            code: "failed",
+            detail: `a login redirected to ${target.origin}`,
+          },
+        );
     }
     throw new ImageError(`the registry request was redirected too many times, last to ${target.host}`, {
       code: "failed",
@@ -368,7 +371,7 @@ function describeFetchCode(code: string): string {
 
 function plainHttpError(registry: string): ImageError {
   return new ImageError(
-    `the registry ${registry} does not support TLS; to allow plain HTTP, add it to the setting plainHttpRegistries`,
+    `the registry ${registry} does not support TLS; to allow plain HTTP, add ${registry} to the setting plainHttpRegistries`,
     { code: "plain-http", registry },
   );
 }

@@ -220,9 +220,9 @@ function unauthorized(
     problem ??
     (login === undefined
       ? `log in with "docker login ${registry}"`
-      : "the stored login was refused, or lacks access to it");
+      : "the stored login was refused, or lacks access to the repository");
   return new ImageError(
-    `the registry ${registry} ${formatDeniedImage(written)}${quotedSuffix(text)}; it may be private or not exist (${hint})`,
+    `the registry ${registry} ${formatDeniedImage(written)}${quotedSuffix(text)}; the image may be private or not exist (${hint})`,
     { code: "unauthorized", reference: written },
   );
 }

@@ -98,10 +98,13 @@ export class ProcessGuard implements Guard {
   }
 
   #restart(how: unknown): void {
-    this.#log.warn("the lease guard exited; restarting it", { how: String(how) });
+    this.#log.warn(
+      "the guard process, which kills exclusive replicas when their lease expires, exited; restarting the guard",
+      { how: String(how) },
+    );
     this.#ensure().catch((error: unknown) => {
       this.#log.error(
-        "cannot restart the lease guard; replicas of exclusive deployments will stop on this node",
+        "cannot restart the guard process that enforces lease expiry; replicas of exclusive deployments will stop on this node",
         {
           error: String(error),
         },

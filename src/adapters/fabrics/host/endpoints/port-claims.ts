@@ -95,7 +95,9 @@ export class PortClaims {
           taken.add(key);
           return { ...port, published };
         }
-        throw new Error(`no free port to publish in the range starting at ${chosenFirst}`);
+        throw new Error(
+          `cannot publish container port ${container}/${protocol}: all host ports from ${chosenFirst} to ${chosenFirst + chosenCount - 1} are in use`,
+        );
       });
   }
 

@@ -125,7 +125,10 @@ export class ChecksumOffload {
     const errno = this.#libc.errno();
     close(fd);
     if (!isDone)
-      throw new SystemCallError(`ethtool ioctl for the checksum offload setting of ${link}`, errno);
+      throw new SystemCallError(
+        `cannot read or change the checksum offload setting of ${link} (ethtool ioctl)`,
+        errno,
+      );
     return value.readUInt32LE(4);
   }
 
@@ -145,7 +148,10 @@ export class ChecksumOffload {
     const name = Buffer.alloc(addressBytes);
     const length = Buffer.from([addressBytes, 0, 0, 0]);
     if (this.#libc.symbols.getsockname(socket, ptr(name), ptr(length)) !== 0)
-      throw new SystemCallError("getsockname on the checksum probe's socket", this.#libc.errno());
+      throw new SystemCallError(
+        "cannot get the address of the socket that tests checksum offload (getsockname)",
+        this.#libc.errno(),
+      );
     return name;
   }
 }

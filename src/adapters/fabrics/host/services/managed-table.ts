@@ -142,7 +142,7 @@ export class ManagedTable {
   #restoreElements(generation: number): number {
     if (this.#rules === undefined)
       throw new Error(
-        `cannot write the nftables table ${this.#table}: another process deletes it as soon as it is written`,
+        `cannot write the nftables table ${this.#table}: another process keeps deleting the table`,
       );
     if (!this.#hasAdopted) this.#readConsistently(() => this.#elements.adopt());
     this.#hasAdopted = true;

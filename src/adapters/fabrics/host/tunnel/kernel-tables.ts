@@ -51,7 +51,7 @@ export class KernelTables {
     } catch (error) {
       // Users see this error in the network status, so name the link instead of giving its index.
       throw error instanceof SystemCallError
-        ? new SystemCallError(`add ${describe(entry)}`, error.errno)
+        ? new SystemCallError(`cannot add ${describe(entry)}`, error.errno)
         : error;
     }
   }

@@ -26,7 +26,9 @@ export class StoredPort {
     const others = Array.from({ length: triesMax }, (_, index) => defaultWireguardPort + index);
     const free = [this.#number, ...others].find((port) => !taken.has(port));
     if (free === undefined)
-      throw new Error(`no free UDP port for WireGuard in the range starting at ${defaultWireguardPort}`);
+      throw new Error(
+        `no free UDP port for WireGuard between ${defaultWireguardPort} and ${defaultWireguardPort + triesMax - 1}`,
+      );
     this.#number = free;
     writeFileSync(this.#path, `${free}\n`, { mode: 0o600 });
   }

@@ -65,7 +65,9 @@ export class DirectoryFiles implements ArchiveFiles {
       const [root, path] = await Promise.all([realpath(this.#root), readlink(`/proc/self/fd/${file.fd}`)]);
       const isInside = path.startsWith(root.endsWith(sep) ? root : root + sep);
       if (isInside && (await file.stat()).isFile()) return file;
-      throw new Error(`${name} is outside ${this.#root}, or is not a regular file`);
+      throw new Error(
+        isInside ? `${name} is not a regular file` : `${name} resolves to a path outside ${this.#root}`,
+      );
     } catch (error) {
       await file.close();
       throw error;

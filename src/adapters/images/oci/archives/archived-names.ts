@@ -37,7 +37,7 @@ function namesOf(
   if (name === undefined) {
     if (first === undefined) return images.map((image) => ({ image, names: fullNamesOf(image) }));
     throw new ImageError(
-      `${path} has no name for its image ${first.names[0] ?? first.digest}: give it a name, as in --name registry.example/app:1`,
+      `the image ${first.names[0] ?? first.digest} in ${path} has no repository name: specify a name, as in --name registry.example/app:1`,
       { code: "bad-reference", reference: "", detail: "the archive has no name for it" },
     );
   }
@@ -46,7 +46,7 @@ function namesOf(
   const [imageToName, ...others] = images.length === 1 ? images : nameless;
   if (imageToName === undefined || others.length > 0)
     throw new ImageError(
-      `${path} has ${images.length} images: give a name without a tag, so that each keeps its own tag`,
+      `${path} has ${images.length} images, but ${name} can name only one: give a name without a tag, so that each image keeps its own tag`,
       {
         code: "bad-reference",
         reference: name,

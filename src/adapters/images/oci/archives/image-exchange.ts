@@ -83,7 +83,7 @@ export class OciImageExchange {
     const { blobs, holds, registries } = this.#ports;
     if (destination.isDigest && destination.version !== record.digest)
       throw new ImageError(
-        `the digest in ${destination.written} does not match that of ${record.written}: ${record.digest}`,
+        `cannot push to ${destination.written}: the image ${record.written} has a different digest, ${record.digest}`,
         { code: "bad-reference", reference: destination.written, detail: "another image's digest" },
       );
     const manifest = await readManifest(blobs, record);

@@ -109,7 +109,7 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachTarg
   const exitCode = output.ended.then(async () => {
     if (isOverrun)
       throw new Error(
-        "the client did not read the output in time; the session was closed and the program keeps running",
+        "the client did not read the output in time; the session was closed and the container's process keeps running",
       );
     if (isDetached) throw new Error("the session was closed before the program had exited");
     return exitCodeOf(status, clock);
@@ -183,7 +183,7 @@ async function exitCodeOf(status: () => ContainerStatus | undefined, clock: Cloc
     await pause(clock, exitPauseMs);
   }
   throw new Error(
-    "the program's exit code is unknown: the container was removed, or its conmon process is gone",
+    "the exit code of the container's process is unknown: the container was removed, or its conmon process is gone",
   );
 }
 

@@ -67,12 +67,12 @@ export class KernelMounts {
   }
 
   bind(source: string, target: string): void {
-    this.#change(`bind ${source} to ${target}`, source, target, bindFlag);
+    this.#change(`cannot bind-mount ${source} on ${target}`, source, target, bindFlag);
   }
 
   /** Bind-mounts `source` recursively, with its submounts. */
   bindTree(source: string, target: string): void {
-    this.#change(`bind ${source} to ${target}`, source, target, bindFlag | recursiveFlag);
+    this.#change(`cannot bind-mount ${source} on ${target}`, source, target, bindFlag | recursiveFlag);
   }
 
   /**
@@ -81,13 +81,13 @@ export class KernelMounts {
    */
   makeUnbindable(directory: string): void {
     this.bind(directory, directory);
-    this.#change(`make ${directory} unbindable`, "none", directory, unbindableFlag);
+    this.#change(`cannot make ${directory} unbindable`, "none", directory, unbindableFlag);
   }
 
   /** Sets recursive private propagation, or slave propagation if `isReceiving`. */
   isolatePropagation(target: string, isReceiving = false): void {
     const flag = isReceiving ? slaveFlag : privateFlag;
-    this.#change(`set the mount propagation of ${target}`, "none", target, flag | recursiveFlag);
+    this.#change(`cannot set the mount propagation of ${target}`, "none", target, flag | recursiveFlag);
   }
 
   /** Makes a mount read-only, recursively if the kernel supports it (Linux 5.12). */
@@ -97,14 +97,19 @@ export class KernelMounts {
     const size = attributes.byteLength;
     if (this.#call(mountSetattrCall, currentDirectory, path, atRecursive, attributes, size) === 0) return;
     const errno = this.#libc.errno();
-    if (errno !== constants.errno.ENOSYS) throw new SystemCallError(`make ${target} read-only`, errno);
-    this.#change(`make ${target} read-only`, "none", target, remountFlag | bindFlag | readOnlyFlag);
+    if (errno !== constants.errno.ENOSYS) throw new SystemCallError(`cannot make ${target} read-only`, errno);
+    this.#change(`cannot make ${target} read-only`, "none", target, remountFlag | bindFlag | readOnlyFlag);
   }
 
   /** Remounts a bind-mounted file with nosuid and nodev, and optionally read-only. */
   sealFile(target: string, isReadOnly: boolean): void {
     const flags = noSetUserId | noDevices | (isReadOnly ? readOnlyFlag : 0);
-    this.#change(`remount ${target} with nosuid and nodev`, "none", target, remountFlag | bindFlag | flags);
+    this.#change(
+      `cannot remount ${target} with nosuid and nodev`,
+      "none",
+      target,
+      remountFlag | bindFlag | flags,
+    );
   }
 
   /**
@@ -124,7 +129,7 @@ export class KernelMounts {
       if (this.#call(mountSetattrCall, fd, nothing, emptyPath, attributes, attributes.byteLength) !== 0)
         throw new SystemCallError(`cannot create an ID-mapped mount of ${source}`, this.#libc.errno());
       if (this.#call(moveMountCall, fd, nothing, currentDirectory, path, moveEmptyPath) !== 0)
-        throw new SystemCallError(`bind ${source} to ${target}`, this.#libc.errno());
+        throw new SystemCallError(`cannot bind-mount ${source} on ${target}`, this.#libc.errno());
     } finally {
       closeSync(fd);
     }
