@@ -45,7 +45,7 @@ export function readLabFile(directory: string): LabFile | undefined {
     throw new LabError(
       `${path} is not a valid lab file`,
       { code: "unsuitable", what: path },
-      { cause, next: "remove it if nothing else needs it, then: muster lab down" },
+      { cause, next: `remove ${path} unless another program uses the file, then run: muster lab down` },
     );
   }
 }

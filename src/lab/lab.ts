@@ -272,7 +272,7 @@ export class Lab {
       throw new LabError(
         `machine ${one.name} is already on`,
         { code: "machine-state", machine: one.name, isOn: true },
-        { next: `muster lab start-agent ${one.name} starts only its agent` },
+        { next: `to start only the agent, run: muster lab start-agent ${one.name}` },
       );
     }
     await this.#boot(one);
@@ -362,7 +362,7 @@ export class Lab {
       throw new LabError(
         `cannot partition ${name} from itself`,
         { code: "unsuitable", what: "pair" },
-        { next: "specify another machine, or omit it to mean all others" },
+        { next: "specify two different machines, or one machine to partition from all others" },
       );
     return others.filter((other) => other.index !== one.index).map((other) => [one.index, other.index]);
   }

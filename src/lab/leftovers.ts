@@ -48,7 +48,9 @@ export async function removeLeftovers(name: string): Promise<boolean> {
     throw new LabError(
       `the cgroups of lab ${name} are still in use`,
       { code: "unsuitable", what: `/sys/fs/cgroup/*/${labPrefix(name)}` },
-      { next: "check their processes (cgroup.procs), then run: muster lab down" },
+      {
+        next: `stop the processes listed in cgroup.procs under /sys/fs/cgroup/*/${labPrefix(name)}, then run: muster lab down`,
+      },
     );
   }
   return hasFound;

@@ -202,12 +202,18 @@ export function hostConflicts(spec: WithHosts & { readonly template: ReplicaTemp
   const settings = spec.hosts ?? long;
   if (settings === undefined) return [];
   if (spec.hosts !== undefined && long !== undefined)
-    return [{ path: ["hosts"], message: "is short for programs.entrance: set only one of the two" }];
+    return [
+      {
+        path: ["hosts"],
+        message:
+          "cannot be combined with programs.entrance, because hosts is shorthand for that field: remove one",
+      },
+    ];
   if (Buffer.byteLength(JSON.stringify(hostsInPrograms(spec).programs)) > programsBytesMax)
     return [
       {
         path: ["hosts"],
-        message: `together with programs is larger than ${programsBytesMax / 1024} KiB as JSON`,
+        message: `hosts and programs together are larger than ${programsBytesMax / 1024} KiB as JSON`,
       },
     ];
   // If the spec lists no TCP port, validate with a placeholder: `apply` and `run` later fill in the port that

@@ -245,7 +245,8 @@ export function jobConflicts({ job, replicas, update, place, template }: WithJob
     template.restartLimit !== undefined && { path: ["restartLimit"], message: restartWithJobError },
     replicas > 1 && {
       path: ["replicas"],
-      message: "must be 1 for a job, or 0 to stop it: use job.completions and job.parallel to run more",
+      message:
+        "must be 1 for a job, or 0 to stop it: to run several replicas, use job.completions and job.parallel",
     },
     update !== undefined && {
       path: ["update"],

@@ -36,7 +36,9 @@ export function parseConstraint(text: string): Outcome<string, string> {
         );
   return value === undefined || labelValuePattern.test(value)
     ? ok(text)
-    : refused("has an invalid label value");
+    : refused(
+        "has an invalid label value: use at most 63 letters, digits, '.', '_' or '-', starting and ending with a letter or digit",
+      );
 }
 
 /** Docker's names for the built-in node labels. */
@@ -76,7 +78,11 @@ export function placeConflict(
 }
 
 export function parseTaint(text: string): Outcome<string, string> {
-  return taintPattern.test(text) ? ok(text) : refused("is not a valid taint name such as gpu");
+  return taintPattern.test(text)
+    ? ok(text)
+    : refused(
+        "is not a taint name such as gpu: use at most 63 letters, digits, '.', '_', '/' or '-', starting and ending with a letter or digit",
+      );
 }
 
 export function parsePerNode(text: string): Outcome<number, string> {

@@ -46,9 +46,9 @@ function programsOf(read: (given: unknown) => unknown) {
         }
       }
       const all = inOrder(Object.fromEntries(programs));
-      if (programs.size > programsMax) addIssue({ message: `more than ${programsMax} programs` });
+      if (programs.size > programsMax) addIssue({ message: `has more than ${programsMax} entries` });
       else if (Buffer.byteLength(JSON.stringify(all)) > programsBytesMax)
-        addIssue({ message: `larger than ${programsBytesMax / 1024} KiB as JSON` });
+        addIssue({ message: `is larger than ${programsBytesMax / 1024} KiB as JSON` });
       return all;
     }),
   );

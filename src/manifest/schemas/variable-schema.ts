@@ -17,7 +17,8 @@ const fromSchema = v.strictObject({ from: v.string() });
 
 function parseFrom(value: unknown): Outcome<{ from: string }, string> | undefined {
   if (typeof value !== "object" || Array.isArray(value)) return undefined;
-  if (!v.is(fromSchema, value)) return refused("expected text or {from: NAME}, found another map");
+  if (!v.is(fromSchema, value))
+    return refused("expected text or {from: NAME}, found a map of a different form");
   const name = parseConfigName(value.from);
   return name.ok ? ok({ from: name.value }) : name;
 }

@@ -93,7 +93,7 @@ function programConflicts(container: ContainerTemplate): readonly Conflict[] {
   if (container.image !== noImageName)
     conflicts.push({
       path: ["image"],
-      message: `the process runtime does not use an image: write ${noImageName}`,
+      message: `the process runtime does not use an image: set image to ${noImageName}`,
     });
   if ((container.entrypoint ?? container.command ?? []).length === 0)
     conflicts.push({ path: ["command"], message: "command is missing: the process runtime requires it" });
@@ -140,7 +140,10 @@ function sysctlConflicts({ sysctls = {}, initContainers, containers }: ReplicaTe
   if (![...initContainers, ...containers].some(({ userNamespace }) => userNamespace)) return [];
   return Object.keys(sysctls)
     .filter((name) => !name.startsWith("net."))
-    .map((name) => ({ path: ["sysctls", name], message: `${name} cannot be set with userNamespace` }));
+    .map((name) => ({
+      path: ["sysctls", name],
+      message: `${name} cannot be set with userNamespace, which allows only net.* sysctls`,
+    }));
 }
 
 /**
@@ -216,7 +219,7 @@ function sharedConflicts({ mounts, files, userNamespace }: ContainerTemplate): r
     if (mount.kind !== "bind" || mount.propagation !== "shared") return [];
     const path = ["mounts", index];
     if (userNamespace)
-      return [{ path, message: "cannot use shared propagation with userNamespace: use slave" }];
+      return [{ path, message: "cannot use shared propagation with userNamespace: use slave propagation" }];
     const targets = [...mounts.map(({ target }) => target), ...files.map((file) => file.path)];
     const inner = targets.find((target) => target !== mount.target && isWithin(target, mount.target));
     return inner === undefined
@@ -258,12 +261,12 @@ function containerConflicts(container: ContainerTemplate, stopTimeoutMs: number)
     if (probe.timeoutMs > probe.periodMs && !isHealthCheck(name, probe))
       conflicts.push({
         path: ["probes", name],
-        message: "its timeout is longer than its period, so checks would overlap",
+        message: "the probe's timeout is longer than its period, so checks would overlap",
       });
     if (name !== "readiness" && probe.successThreshold !== 1)
       conflicts.push({
         path: ["probes", name],
-        message: "its successThreshold must be 1: only a readiness probe may have a higher one",
+        message: "successThreshold must be 1: only a readiness probe allows a higher value",
       });
   }
   return conflicts;
@@ -288,7 +291,13 @@ function mountConflicts(mounts: readonly Mount[], memoryBytes: number): readonly
   return mounts.flatMap((mount, index): readonly Conflict[] => {
     const path = ["mounts", index];
     if (mount.kind === "tmpfs" && memoryBytes > 0 && mount.sizeBytes > memoryBytes)
-      return [{ path, message: "is larger than the container's memory limit, which it counts towards" }];
+      return [
+        {
+          path,
+          message:
+            "is a tmpfs larger than the container's memory limit; tmpfs files count towards that limit",
+        },
+      ];
     const { target } = mount;
     if (mount.kind === "bind" ? !isPlaceFor(mount.source, target) : isSystemPath(target))
       return [{ path, message: `has the target ${target}, which is a reserved system path` }];
@@ -403,7 +412,9 @@ function contentConflicts(files: readonly FileSpec[]): readonly Conflict[] {
     if (binary === true && !isBase64(content))
       return [{ path, message: "is not valid base64, which binary: true requires" }];
     const isTooLong = secret === true && bytesOfContent(file).byteLength > secretBytesMax;
-    return isTooLong ? [{ path, message: `is a secret of more than ${secretBytesMax / 1024} KiB` }] : [];
+    return isTooLong
+      ? [{ path, message: `is larger than ${secretBytesMax / 1024} KiB, the limit for a secret file` }]
+      : [];
   });
 }
 

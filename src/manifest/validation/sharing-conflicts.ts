@@ -59,7 +59,7 @@ function portConflicts({ ports }: ContainerTemplate): readonly Conflict[] {
     if (published !== container)
       return {
         path,
-        message: `cannot be published on a different port with network: host; write ${container}`,
+        message: `cannot be published on a different port with network: host; use ${container} as the published port`,
       };
     return local === undefined && address === undefined
       ? []

@@ -99,7 +99,9 @@ export function parseHostname(text: string): Outcome<string, string> {
 /** Parses a runtime name or the path of a runtime executable. */
 export function parseRuntime(text: string): Outcome<string, string> {
   if (text.startsWith("/")) return parseTarget(text);
-  return namePattern.test(text) ? ok(text) : refused("is not a runtime such as runc, or the path of one");
+  return namePattern.test(text)
+    ? ok(text)
+    : refused("is not a runtime name such as runc, or an absolute path to a runtime");
 }
 
 /** Parses permission bits in octal, as chmod does. */
@@ -171,7 +173,9 @@ export function parseRestart(
   const [word = "", count, ...more] = text.split(":");
   const restart = restartPolicies.find((each) => each === word);
   if (restart === undefined || more.length > 0)
-    return refused(`is none of ${restartPolicies.join(", ")}, with or without a limit such as on-failure:5`);
+    return refused(
+      `is not a restart policy: use one of ${restartPolicies.join(", ")}, optionally with a limit such as on-failure:5`,
+    );
   if (count === undefined) return ok({ restart });
   const restartLimit = parseThreshold(count);
   return restartLimit.ok

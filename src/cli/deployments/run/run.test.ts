@@ -159,7 +159,7 @@ test("conflicting flags and unreadable files are rejected before the agent is co
     ["-v ./here:/x", "relative source path"],
     [
       "--env-file /dev/null --runtime process",
-      "image: the process runtime does not use an image: write none",
+      "image: the process runtime does not use an image: set image to none",
     ],
     ["--after app=ready", "--after app: a deployment cannot wait for itself"],
     ["--constraint runs=app", "--constraint requires a node that already runs this deployment"],

@@ -105,7 +105,11 @@ function quoted(source: string, open: number, name: string, lookup: Lookup): Sta
 function filled(name: string, value: string, end: number, lookup: Lookup): Statement {
   const text = interpolate(value, lookup);
   // The original error is dropped, because it may quote the value.
-  if (!text.ok) return { message: `the value of ${name} has a variable that cannot be interpolated`, end };
+  if (!text.ok)
+    return {
+      message: `the value of ${name} has a variable that cannot be interpolated: check for invalid \${...} syntax, a required variable that is unset or empty, or an expansion that is too long or too deeply nested`,
+      end,
+    };
   return { name, value: text.value.text, end, unset: text.value.unset };
 }
 

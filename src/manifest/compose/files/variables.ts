@@ -64,7 +64,9 @@ class Interpolator {
         at = dollar + 1 + name.length;
       }
       if (filled.length > filledLengthMax)
-        return refused(`longer than ${filledLengthMax / 1024} Ki characters after interpolation`);
+        return refused(
+          `the value is longer than ${filledLengthMax / 1024} Ki characters after interpolation`,
+        );
     }
     return ok(filled + text.slice(at));
   }

@@ -94,7 +94,7 @@ export function convertMiddlewares(
     if (!one.ok) return refused({ from, why: `the middleware ${name} ${one.error}` });
     const { fields: { requestHeaders, ...fields } = {}, remark } = one.value;
     if (Object.keys(fields).some((field) => field in all)) {
-      const second = `the middleware ${name} is the second of its type`;
+      const second = `the middleware ${name} sets an option that an earlier middleware of the router already sets`;
       if ("users" in fields || "addresses" in fields) return refused({ from, why: second });
       differences.push({ from, message: `${second}, and is ignored` });
       continue;
@@ -128,7 +128,9 @@ function convertOne(middleware: Part, { host = "", prefix }: Match): Converted {
     }
     case "headers": {
       const allowed = itemsOf(value("allowedhosts")?.toLowerCase());
-      return allowed.length === 0 || allowed.includes(host) ? ok({}) : refused(`does not allow ${host}`);
+      return allowed.length === 0 || allowed.includes(host)
+        ? ok({})
+        : refused(`does not list ${host} in headers.allowedHosts`);
     }
     case "ratelimit":
       return rateOf(Number(value("average") ?? 0), Number(value("burst") ?? 1), value("period") ?? "1s");
@@ -160,7 +162,7 @@ function convertOne(middleware: Part, { host = "", prefix }: Match): Converted {
 
 function ignoredRewrite(middleware: Part, consequence: string): Converted {
   return isGuard(middleware)
-    ? refused("may hide a path, and the ingress has no regular expressions")
+    ? refused("may block access to a path with a regular expression, which the ingress does not support")
     : ok({ remark: `is ignored: the requests that it matches ${consequence}` });
 }
 

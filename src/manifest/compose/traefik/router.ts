@@ -211,7 +211,10 @@ function targetOf(
   const port = value("server.port") ?? ports.toSorted((a, b) => Number(a) - Number(b))[0];
   const differences = service === undefined ? [] : [...differencesIn(service, options)];
   if (value("server.port") === undefined && ports.length > 1)
-    differences.push({ from, message: `the router ${name} names no port, and gets the lowest one, ${port}` });
+    differences.push({
+      from,
+      message: `the router ${name} has no loadbalancer.server.port label, so the service's lowest port, ${port}, is used`,
+    });
   const isSticky = [...(service?.labels ?? [])].some(
     ([key, label]) => key.includes(".sticky") && !(/\.(?:sticky|cookie)$/.test(key) && isFalse(label.value)),
   );
