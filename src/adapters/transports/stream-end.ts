@@ -68,11 +68,14 @@ export class StreamEnd implements Duplex {
 
   async write(chunk: Uint8Array): Promise<void> {
     if (chunk.byteLength > frameBytesMax)
-      throw new TransportError("the chunk exceeds the size limit for one stream write", {
-        code: "too-large",
-        bytes: chunk.byteLength,
-        bytesMax: frameBytesMax,
-      });
+      throw new TransportError(
+        `cannot write ${chunk.byteLength} bytes to the stream: the limit for one write is ${frameBytesMax} bytes`,
+        {
+          code: "too-large",
+          bytes: chunk.byteLength,
+          bytesMax: frameBytesMax,
+        },
+      );
     if (this.#finishing)
       throw new TransportError("cannot write to the stream: its sending side is already closed", {
         code: "closed",

@@ -23,7 +23,9 @@ export class JsonLines<Schema extends v.GenericSchema> {
   async next(): Promise<v.InferOutput<Schema>> {
     while (!this.#text.includes("\n")) {
       if (this.#text.length > this.#lengthMax)
-        throw new Error("a control message of the volume copy is too long");
+        throw new Error(
+          `a control message of the volume copy is too long (limit: ${this.#lengthMax} characters)`,
+        );
       const chunk = await this.#chunks.next();
       if (chunk.done === true)
         throw new Error("the volume copy ended unexpectedly, without a status message");

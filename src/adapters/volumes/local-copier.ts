@@ -119,7 +119,7 @@ class LocalCopier implements VolumeCopier {
     const [path, completedCopy] = [this.#pathOf("incoming", copy), this.#pathOf("whole", copy)];
     await this.#volumes.expect(copy.owner, []);
     if ((await ifExists(lstat(path))) !== undefined || (await ifExists(lstat(completedCopy))) !== undefined)
-      throw new Error("this node already has a copy for this volume move");
+      throw new Error(`this node already has a copy of volume ${copy.volume} from the same move`);
     await mkdir(path, { mode: 0o700 });
     try {
       await receivePasses([...this.#options.command, "receive", path], stream);

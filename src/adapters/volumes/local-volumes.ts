@@ -81,7 +81,7 @@ export class LocalVolumes implements VolumeStore {
           if (!isErrno(error, "EEXIST")) throw error;
         },
       );
-      if (!(await lstat(path)).isDirectory()) throw new Error("it is not a directory");
+      if (!(await lstat(path)).isDirectory()) throw new Error("the path exists and is not a directory");
       return { path, sinceMs };
     } catch (error) {
       throw volumeFailure(`volume ${volume} cannot be created at ${path}`, volume, error);
@@ -306,7 +306,8 @@ async function isLink(path: string): Promise<boolean> {
 async function sharedPath(path: string): Promise<string | undefined> {
   if (!(await isLink(path))) return undefined;
   const to = await readlink(path);
-  if (!/^\.\.\/[0-9a-f]{32}\/[^/]+$/.test(to)) throw new Error("it is a symlink that Muster did not create");
+  if (!/^\.\.\/[0-9a-f]{32}\/[^/]+$/.test(to))
+    throw new Error(`${path} is a symlink that Muster did not create`);
   const place = join(dirname(path), to);
   if ((await ifExists(lstat(place)))?.isDirectory() === true) return place;
   await rm(path);

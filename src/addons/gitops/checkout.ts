@@ -122,7 +122,7 @@ export async function checkOut(
   if (commit !== undefined) return { commit, subject: subject.slice(0, 200), folder: join(exchange, "tree") };
   if (/No space left on device|unable to write file/.test(response))
     throw new Error(
-      `the Git checkout exceeds the limit of ${checkoutMiBMax} MiB: set path= to a smaller directory, and enable uploadpack.allowFilter on the git server`,
+      `the Git checkout exceeds the limit of ${checkoutMiBMax} MiB: set the add-on's path parameter to a smaller directory, and enable uploadpack.allowFilter on the git server`,
     );
   const why =
     response
@@ -139,5 +139,5 @@ async function retryFor<T>(seconds: number, signal: AbortSignal, attempt: () => 
     if (result !== undefined) return result;
     await delay(50, undefined, { signal });
   }
-  throw new Error("the add-on's git container does not respond");
+  throw new Error(`the GitOps add-on's git container did not respond within ${seconds} s`);
 }

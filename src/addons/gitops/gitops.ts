@@ -45,7 +45,7 @@ export async function refusePlainToken({ client, self, values }: RunContext): Pr
   const { containers } = (await client.inspect(self)).spec.template;
   if (containers.some(({ files }) => files.some(({ path }) => path === "/run/secrets/token")))
     throw new Error(
-      "refusing to send the token over unencrypted http://: add gitops again with an https:// repository, or with an empty token=",
+      "refusing to send the token over unencrypted http://: run muster add gitops again with an https:// repository, or remove the token by passing token= with no value",
     );
 }
 

@@ -25,7 +25,7 @@ export function problemsOf(
     return [
       {
         id: "store",
-        message: "GitOps is applying no commits, because the add-on cannot access its store",
+        message: "GitOps cannot apply commits, because the add-on cannot access its key-value store",
         next,
       },
     ];

@@ -46,7 +46,7 @@ export class ProxyProblems {
       .filter(({ backend }) => driver.hasRefused(backend.name))
       .map(({ backend }) => ({
         id: `refused:${placeOfSite(backend.site)}`,
-        message: `HAProxy rejected the options of ${nameOf(backend)}, a host of ${backend.deployment}`,
+        message: `HAProxy rejected the options of the host ${nameOf(backend)} in the deployment ${backend.deployment}`,
         next,
       }));
     return [
@@ -78,7 +78,7 @@ export class ProxyProblems {
         {
           id,
           message: `HAProxy cannot reach any replica of ${deployment} for ${nameOf(backend)}: ${reason}`,
-          next: `check the host's protocol, and that the application listens on port ${site.port} on all addresses; muster ingress ${host} shows each replica`,
+          next: `check that the protocol configured for ${host} is the one that the application serves, and that the application listens on port ${site.port} on all addresses; muster ingress ${host} shows each replica`,
         },
       ];
     });

@@ -90,7 +90,7 @@ export async function openStream(values: Values): Promise<Stream> {
     // JetStream, and that route may be down only temporarily.
     if (isDisabled && !(cause instanceof JetStreamApiError) && connection.info?.jetstream !== true)
       throw new Error(
-        "JetStream is not enabled on this server or on any server that it routes to: start nats-server with --jetstream",
+        "JetStream is not enabled on the NATS server or on any other server in its cluster: start nats-server with --jetstream",
         { cause: error },
       );
     // A NATS cluster without a leader returns 503, which is temporary.
@@ -114,7 +114,7 @@ async function ensureStream(
   });
   if (info.config.subjects?.includes(all) === true) return info;
   throw new PermanentError(
-    `the stream ${name} does not include the subjects ${all}: add them to it, or choose another stream`,
+    `the stream ${name} does not include the subjects ${all}: add ${all} to the stream's subjects, or choose another stream`,
   );
 }
 

@@ -2,6 +2,7 @@
  * Polls the ingress controllers for their status, which the API's watch stream does not include. Polling runs
  * only while the dashboard shows the ingress or a deployment with hosts.
  */
+import { errorMessage } from "../../model/error-message.ts";
 import { IngressControllers } from "../../client/ingress/controllers.ts";
 import { readIngress } from "../../client/ingress/reading.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -59,7 +60,8 @@ export class IngressPoller {
     if (!isNeeded) return;
     this.#dueMs = Infinity;
     const ingress = await readIngress(this.#client, this.#ingressControllers, this.#namespace).catch(
-      () => ({ kind: "failed", message: "the agent did not respond" }) as const,
+      (error: unknown) =>
+        ({ kind: "failed", message: `cannot read the ingress status: ${errorMessage(error)}` }) as const,
     );
     this.#emit({ entrance: ingress });
     this.#dueMs = performance.now() + pollIntervalMs;

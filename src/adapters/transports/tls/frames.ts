@@ -147,7 +147,9 @@ export class FrameDecoder {
         );
       if (assembly === undefined) {
         if (this.#assemblies.size === assembliesMax)
-          throw new FrameError("the peer node has too many fragmented messages in progress");
+          throw new FrameError(
+            `the peer node has too many fragmented messages in progress (limit: ${assembliesMax})`,
+          );
         this.#assemblies.set(id, { parts: [copyOf(body)], bytes });
       } else {
         assembly.parts.push(copyOf(body));

@@ -77,7 +77,10 @@ function signalOf(message: Message): StreamSignal | undefined {
     case frameTypes.abort:
       return { kind: "abort" };
     case frameTypes.credit:
-      if (message.body.byteLength !== 4) throw new FrameError("a stream credit frame has the wrong size");
+      if (message.body.byteLength !== 4)
+        throw new FrameError(
+          `the peer node sent a flow-control frame of ${message.body.byteLength} bytes; expected 4 bytes`,
+        );
       return {
         kind: "credit",
         bytes: new DataView(message.body.buffer, message.body.byteOffset, 4).getUint32(0),

@@ -386,9 +386,12 @@ export function reachableAt(bound: Address, inward?: string): Address[] {
 }
 
 function tooLarge(bytes: number, bytesMax: number): TransportError {
-  return new TransportError("the payload is too large for one message to a peer", {
-    code: "too-large",
-    bytes,
-    bytesMax,
-  });
+  return new TransportError(
+    `the payload is too large for one message to another node: ${bytes} bytes (limit: ${bytesMax})`,
+    {
+      code: "too-large",
+      bytes,
+      bytesMax,
+    },
+  );
 }

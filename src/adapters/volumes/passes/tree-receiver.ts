@@ -105,7 +105,7 @@ export class TreeReceiver {
   #open(name: string): void {
     if (this.#file !== undefined) throw new Error("invalid volume copy stream: another file is open");
     if ((this.#typeOf(name) ?? nodeTypes.file) !== nodeTypes.file)
-      throw new Error("the path exists in the copy, but is not a regular file");
+      throw new Error("the path exists in the copy of the volume, but is not a regular file");
     this.#file = {
       name,
       fd: this.#tree.openAt(this.#directory, name, openFlags.writeOnly | openFlags.create, 0o600),
@@ -163,7 +163,7 @@ export class TreeReceiver {
       const { files, bytes } = this.#count(this.#directory, { files: 0, bytes: 0 });
       if (files !== end.files || bytes !== end.bytes)
         throw new Error(
-          `the copy has ${files} files and ${bytes} bytes, but the volume has ${end.files} and ${end.bytes}`,
+          `the copy has ${files} files and ${bytes} bytes, but the volume has ${end.files} files and ${end.bytes} bytes`,
         );
     }
     this.#calls.syncFileSystem(this.#jail);

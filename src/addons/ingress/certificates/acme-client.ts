@@ -8,6 +8,7 @@
  * - discard the Retry-After header and the ACME error type
  */
 import type { Client } from "acme-client";
+import { errorMessage } from "../../../model/error-message.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -82,7 +83,9 @@ export class Authority {
       const failure =
         error instanceof AuthorityError
           ? error
-          : new AuthorityError(`${this.#settings.authority} is not an ACME directory`);
+          : new AuthorityError(
+              `cannot register an account with the ACME directory at ${this.#settings.authority}: ${errorMessage(error)}`,
+            );
       failure.isOfAll = true;
       throw failure;
     });

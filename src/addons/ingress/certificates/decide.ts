@@ -254,7 +254,7 @@ export function whyUnissuable(
   if (!host.startsWith("*.") || hasHook) return undefined;
   return {
     message: "a wildcard requires DNS-01 validation, but the ingress has no DNS hook to set TXT records",
-    next: `set one with muster add ingress dns-hook=@FILE, or ${uploadHint}`,
+    next: `configure a DNS hook with muster add ingress dns-hook=@FILE, or ${uploadHint}`,
   };
 }
 

@@ -96,7 +96,7 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
       : {
           id,
           message: `the uploaded certificate of ${name} ${expiry}`,
-          next: `upload a new one with ${certificateCommand(name)} < FILE, or switch to ACME with --remove`,
+          next: `upload a new one with ${certificateCommand(name)} < FILE, or switch to ACME with ${certificateCommand(name)} --remove`,
         };
   // Skip the generic "has not been renewed" problem if a more detailed one is already reported for the
   // certificate's own name, such as a wildcard.

@@ -214,8 +214,8 @@ class CertificateManager {
     const store = storeName(this.#running.self);
     const isFull = mirror.used.keys >= 0.95 * storeKeysMax || mirror.used.bytes >= 0.9 * storeBytesMax;
     const full = {
-      message: `the store ${store} is full (limit: ${storeKeysMax} keys and ${storeBytesMax / 2 ** 20} MiB); the remaining space is reserved for renewals`,
-      next: `use a wildcard to cover many hosts, or remove hosts; muster store ls ${store} lists the values`,
+      message: `the store ${store} is nearly full (limit: ${storeKeysMax} keys and ${storeBytesMax / 2 ** 20} MiB); the remaining space is reserved for renewals`,
+      next: `use a wildcard certificate to cover many host names, or remove unused host names; muster store ls ${store} lists the store's contents`,
     };
     return {
       nowMs,

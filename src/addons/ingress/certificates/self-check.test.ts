@@ -15,7 +15,7 @@ function words(responses: Record<string, ProbeResult>): string | undefined {
 }
 
 test.each<[Record<string, ProbeResult>, string]>([
-  [{}, "shop.test has no address in DNS; add A or AAAA records for 192.0.2.1"],
+  [{}, "shop.test has no address in DNS; add A or AAAA records that point to 192.0.2.1"],
   [
     { "192.0.2.9": "stranger" },
     "is not part of this fleet (DNS returns 192.0.2.9); point the A record at 192.0.2.1",

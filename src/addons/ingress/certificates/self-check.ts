@@ -149,7 +149,10 @@ export function evaluateProbes(
   if (results.size === 0) {
     const obstacle =
       failure === undefined
-        ? { message: `${host} has no address in DNS`, next: `add A or AAAA records for ${fleetAddresses}` }
+        ? {
+            message: `${host} has no address in DNS`,
+            next: `add A or AAAA records that point to ${fleetAddresses}`,
+          }
         : {
             message: `the DNS lookup of ${host} failed (${failure})`,
             next: "check the DNS zone and the nodes' resolver",

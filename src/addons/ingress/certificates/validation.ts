@@ -63,10 +63,13 @@ export async function startValidation(
   if (challenges.some(({ status }) => status !== "pending")) return;
   const challenge = challenges.find((one) => one.type === type);
   if (challenge === undefined)
-    throw new OrderFailure(`the certificate authority offers no ${type} challenge for this name`, {
-      isOver: true,
-      challenge: type,
-    });
+    throw new OrderFailure(
+      `the certificate authority offers no ${type} challenge for the requested host name`,
+      {
+        isOver: true,
+        challenge: type,
+      },
+    );
   if (type === "dns-01")
     await setRecord(validation, await client.getChallengeKeyAuthorization(challenge), ordering);
   // Ignore the error that the CA returns for a second response to a challenge: the previous holder of the

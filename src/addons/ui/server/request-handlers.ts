@@ -50,9 +50,15 @@ const byPath = new Map<string, Handler<unknown>>(
 export async function handleRequest(access: PageAccess, path: string, request: Request): Promise<unknown> {
   const handler = request.method === "POST" ? byPath.get(path) : undefined;
   if (handler === undefined)
-    throw new ProblemError({ code: "not-found", message: "no such dashboard endpoint" });
+    throw new ProblemError({
+      code: "not-found",
+      message: `no such dashboard endpoint: ${request.method} ${path}`,
+    });
   const body = await readAtMost(request.body ?? new Blob().stream(), pageBytesMax, request.signal);
   if (body === undefined)
-    throw new ProblemError({ code: "invalid-request", message: "the request body is too large" });
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `the request body is too large (limit: ${pageBytesMax / 1024} KiB)`,
+    });
   return handler(access, body.toString(), request.signal);
 }
