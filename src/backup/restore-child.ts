@@ -57,7 +57,7 @@ function readAll(path: string): Uint8Array {
     throw new ProblemError({
       code: "invalid-request",
       message: `cannot read the backup: ${errorMessage(error)}`,
-      next: "pass --restore a file written by muster backup",
+      next: "set --restore to a file that muster backup wrote",
     });
   }
   try {
@@ -68,7 +68,7 @@ function readAll(path: string): Uint8Array {
       message: stat.isFile()
         ? `${path} is too large to be a backup: ${Math.ceil(stat.size / 2 ** 20)} MiB`
         : `${path} is not a regular file`,
-      next: "pass --restore a file written by muster backup",
+      next: "set --restore to a file that muster backup wrote",
     });
   } finally {
     closeSync(file);

@@ -235,7 +235,7 @@ async function untilServing(
     new ProblemError({
       code: "conflict",
       message: `cannot move ${hosts.join(", ")} from the deployment ${deploymentName(from)} to ${name}, because ${name} ${cause}`,
-      next: `muster inspect ${name} shows its state; apply again once it runs`,
+      next: `check the deployment with muster inspect ${name}; apply again once ${name} is running`,
     });
   const needsReplica = successor.replicas > 0 && wanted.some(({ site }) => site.kind !== "redirect");
   for (let stuckPolls = 0; stuckPolls < stuckPollsMax; await sleep(pollMs)) {

@@ -67,7 +67,7 @@ export async function withImagePort(
   }
   throw new ProblemError({
     code: "invalid-spec",
-    message: `${deploymentName(spec)}: ${host} needs a port: the deployment names none, and ${cause}`,
+    message: `${deploymentName(spec)}: ${host} needs a port: the deployment does not specify a port, and ${cause}`,
     next: `set the port that the container listens on, as in {host: ${host}, port: ${port ?? 80}}`,
   });
 }

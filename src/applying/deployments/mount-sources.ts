@@ -59,7 +59,7 @@ async function createPath({ path, file }: MissingPath): Promise<readonly Undo[]>
       {
         code: "invalid-request",
         message: `cannot create the mount source ${path}: ${error instanceof Error ? error.message : ""}`,
-        next: "create it yourself, or mount another path",
+        next: "create the path yourself, or mount another path",
       },
       { cause: error },
     );

@@ -52,7 +52,7 @@ function refusalOf(error: unknown): ProblemError {
 export function overQuotaError(spec: DeploymentSpec): ProblemError {
   return new ProblemError({
     code: "over-quota",
-    message: `${deploymentName(spec)} was not applied: it fits the quota only after pruning`,
+    message: `${deploymentName(spec)} was not applied: it fits the namespace quota only after pruning, and pruning was skipped`,
     next: "fix the errors, then apply again",
   });
 }

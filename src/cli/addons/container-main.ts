@@ -24,7 +24,7 @@ export async function programMain(args: readonly string[], context: CliContext):
     if (launch === undefined || program === undefined)
       throw usageFailure(
         `the Muster version on this machine has no add-on ${args[0] ?? ""}`,
-        "upgrade the machine; muster add lists the add-ons of a version",
+        "upgrade Muster on this machine; muster add lists the available add-ons",
       );
     await program.run({
       client: new MusterClient(socketOf({}, context), console.interrupted),

@@ -39,7 +39,7 @@ export async function refuseForeignStore(client: MusterClient, store: StoreKey):
   throw new ProblemError({
     code: "conflict",
     message: `the store ${name} has values that an editor of ${store.namespace} may have written, and the add-on would use them; nothing was changed`,
-    next: `delete them with muster store delete ${name}, or check them with muster store ls ${name} and add --keep-data`,
+    next: `delete the values with muster store delete ${name}, or review them with muster store ls ${name} and retry with --keep-data`,
   });
 }
 

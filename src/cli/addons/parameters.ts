@@ -89,7 +89,7 @@ async function valueOf({ name }: Parameter, text: string, console: Console): Pro
   if (value === "")
     throw usageFailure(
       `${name}: ${text === "-" ? "standard input" : "the file"} is empty`,
-      `${name}= unsets the parameter`,
+      `to unset the parameter, pass ${name}= with no value`,
     );
   return value;
 }

@@ -68,7 +68,10 @@ export async function readContent(
   if (text === "")
     throw usageFailure(`${source} is empty; nothing was changed`, `--exact sets an empty ${kind}`);
   if (line === "")
-    throw usageFailure(`${source} has only white space; nothing was changed`, "--exact stores it as it is");
+    throw usageFailure(
+      `${source} has only white space; nothing was changed`,
+      "add --exact to store the white space unchanged",
+    );
   if (line !== undefined && line !== line.trim())
     await console.writeError("note: the secret begins or ends with white space, which is kept\n");
   return line ?? text;

@@ -37,7 +37,7 @@ export async function allOf(client: MusterClient, namespace: string): Promise<re
   if (2 * away > members.length)
     throw new ProblemError({
       code: "no-quorum",
-      message: `this node knows no deployment in the namespace ${namespace}, and ${away} of ${members.length} machines ${away === 1 ? "is" : "are"} unreachable`,
+      message: `no deployment was found in the namespace ${namespace}, but the list may be incomplete: ${away} of ${members.length} machines ${away === 1 ? "is" : "are"} unreachable`,
       next: "muster nodes shows which machines are down; run the command again when they are reachable",
     });
   throw new ProblemError({

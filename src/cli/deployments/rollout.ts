@@ -149,7 +149,7 @@ function unknownRollout(view: DeploymentView): Error {
   return new CommandFailure({
     code: "no-steward",
     message: `cannot read the version history of the deployment ${deploymentName(view)}: none of its nodes reports the history`,
-    next: "muster cohort show NAME shows which of these nodes are reachable",
+    next: `muster cohort show ${deploymentName(view)} shows which of the deployment's nodes are reachable`,
   });
 }
 

@@ -22,7 +22,7 @@ export function archiveAt(path: string): ReadableStream<Uint8Array> {
     const why = error instanceof Error && "code" in error ? String(error.code) : "";
     throw usageFailure(
       `the archive ${path} cannot be read: ${why}`,
-      "specify an archive on this computer; it is uploaded to the machine",
+      "specify a path on the computer that runs this command; Muster uploads the archive to the node",
     );
   }
   return statSync(path).isDirectory() ? packLocal(`${path}/.`) : Bun.file(path).stream();

@@ -46,7 +46,7 @@ export async function imagesOf(
     throw new CommandFailure({
       code: "interrupted",
       message: `${what} was interrupted`,
-      next: "completed layers are kept, so the next attempt resumes from there",
+      next: "completed layers are kept, so the next attempt transfers only the remaining layers",
     });
   return images;
 }

@@ -101,7 +101,7 @@ async function remove(client: MusterClient, host: string): Promise<void> {
     code: "not-found",
     message: `no certificate was uploaded for ${host}`,
     next: (await has(wildcard))
-      ? `a wildcard covers it: ${certificateCommand(wildcard)} --remove`
+      ? `the wildcard certificate ${wildcard} covers this host; to remove that certificate, run ${certificateCommand(wildcard)} --remove`
       : "muster ingress lists the host names and their certificates",
   });
 }

@@ -59,7 +59,7 @@ function formerOwner(host: string, owners: Owners, views: readonly ListedDeploym
       code: "not-found",
       message: `no namespace owns the host name ${host}`,
       next: owners.has(wildcardOver(host))
-        ? `a wildcard covers it: ${releaseCommand(wildcardOver(host))}`
+        ? `the wildcard ${wildcardOver(host)} covers this host; to release the wildcard, run ${releaseCommand(wildcardOver(host))}`
         : "muster ingress lists the host names",
     });
   // If a deployment's leader does not respond, the deployment's current hosts are unknown. Assume that the
@@ -75,6 +75,6 @@ function formerOwner(host: string, owners: Owners, views: readonly ListedDeploym
   throw new ProblemError({
     code: "conflict",
     message: `the deployment ${deploymentName(user)} still declares ${host}; nothing was released`,
-    next: `remove the name from its hosts, or run muster delete ${deploymentName(user)}; then release the name`,
+    next: `remove ${host} from the deployment's hosts field, or run muster delete ${deploymentName(user)}; then release the host name again`,
   });
 }

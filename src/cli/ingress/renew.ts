@@ -55,7 +55,7 @@ async function nothingToRenew(stores: StoreClient, host: string): Promise<Proble
     code: "not-found",
     message: `${host} has no automatic certificate in use, and none is pending`,
     next: isCovered
-      ? `a wildcard covers it: ${certificateCommand(wildcard)} --renew`
+      ? `the wildcard certificate ${wildcard} covers this host; to renew that certificate, run ${certificateCommand(wildcard)} --renew`
       : "muster ingress lists the host names and their certificates",
   });
 }

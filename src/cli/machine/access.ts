@@ -77,7 +77,7 @@ export function registerAccess(program: Program, context: CliContext): void {
       if (typed.length > 0)
         throw usageFailure(
           "access rm revokes access to all namespaces, so it does not accept -n",
-          "to revoke only some, list the namespaces to keep with muster access add",
+          "to revoke access to only some namespaces, run muster access add with -n for each namespace to keep",
         );
       const change = await connect(flags, context).revokeAccess(name);
       await show(context, flags, change, formatChange);
@@ -98,7 +98,7 @@ function refuseInherited({ env }: CliContext): void {
   const inherited = env["MUSTER_NAMESPACE"] ?? "";
   if (inherited === "") return;
   throw usageFailure(
-    "$MUSTER_NAMESPACE is set, but a grant uses only namespaces given on the command line",
+    "$MUSTER_NAMESPACE is set, but muster access add does not use it: the namespaces must be given on the command line",
     `add -n ${inherited}, or -A for all namespaces`,
   );
 }

@@ -45,7 +45,7 @@ const serverGone: Problem = isAtIngress
   : {
       code: "unreachable",
       message: "muster ui --web does not respond",
-      next: "start it again, and open the link that it prints",
+      next: "run muster ui --web again, and open the link that it prints",
     };
 
 /** Returns whether a token is stored, which distinguishes a rejected token from a missing one. */

@@ -48,7 +48,7 @@ export async function oneOffOf(
       ? await specFromDeployment(line, client(), signal)
       : { spec: await specFromFlags(line, signal), pins: [] };
   if (run.spec.replicas !== 1 || run.spec.place?.everywhere === true)
-    throw usageFailure("a one-off run cannot have more than one replica", "omit --replicas and --everywhere");
+    throw usageFailure("a one-off run must have exactly one replica", "omit --replicas and --everywhere");
   return run;
 }
 

@@ -204,5 +204,5 @@ async function bytesIn(flag: string, source: string, signal: AbortSignal): Promi
 }
 
 function tooLarge(flag: string, source: string): Error {
-  return usageFailure(`${flag}: ${source} is larger than ${contentLengthMax / 1024} Ki characters`);
+  return usageFailure(`${flag}: ${source} is longer than the limit of ${contentLengthMax} characters`);
 }

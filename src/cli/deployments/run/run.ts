@@ -24,7 +24,7 @@ export function registerRun(program: Program, context: CliContext): void {
     if (from !== undefined || rm === true) {
       if (options.wait === true)
         throw usageFailure(
-          "--wait is not needed: the command always waits for a one-off run",
+          "--wait cannot be used with --rm or --from: muster run always waits for a one-off run to finish",
           "omit the flag",
         );
       const positionals = image === undefined ? args : [image, ...args];

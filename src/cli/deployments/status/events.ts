@@ -46,7 +46,7 @@ export function registerEvents(program: Program, context: CliContext): void {
         throw usageFailure("--nodes cannot be used with a deployment name", "omit the name");
       if (name === undefined && options.since > 0)
         throw usageFailure(
-          "--since requires a deployment name, because it is an index into one deployment's log",
+          "--since requires a deployment name, because its value is an index in one deployment's event log",
         );
       const isTimeline = options.timeline === true || options.story === true;
       if (isTimeline && (options.follow === true || options.nodes === true))

@@ -122,7 +122,7 @@ async function checkKeys(
   if ((await loadIdentity(directory))?.id === id) return;
   throw usageFailure(
     `the keys of ${name} are not in ${directory}`,
-    "specify its data directory with --data-dir; nothing was changed",
+    "specify the agent's data directory with --data-dir; nothing was changed",
   );
 }
 
@@ -143,7 +143,7 @@ async function forgetStoppedAgent(directory: string): Promise<void> {
   if (left.length > 0)
     throw new ProblemError({
       code: "conflict",
-      message: `there are still containers in the data directory ${directory}`,
+      message: `cannot forget the fleet: the agent is not running, and containers remain in the data directory ${directory}`,
       next: "run muster up, and then muster down --forget",
     });
   await forget(directory);

@@ -90,7 +90,7 @@ function checkedBy(parse: (text: string) => Outcome<unknown, string>) {
 
 function parseUsersDirectory(text: string): Outcome<string, string> {
   if (text === noUsersDirectory) return ok(text);
-  return isAbsolute(text) ? ok(resolve(text)) : refused("is neither an absolute path nor off");
+  return isAbsolute(text) ? ok(resolve(text)) : refused('is neither an absolute path nor "off"');
 }
 
 /**
@@ -305,7 +305,7 @@ export function environmentConfig(
   if (given["invite"] !== undefined && given["inviteFile"] !== undefined)
     faults.push({
       path: "MUSTER_INVITE_FILE",
-      message: "set either the invite or the invite file, not both",
+      message: "set either MUSTER_INVITE or MUSTER_INVITE_FILE, not both",
     });
   if (faults.length === 0 && config.ok) return config;
   const count = faults.length === 1 ? "1 error" : `${faults.length} errors`;

@@ -24,7 +24,7 @@ export function parseUpConfig(text: string | Uint8Array, file: string): Outcome<
       problem([
         {
           ...document.place(["inviteFile"], "key"),
-          message: "set either the invite or the invite file, not both",
+          message: "set either invite or inviteFile, not both",
         },
       ]),
     );
