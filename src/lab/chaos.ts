@@ -193,7 +193,7 @@ async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Pro
   ];
   if (changes.length > 0)
     throw new LabError(
-      `while the agent of ${machine} was down, ${changes.join(", ")}`,
+      `stopping an agent must not affect replicas, but while the agent of ${machine} was down, ${changes.join(", ")}`,
       { code: "disturbed", machine },
       {
         next: `muster lab exec ${machine} -- muster events ${options.key.namespace}/${options.key.name} says why`,

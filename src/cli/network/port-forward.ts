@@ -38,7 +38,7 @@ export function registerPortForward(program: Program, context: CliContext): void
         throw new CommandFailure({
           code: "not-found",
           message: `${deploymentName(target.key)} has no replica ${replica}`,
-          next: `muster inspect ${target.key.name} -n ${target.key.namespace} lists them`,
+          next: `muster inspect ${target.key.name} -n ${target.key.namespace} lists the replicas`,
         });
       // Check permissions early too. If the user's role may not forward ports, send one request now: the
       // agent rejects the request with the reason, and opens no connection.
@@ -64,7 +64,9 @@ function parsePair(text: string, previous: readonly Pair[] | undefined): readonl
   const remote = Number(match?.[2]);
   const local = match?.[1] === "" ? 0 : Number(match?.[1] ?? remote);
   if (match === null || remote === 0 || remote > 65_535 || local > 65_535)
-    throw new InvalidArgumentError("It is not of the form LOCAL:REMOTE, as in 8080:80.");
+    throw new InvalidArgumentError(
+      "It is not of the form LOCAL:REMOTE, as in 8080:80, with ports from 1 to 65535.",
+    );
   return [...(previous ?? []), { local, remote }];
 }
 

@@ -20,7 +20,7 @@ export function registerContext(program: Program, context: CliContext): void {
       if (!contextNamePattern.test(name))
         throw usageFailure(
           `${JSON.stringify(name)} is not a valid context name`,
-          "the name comes first: muster context add prod ssh://ann@n1",
+          "use at most 63 letters, digits, '_', '.' or '-', not starting with '.' or '-'; the name comes first: muster context add prod ssh://ann@n1",
         );
       refuseLocal(name);
       const hosts = hostsOf(urls);

@@ -190,10 +190,10 @@ function textIn(path: string): string {
   // `existsSync` is also false for an inaccessible file in another user's home, such as after su.
   if (!existsSync(path)) return "";
   const unusable = (why: string): Error =>
-    usageFailure(`the contexts file ${path} ${why}`, "correct it, or remove it");
+    usageFailure(`the contexts file ${path} ${why}`, "correct or remove the file");
   const stat = statSync(path);
-  if (!stat.isFile() || stat.size > fileBytesMax)
-    throw unusable("is not a regular file, or is larger than 1 MiB");
+  if (!stat.isFile()) throw unusable("is not a regular file");
+  if (stat.size > fileBytesMax) throw unusable("is larger than 1 MiB");
   let bytes: Uint8Array;
   try {
     bytes = readFileSync(path);

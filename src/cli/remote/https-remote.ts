@@ -13,7 +13,7 @@ import { usageFailure } from "../terminal/failure.ts";
 export function needsSshError(command: string, { url }: HttpsHost): Error {
   return usageFailure(
     `${command} needs a specific machine, but ${url} may reach any machine of the fleet; nothing was changed`,
-    "run it on the machine, or select one with --host ssh://MACHINE",
+    "run the command on the target machine, or select that machine with --host ssh://MACHINE",
   );
 }
 

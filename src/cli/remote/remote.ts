@@ -54,7 +54,7 @@ export function remoteFor(
   if (command === "down" && destination.isCurrent === true)
     throw usageFailure(
       `muster down stops an agent, and ${destination.source} implicitly selects a remote machine; nothing was changed`,
-      `select it explicitly with --host ${first.url}, or this machine with --context ${localContext}`,
+      `select the remote machine explicitly with --host ${first.url}, or this machine with --context ${localContext}`,
     );
   // Completion runs on a key press in the middle of a line, so it must not prompt.
   const mayPrompt = args[0] !== "completion";
@@ -69,7 +69,7 @@ function localOnlyError(command: string, host: AnyHost, { source, hosts }: Desti
   const ssh = hosts.length === 1 && !isHttps(host) ? formatSshCommand(host) : "ssh MACHINE";
   return usageFailure(
     `muster ${command} works only on the local computer, but ${source} selects a remote machine; nothing was changed`,
-    `run it there: ${ssh} sudo muster ${command}; or here, with --context ${localContext}`,
+    `run the command on the remote machine: ${ssh} sudo muster ${command}; or on this computer, with --context ${localContext}`,
   );
 }
 

@@ -30,8 +30,8 @@ function followSafeLink(typed: string, directory: string, name: string): string 
   if (end === undefined || directory === "/" || end.startsWith(`${directory}/`)) return end ?? path;
   throw new CommandFailure({
     code: "conflict",
-    message: `${typed}: ${path} is a link to ${end}, which an earlier copy may have created`,
-    next: `if this is intended, specify the path under ${end} directly`,
+    message: `${typed}: ${path} is a link to ${end}, outside the link's directory; an earlier muster cp may have created the link`,
+    next: `if you trust the link, specify the path under ${end} directly`,
   });
 }
 

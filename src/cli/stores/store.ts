@@ -118,7 +118,7 @@ function registerReads(store: StoreCommand, context: CliContext): void {
         throw new ProblemError({
           code: "not-found",
           message: `the store ${storeName(target)} has no key ${key}`,
-          next: "muster store ls lists the stores, and muster store ls STORE lists its keys",
+          next: "muster store ls lists the stores, and muster store ls STORE lists the keys of a store",
         });
       const isSeen = console.isOutputTerminal ?? console.terminal !== undefined;
       if (isSeen && value.secret && reveal !== true)
@@ -163,7 +163,9 @@ function registerWrites(store: StoreCommand, context: CliContext): void {
       const conditions = conditionsOf(options);
       if ((text === undefined) === (file === undefined))
         throw usageFailure(
-          "specify the value either as an argument or with --file, but not both",
+          text === undefined
+            ? "no value was given"
+            : "the value was given both as an argument and with --file",
           "pass the value as an argument, with --file PATH, or with --file - for standard input",
         );
       if (secret && text !== undefined)
@@ -211,7 +213,7 @@ function storeTarget(text: string, namespace: string): StoreKey {
   if (more.length === 0 && namePattern.test(key.name) && namePattern.test(key.namespace)) return key;
   throw usageFailure(
     `${JSON.stringify(text)} is not a valid store name`,
-    "use NAME or NAMESPACE/NAME; pass the key as a separate argument",
+    "use NAME or NAMESPACE/NAME, in lowercase letters, digits and '-'; pass the key as a separate argument",
   );
 }
 

@@ -32,7 +32,7 @@ export function deploymentTarget(text: string, namespace: string): DeploymentKey
   if (parts.length > 2 || !namePattern.test(key.name) || !namePattern.test(key.namespace))
     throw usageFailure(
       `${JSON.stringify(text)} is not a valid deployment name`,
-      "use NAME, or NAMESPACE/NAME",
+      "use NAME, or NAMESPACE/NAME; a name has at most 63 lowercase letters, digits or '-', and starts and ends with a letter or digit",
     );
   return key;
 }

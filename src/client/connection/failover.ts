@@ -110,7 +110,7 @@ function afterAttemptAt(host: string, error: unknown): unknown {
 function otherCaller(next: AgentConnection, first: AgentConnection): ProblemError {
   return new ProblemError({
     code: "unreachable",
-    message: `the request was not retried, because your user differs between machines: ${next.caller} on ${next.host}, but ${first.caller} on ${first.host}`,
+    message: `the request was not retried, because you are logged in as different users: ${next.caller} on ${next.host}, but ${first.caller} on ${first.host}`,
   });
 }
 

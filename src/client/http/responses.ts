@@ -59,7 +59,7 @@ export function brokenCopy(cause: unknown): ProblemError {
     {
       code: "unreachable",
       message: "the connection was lost before the copy was complete",
-      next: "run it again; the agent's log on the replica's node may say why",
+      next: "run the copy again; the agent's log on the replica's node may say why",
     },
     { cause },
   );

@@ -21,7 +21,7 @@ export function tokenIn(env: Env, url: string, note: (line: string) => void): st
     throw new CommandFailure({
       code: "usage",
       message: `${url} requires a token, and $MUSTER_TOKEN ${given === undefined ? "is not set" : faultOf(token)}`,
-      next: `set it to the token alone; ${newTokenHint}`,
+      next: `set $MUSTER_TOKEN to the token and nothing else; ${newTokenHint}`,
     });
   if (token !== given)
     note("note: ignoring whitespace around the token in $MUSTER_TOKEN; store the token without it");
@@ -59,7 +59,7 @@ function authoritiesIn(env: Env, variable: string): readonly string[] | undefine
     new CommandFailure({
       code: "usage",
       message: `$${variable} names ${path}, which ${why}`,
-      next: "set it to a PEM file with certificates, or unset it",
+      next: `set $${variable} to the path of a PEM file with certificates, or unset the variable`,
     });
   let bytes: Uint8Array;
   try {

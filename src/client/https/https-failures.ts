@@ -88,6 +88,6 @@ export function tokenRefused({ url }: HttpsHost): Problem {
   return {
     code: "unauthorized",
     message: `${url} does not accept $MUSTER_TOKEN: it belongs to another fleet, has expired, or was replaced or revoked`,
-    next: `set it to a valid token; ${newTokenHint}`,
+    next: `set $MUSTER_TOKEN to a valid token; ${newTokenHint}`,
   };
 }

@@ -175,7 +175,9 @@ export class IngressControllers {
       await session.write(Buffer.from("\n"));
       const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), await lineOf(output));
       if (!read.success)
-        throw new Error("the ingress controller may run a newer release: cannot parse its response");
+        throw new Error(
+          "the ingress controller responded, but this command cannot parse its response; the controller may run a newer release",
+        );
       if (this.#isClosed || this.#cached.size >= cachedMax) end();
       else this.#cached.set(promise, connection);
       return read.output;

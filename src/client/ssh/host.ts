@@ -27,7 +27,7 @@ export function parseHost(url: string): Outcome<Host, string> {
   const wrong = (why: string) => refused(`${JSON.stringify(url)} ${why}`);
   if (/^[\w.@-]+(:\d+)?$/.test(url) && !url.startsWith("-"))
     return wrong(
-      `lacks its scheme: ssh://${url}${url.includes("@") ? "" : `, or with a token https://${url}`}`,
+      `has no scheme: use ssh://${url}${url.includes("@") ? "" : `, or https://${url} if you have a token`}`,
     );
   const parts = /^ssh:\/\/(?:([^/]*)@)?(?:\[([^\]]*)\]|([^/:]*))(?::([^/]*))?(\/.*)?$/.exec(url);
   if (parts === null) return wrong(`is not of the form ${hostForm}`);

@@ -36,7 +36,7 @@ export class DrainWatch {
     return {
       code: "changed",
       message: `the drain of the node ${name} was cancelled by muster node ${condition === "cordoned" ? "cordon" : "uncordon"}, so its remaining replicas stay`,
-      next: `run muster node drain ${name} again to move them`,
+      next: `run muster node drain ${name} again to move the remaining replicas`,
     };
   }
 }

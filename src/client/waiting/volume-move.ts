@@ -46,7 +46,7 @@ export async function moveData(client: MusterClient, request: MoveRequest, watch
       throw new MoveAborted({
         code: "failed",
         message: `the data of ${joined(view.volumes.map((volume) => `${view.namespace}/${volume}`))} stays on ${view.fromName}: ${view.reason}`,
-        next: "its replicas keep running there; fix the cause and run the command again",
+        next: `the replicas that use the data keep running on ${view.fromName}; fix the cause and run the command again`,
       });
     if (ready.length === 0) return view;
     await untilReady(client, view, ready, watch);

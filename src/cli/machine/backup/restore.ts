@@ -19,7 +19,7 @@ export async function restorable(
     throw new ProblemError({
       code: "conflict",
       message: `nothing was restored: this machine is already a member of a fleet (${dataDirectory})`,
-      next: "muster up starts that fleet and resumes an interrupted restore; see docs/guides/backup.md to replace it with a backup",
+      next: "muster up starts that fleet and resumes an interrupted restore; to replace the fleet with a backup, see docs/guides/backup.md",
     });
   const secret =
     passphraseFile === undefined ? {} : { passphrase: await readPassphrase(passphraseFile, interrupted) };

@@ -43,7 +43,7 @@ function confirmationError(name: string, { found, nodes, stores }: Situation): E
   return usageFailure(
     `this would remove ${name} permanently: the fleet's keys would change on ${staying.map((node) => node.name).join(", ")}, and data that exists only on ${name} would be abandoned, so its replicas would start elsewhere with empty volumes${lost}`,
     found?.status === "alive"
-      ? `${name} is up, and only a dead machine can be forgotten; run muster down --forget on it instead`
+      ? `${name} is up, and only a dead machine can be forgotten; run muster down --forget on ${name} instead`
       : "add --yes to confirm; if you do not recognize one of the machines that get the new keys, forget that machine too",
   );
 }

@@ -90,7 +90,7 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
     );
   if (flags.some((word) => /^--restore(=|$)/.test(word)))
     throw usageFailure(
-      "a systemd service cannot use --restore: it restarts repeatedly, but a fleet is restored only once",
+      "a systemd service cannot use --restore: the flag would apply at every restart, but a fleet can be restored only once",
       "run muster up --detach --restore FILE, then muster down --keep, then install without --restore",
     );
   const quiet: CliContext = {
