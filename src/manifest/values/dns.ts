@@ -17,7 +17,7 @@ export function parseResolver(text: string): Outcome<string, string> {
   const address = parseAddress(text);
   return address.ok && isLoopback(address.value)
     ? refused(
-        "is a loopback address; the node forwards DNS queries, so it would refer to the node and not to the container: use another address",
+        "is a loopback address, which would reach the node and not the container, because the node forwards DNS queries: use another address",
       )
     : address;
 }

@@ -18,12 +18,19 @@ export function parseLabelChange(text: string): Outcome<LabelsAndTaintsChange["l
   if (ownLabels.some((own) => own === name)) return refused(`cannot be set: ${name} is a built-in label`);
   if (isFreeLabel(name) && (value === undefined || labelValuePattern.test(value)))
     return ok({ [name]: value ?? null });
-  return refused("is not of the form KEY=VALUE to set a label, or KEY- to remove one");
+  if (name === "") return refused("is not of the form KEY=VALUE to set a label, or KEY- to remove one");
+  return refused(
+    isFreeLabel(name)
+      ? "has an invalid label value: use at most 63 letters, digits, '.', '_' or '-', starting and ending with a letter or digit"
+      : "has an invalid label key: use at most 253 letters, digits, '.', '_', '/' or '-', starting and ending with a letter or digit",
+  );
 }
 
 /** Parses a taint change: `gpu` sets a taint, and `gpu-` removes it. */
 export function parseTaintChange(text: string): Outcome<LabelsAndTaintsChange["taints"], string> {
   const name = text.replace(/-$/, "");
   if (taintPattern.test(name)) return ok({ [name]: name === text });
-  return refused("is not of the form NAME to set a taint, or NAME- to remove one, such as gpu or gpu-");
+  return refused(
+    "is not of the form NAME to set a taint, or NAME- to remove one, such as gpu or gpu-; NAME has at most 63 letters, digits, '.', '_', '/' or '-', starting and ending with a letter or digit",
+  );
 }

@@ -48,7 +48,8 @@ const ipcSettings: ReadonlySet<string> = new Set([
 export function parseSysctl(name: string, text: string): Outcome<string, string> {
   if (!/^[a-z]+(?:\.[A-Za-z0-9_-]+)+$/.test(name))
     return refused(`${describe(name)} is not a kernel parameter such as net.core.somaxconn`);
-  if (name === "kernel.hostname") return refused(`${name} cannot be set here: use hostname`);
+  if (name === "kernel.hostname")
+    return refused(`${name} cannot be set as a sysctl: use the hostname setting`);
   if (!/^(?:net|fs\.mqueue)\./.test(name) && !ipcSettings.has(name))
     return refused(`${name} applies to the whole host, not to one replica: set it on the nodes`);
   const value = text.trim().replaceAll(/\s+/g, " ");
@@ -72,7 +73,7 @@ export function parseLabelLine(text: string): Outcome<readonly [string, string],
   if (at < 0) return refused("is not of the form NAME=value");
   return deploymentLabelPattern.test(text.slice(0, at))
     ? ok([text.slice(0, at), text.slice(at + 1)])
-    : refused("has an invalid label name");
+    : refused("has an invalid label name: use 1 to 4096 characters, without control characters");
 }
 
 export function parseStopTimeout(text: string): Outcome<number, string> {

@@ -77,7 +77,7 @@ function scalar<Value>(what: string, parse: (text: string) => Read<Value> | unde
 }
 
 function all<Value>(values: readonly Read<Value>[], max: number): Read<readonly Value[]> {
-  if (values.length > max) return refused(`more than ${max} items`);
+  if (values.length > max) return refused(`has ${values.length} items; the limit is ${max}`);
   const fault = values.find((value) => !value.ok);
   return fault ?? ok(values.flatMap((value) => (value.ok ? [value.value] : [])));
 }
@@ -89,7 +89,8 @@ export function parseHost(text: string): Read<string> {
     return refused(
       "has a port: clients connect to 80 and 443; set the replica's port in the field port, as in {host: NAME, port: 8080}",
     );
-  if (text.includes("/")) return refused("has a path: use the field path");
+  if (text.includes("/"))
+    return refused("has a path: write the path separately, as in {host: NAME, path: /api}");
   const wild = text.startsWith("*.") ? "*." : "";
   const rest = text.slice(wild.length);
   if (rest.includes("*")) return refused("has a * that is not its whole first label, as in *.example.org");
@@ -197,13 +198,14 @@ function headers(given: Json): Read<readonly Header[]> {
   const names = Object.keys(given).map((name) => name.toLowerCase());
   const read = Object.entries(given).map(([name, value], index): Read<Header> => {
     if (!/^[A-Za-z][\w-]{0,63}$/.test(name)) return refused(`${shown(name)} is not a valid header name`);
-    if (framing.test(name)) return refused(`${name} controls the connection, and cannot be set`);
-    if (names.indexOf(name.toLowerCase()) < index) return refused(`${name} is set a second time`);
+    if (framing.test(name)) return refused(`the header ${name} controls the connection, and cannot be set`);
+    if (names.indexOf(name.toLowerCase()) < index)
+      return refused(`the header ${name} is set a second time; header names are case-insensitive`);
     const text = typeof value === "object" ? undefined : String(value).trim();
     return text !== undefined && /^[ -[\]-~]{0,2048}$/.test(text)
       ? ok({ name, value: text })
       : refused(
-          `${name} needs one line of ASCII without a backslash, 2048 characters at most; "" removes the header`,
+          `the value of the header ${name} must be one line of at most 2048 ASCII characters, without a backslash; "" removes the header`,
         );
   });
   return all(read, 32);
@@ -283,7 +285,7 @@ export const siteValues = {
   addresses: (given: Json) => guards((isList(given) ? given : [given]).map(network)),
   rateLimit: scalar("a rate such as 100/s or 600/5m", parseRate),
   listen: scalar("a port, 1 to 65535", (text) =>
-    text === "80" ? refused("is the port of plain HTTP: choose another port") : parsePort(text),
+    text === "80" ? refused("is reserved for plain HTTP: choose another port") : parsePort(text),
   ),
   proxyProtocol: scalar("v1, v2, true or false", (text) =>
     proxyVersions.has(text) ? ok(proxyVersions.get(text)) : undefined,

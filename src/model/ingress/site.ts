@@ -244,6 +244,6 @@ function onlyPort(ports: readonly PortSpec[]): Outcome<number, string> {
   if (only !== undefined && numbers.length === 1) return ok(only);
   const has = only === undefined ? "no TCP port" : `the ports ${numbers.join(", ")}`;
   return refused(
-    `the deployment declares ${has}; specify the port on which it listens, as in {host: NAME, port: ${only ?? 80}}`,
+    `the deployment declares ${has}; specify the port that serves this host, as in {host: NAME, port: ${only ?? 80}}`,
   );
 }

@@ -87,7 +87,7 @@ test.each([
   ["CRON_TZ=Europe/Berlin 30 2 * * *", "timeZone: Europe/Berlin"],
   ["30 2 * * * /usr/bin/report", 'write "30 2 * * *"'],
   ["@daily root report", 'write "@daily"'],
-  ["*/90 * * * *", "a step is 1 to 60"],
+  ["*/90 * * * *", "the step after / must be from 1 to 60"],
   ["0 24 * * *", "24 as its hour"],
   ["0 22-2 * * *", "22-23,0-2"],
   ["0 0 * * 5#2", "day of the week"],

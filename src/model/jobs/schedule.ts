@@ -84,7 +84,7 @@ export function parseSchedule(text: string): Outcome<Schedule, string> {
   const longest = Math.max(...months.map((one) => longestMonths[one - 1] ?? 0));
   if (!isEitherDay && days.every((one) => one !== lastDay && one > longest))
     return refused(
-      `is never due: none of its months has a day ${days[0] ?? 0}. L is the last day of a month`,
+      `is never due: none of the selected months has a day ${days[0] ?? 0}; write L for the last day of a month`,
     );
   const isFixedTime = isNamed(minute) && isNamed(hour);
   return ok({ minutes, hours, days, months, weekdays, isEitherDay, isFixedTime });
@@ -137,7 +137,9 @@ function rangeOf(item: string, column: Column): Outcome<readonly number[], strin
   if (last < first) return refused(`a range must ascend, so write ${first}-${max},${min}-${last}`);
   const stride = Number(step ?? 1);
   if (stride < 1 || stride > max - min + 1)
-    return refused(`a step is 1 to ${max - min + 1}, and counting restarts at ${min}`);
+    return refused(
+      `the step after / must be from 1 to ${max - min + 1}, because the count restarts at ${min} after ${max}`,
+    );
   return ok(Array.from({ length: Math.floor((last - first) / stride) + 1 }, (_, at) => first + at * stride));
 }
 

@@ -43,6 +43,6 @@ export function takenPortsProblem(
   return {
     code: "unplaceable",
     message: `${deploymentName(key)} cannot publish its ports: ${[...reasons].toSorted().slice(0, holdersShown).join("; ")}`,
-    ...advise`nothing was changed; publish another port, or free this one first. ${{ kind: "list-deployments" }} shows the ports of deployments`,
+    ...advise`nothing was changed; publish another port, or free the taken port first. ${{ kind: "list-deployments" }} shows the ports of deployments`,
   };
 }

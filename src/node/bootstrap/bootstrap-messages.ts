@@ -48,7 +48,7 @@ export function noResponseProblem(spec: DeploymentSpec, failure: string | undefi
   const because = failure === undefined ? "" : ` (${failure})`;
   return {
     code: "unreachable",
-    message: `${formatCohortName(spec)} was not created: no node responded to the request for offers${because}`,
+    message: `${formatCohortName(spec)} was not created: no node responded when asked for free capacity${because}`,
     ...advise`try again; ${{ kind: "list-nodes" }} shows which nodes are up`,
   };
 }
@@ -62,7 +62,7 @@ export function unwitnessedProblem(
   return {
     code: "no-quorum",
     message: `${formatCohortName(spec)} was not created: it ${isStore(spec) ? "may already exist" : "is exclusive, and may already be running"} on ${names.join(", ")}, which ${names.length === 1 ? "does" : "do"} not respond`,
-    ...advise`run the command again when these machines respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
+    ...advise`run the command again when the listed machines respond; if a machine is gone permanently: ${brieflyForEach("forget-node", names)}`,
   };
 }
 
@@ -75,7 +75,7 @@ export function bootstrapProblem(
   >,
 ): Problem {
   const name = formatCohortName(spec);
-  const again = "run the command again: it will apply to the existing one";
+  const again = `run the command again; if ${name} exists by then, the command applies to it`;
   switch (obstacle.kind) {
     case "no-fleet":
       return {

@@ -34,7 +34,7 @@ export function refusalProblem(
     case "unanswered":
       return {
         code: "unreachable",
-        message: `${name} was not recovered: some machines that are up did not report their copy of its state`,
+        message: `${name} was not recovered: some running machines did not respond when asked for their copy of the Raft state`,
         next: "run the command again",
       };
     case "exclusive":
@@ -53,7 +53,7 @@ export function refusalProblem(
       return {
         code: "internal",
         message: `${name} was not recovered: ${refusal.error}`,
-        next: "use another node",
+        next: "run the command again on another node",
       };
     default:
       return unreachable(refusal);

@@ -78,7 +78,7 @@ test("apply rejects a secret file with no content to keep, or with content seale
   const fresh = await node.muster("apply -f -", manifest(""));
   expect([fresh.code, fresh.errors]).toEqual([
     1,
-    `muster: default/db has no existing content of ${place} to keep; nothing was changed\n` +
+    `muster: the secret file ${place} has no content in the manifest, and default/db has no stored copy; nothing was changed\n` +
       "next: provide the file's content once, either in the manifest or through the Compose file that it came from\n",
   ]);
   const foreign = await node.muster("apply -f -", manifest(`muster-sealed:${"a".repeat(128)}`));

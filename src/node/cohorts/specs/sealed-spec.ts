@@ -49,7 +49,7 @@ export function sealedSpec(
     if (source === undefined || content === undefined) {
       problems.push({
         code: "invalid-spec",
-        message: `${name} has no existing content of ${file.path} to keep; nothing was changed`,
+        message: `the secret file ${file.path} has no content in the manifest, and ${name} has no stored copy; nothing was changed`,
         next: "provide the file's content once, either in the manifest or through the Compose file that it came from",
       });
       return file;
@@ -69,7 +69,7 @@ export function sealedSpec(
     if (isConfined === true && file.content !== undefined && isSealed(content) && sealed !== content)
       problems.push({
         code: "forbidden",
-        message: `the content of ${file.path} of ${name} was sealed for another deployment, container or path, and only an operator may move a sealed file`,
+        message: `the content of ${file.path} in ${name} was sealed for another deployment, container or path, and only an operator may move a sealed file`,
         next: "provide the file's content in plain text",
       });
     // Derive `binary` from the plaintext, because the flag may be missing from a file whose content is
