@@ -126,7 +126,8 @@ describe("exit codes and failures", () => {
     expect(text).toEqual({
       code: 1,
       out: "",
-      errors: "muster: there is no deployment default/gone\nnext: muster ps -A lists all of them\n",
+      errors:
+        "muster: there is no deployment default/gone\nnext: muster ps -A lists the deployments of all namespaces\n",
     });
     const json = await muster(["inspect", "gone", "--json"]);
     expect(json.code).toBe(1);
@@ -134,7 +135,7 @@ describe("exit codes and failures", () => {
       problem: {
         code: "not-found",
         message: "there is no deployment default/gone",
-        next: "muster ps -A lists all of them",
+        next: "muster ps -A lists the deployments of all namespaces",
         helps: [{ kind: "find-deployment", name: "gone" }],
       },
     });

@@ -4,6 +4,7 @@
  */
 import type { Server } from "bun";
 import { chmodSync } from "node:fs";
+import { errorMessage } from "../model/error-message.ts";
 import { rootCaller } from "../model/permissions/caller.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import type { NodeApi } from "../node/node-api.ts";
@@ -85,8 +86,8 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
       throw new ProblemError(
         {
           code: "conflict",
-          message: `cannot listen on ${at.hostname}:${at.port}`,
-          next: `choose another port with ${setting}`,
+          message: `cannot listen on ${at.hostname}:${at.port}: ${errorMessage(error)}`,
+          next: `choose another address or port with ${setting}`,
         },
         { cause: error },
       );

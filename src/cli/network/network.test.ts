@@ -144,7 +144,7 @@ test("resolve handles SRV queries and reverse lookups", async () => {
   expect(unknown.errors).toContain(
     "shop/web declares no port 81/tcp, so _81._tcp.web.shop does not resolve\n",
   );
-  expect(unknown.errors).toContain("it declares 80/tcp\n");
+  expect(unknown.errors).toContain("the deployment declares 80/tcp\n");
   expect((await node.muster("resolve 10.1.2.3")).errors).toContain("has the address 10.1.2.3\n");
 });
 

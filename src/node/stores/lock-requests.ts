@@ -61,7 +61,9 @@ export class LockRequests {
   async lock(store: StoreKey, request: LockRequest): Promise<Outcome<AsyncIterable<LockLine>, Problem>> {
     const openedAt = this.#ports.clock.now();
     if (this.#readers >= lockReadersMax)
-      return refused(tooMany(`this machine serves ${lockReadersMax} lock holders and waiters`));
+      return refused(
+        tooMany(`this node has reached its limit of ${lockReadersMax} lock holders and waiters`),
+      );
     const charter = await this.#ports.route.getOrCreate(store);
     return charter.ok ? ok(this.#lines(store, charter.value, request, openedAt)) : charter;
   }
@@ -212,9 +214,11 @@ export class LockRequests {
 const readerKey = (store: string, lock: string, id: string): string => `${store}/${lock} ${id}`;
 
 function fullProblem({ namespace, name }: StoreKey, of: "locks" | "waiters"): Problem {
-  return tooMany(`the store ${namespace}/${name} has ${of === "locks" ? locksMax : waitersMax} ${of}`);
+  return tooMany(
+    `the store ${namespace}/${name} has reached its limit of ${of === "locks" ? locksMax : waitersMax} ${of}`,
+  );
 }
 
 function tooMany(message: string): Problem {
-  return { code: "too-many-requests", message: `${message}, which is the limit`, next: "try again later" };
+  return { code: "too-many-requests", message, next: "try again later" };
 }

@@ -22,14 +22,14 @@ export function noStore(store: StoreKey): Problem {
 }
 
 export function noValue(store: StoreKey, key: string): Problem {
-  return { code: "not-found", message: `the store ${storeName(store)} has no value ${key}` };
+  return { code: "not-found", message: `the store ${storeName(store)} has no key ${key}` };
 }
 
 export function unknownStore(store: StoreKey, silent: readonly string[]): Problem {
   return {
     code: "no-quorum",
-    message: `cannot determine whether the store ${storeName(store)} exists: the nodes that would store its record cannot be reached (${silent.join(", ")})`,
-    ...advise`try another machine, or try again when these respond; if one is gone permanently: ${brieflyForEach("forget-node", silent)}`,
+    message: `cannot determine whether the store ${storeName(store)} exists: its directory nodes cannot be reached (${silent.join(", ")})`,
+    ...advise`retry from another node, or when the listed nodes respond; if a node is gone permanently: ${brieflyForEach("forget-node", silent)}`,
   };
 }
 
@@ -95,6 +95,6 @@ export function noResponseProblem(
   return {
     code: "no-quorum",
     message: `the store ${store} has no quorum: too few of its Raft voters respond (${voters.join(", ")})${unsure}`,
-    ...advise`${stale}bring a voter back; or make sure that these machines are off, then give up ${recoveryLoss(charter)}: ${{ kind: "recover-store", store }}`,
+    ...advise`${stale}bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(charter)}: ${{ kind: "recover-store", store }}`,
   };
 }

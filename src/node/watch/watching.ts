@@ -49,7 +49,7 @@ export class Watching implements WatchApi {
       return refused({
         code: "too-many-requests",
         message: `this node already serves ${readersMax} watch streams, which is the limit`,
-        next: "watch on another node, or close one of these streams",
+        next: "watch on another node, or close a watch stream on this node",
       });
     const namespaces =
       namespace === undefined ? within : [namespace].filter((one) => within?.includes(one) ?? true);
@@ -77,7 +77,7 @@ export class Watching implements WatchApi {
     return refused({
       code: "too-many-requests",
       message: `this node already serves ${readersMax} route streams, which is the limit`,
-      next: "close one of these streams",
+      next: "close a route stream on this node, then retry",
     });
   }
 

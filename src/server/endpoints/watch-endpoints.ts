@@ -189,7 +189,7 @@ function programOf(caller: Caller, named: string | undefined): string {
     );
   throw new ProblemError({
     code: "forbidden",
-    message: `${caller.name} may not watch these routes: only the program itself or an operator may`,
+    message: `${caller.name} may not watch ${program === undefined ? "routes" : `the routes of the program ${program}`}: only the program that serves the routes or an operator may`,
   });
 }
 

@@ -302,7 +302,7 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
       if ((await ownImages())(reference)) return api.inspect(reference);
       throw new ProblemError({
         code: "not-found",
-        message: `no deployment of ${caller.namespaces?.join(", ")} uses the image ${reference}`,
+        message: `no deployment in your namespaces (${caller.namespaces?.join(", ")}) uses the image ${reference}`,
         ...advise`${{ kind: "list-images" }} lists the images that you may see`,
       });
     },

@@ -27,6 +27,6 @@ export async function refuseNewWildcards(
   throw new ProblemError({
     code: "forbidden",
     message: `${deploymentName(spec)} uses the wildcard host ${added.join(", ")}, which an operator must allow first`,
-    next: `list single names, or ask an operator to run: muster namespace quota ${spec.namespace} --wildcards '${[...listed, ...added].join(",")}'`,
+    next: `use exact host names instead of the wildcard, or ask an operator to run: muster namespace quota ${spec.namespace} --wildcards '${[...listed, ...added].join(",")}'`,
   });
 }

@@ -60,8 +60,8 @@ export class ReplicaSocket {
       tooMany: () =>
         this.#tooMany(
           areAllTaken()
-            ? `the programs of this machine have ${allConnectionsMax} connections to its agent`
-            : `${caller.name} has ${connectionsMax} connections to this agent`,
+            ? `the programs of this machine have reached the limit of ${allConnectionsMax} connections to its agent`
+            : `${caller.name} has reached the limit of ${connectionsMax} connections to this agent`,
         ),
     });
   }
@@ -133,7 +133,9 @@ export class ReplicaSocket {
    */
   #checkWatchLimits({ name }: Caller): void {
     if ([...this.#watches.values()].filter((one) => one === name).length >= watchesMax.replica)
-      throw new ProblemError(this.#tooMany(`${name} has ${watchesMax.replica} watches at this agent`));
+      throw new ProblemError(
+        this.#tooMany(`${name} has reached the limit of ${watchesMax.replica} open watches on this node`),
+      );
     const all = this.#parts.all();
     const deployment = this.caller.program?.deployment;
     const shares = [
@@ -146,14 +148,14 @@ export class ReplicaSocket {
     ];
     for (const { who, max, sockets } of shares)
       if (sockets.reduce((sum, one: ReplicaSocket) => sum + one.#watches.size, 0) >= max)
-        throw new ProblemError(this.#tooMany(`${who} ${max} watches at this agent`));
+        throw new ProblemError(this.#tooMany(`${who} reached the limit of ${max} open watches on this node`));
   }
 
   #tooMany(message: string): Problem {
     const problem: Problem = {
       code: "too-many-requests",
-      message: `${message}, which is the limit`,
-      next: "close some of them, then retry",
+      message,
+      next: "close a watch or another connection to the agent, then retry",
     };
     this.#log.refused(problem);
     return problem;

@@ -410,7 +410,7 @@ export function checkedJson<Schema extends v.GenericSchema>(
     throw new ProblemError({
       code: "invalid-request",
       message: `the body has more than ${valuesMax} values`,
-      next: "send fewer; docs/reference/limits.md has the limits of requests",
+      next: "send a smaller body; docs/reference/limits.md has the limits of requests",
     });
   if (isTooDeep(json))
     throw new ProblemError({

@@ -51,7 +51,7 @@ export class UserSocketDirectory {
   publish(socket: string, name: string, uid: number): void {
     const path = this.#socketOf(name);
     if (Buffer.byteLength(path) > pathBytesMax)
-      throw new Error(`${path} is longer than ${pathBytesMax} bytes`);
+      throw new Error(`the socket path ${path} is longer than ${pathBytesMax} bytes`);
     chmodSync(socket, socketMode);
     lchownSync(socket, uid, -1);
     renameSync(socket, path);
@@ -106,7 +106,8 @@ export class UserSocketDirectory {
   }
 
   #socketOf(name: string): string {
-    if (basename(name) !== name) throw new Error("the user's name is not a valid file name");
+    if (basename(name) !== name)
+      throw new Error(`the user name ${name} cannot be used as a socket file name`);
     return userSocket(this.#path, name);
   }
 
@@ -130,5 +131,6 @@ function ensureSafeDirectory(path: string, { isShared }: { readonly isShared: bo
     throw new Error(`${path} is ${found.isSymbolicLink() ? "a link" : "not a directory"}`);
   const isOwn = found.uid === 0 || found.uid === process.geteuid?.();
   const isOpen = (found.mode & writableByOthers) !== 0 && !(isShared && (found.mode & sticky) !== 0);
-  if (!isOwn || isOpen) throw new Error(`${path} is writable by users other than root`);
+  if (!isOwn) throw new Error(`${path} is owned by UID ${found.uid}, not by root or the agent's user`);
+  if (isOpen) throw new Error(`${path} is writable by users other than root`);
 }

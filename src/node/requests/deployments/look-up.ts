@@ -91,8 +91,8 @@ export function absenceProblem(
   if (names.length === 0) return notFound(key);
   return {
     code: "no-quorum",
-    message: `cannot determine whether ${key.namespace}/${key.name} exists: the nodes that would store its record cannot be reached (${names.join(", ")})`,
-    ...advise`try another machine, or run the command again when the unreachable machines respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
+    message: `cannot determine whether ${key.namespace}/${key.name} exists: its directory nodes cannot be reached (${names.join(", ")})`,
+    ...advise`retry from another node, or when the listed nodes respond; if a node is gone permanently: ${brieflyForEach("forget-node", names)}`,
   };
 }
 
@@ -100,6 +100,6 @@ export function notFound({ namespace, name }: DeploymentKey): Problem {
   return {
     code: "not-found",
     message: `there is no deployment ${namespace}/${name}`,
-    ...advise`${{ kind: "find-deployment", name }} lists all of them`,
+    ...advise`${{ kind: "find-deployment", name }} lists the deployments of all namespaces`,
   };
 }

@@ -150,8 +150,8 @@ async function portProblem(names: FollowedNames, name: string, from: string): Pr
     message: `${owner.namespace}/${owner.name} declares ${lacking}, so ${name} does not resolve`,
     next:
       declared.length === 0
-        ? `declare it: ports: [${isNumber ? label : "5432"}] in its manifest`
-        : `it declares ${declared.join(", ")}`,
+        ? `declare the port in the deployment's manifest, such as ports: [${isNumber ? label : "5432"}]`
+        : `the deployment declares ${declared.join(", ")}`,
   };
 }
 

@@ -55,7 +55,7 @@ export async function shareData(
         const [name, where] = [deploymentName(spec), view.member(node)?.name ?? node];
         return {
           code: "unreachable",
-          message: `${name} cannot share ${volume}: the request to ${where}, which has its data, failed: ${String(error)}`,
+          message: `${name} cannot share ${volume}: the request to ${where}, which has the volume's data, failed: ${String(error)}`,
           ...awayDataAdvice(name, where),
         };
       }
