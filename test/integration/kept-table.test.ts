@@ -60,7 +60,7 @@ describe.if(canRun("managed nftables tables", networkPrograms))("a managed table
     await runNft("flush ruleset");
     afterwards = Array.from({ length: 3 }, () => "flush ruleset");
     await expect(table.change("let in", member("0a000002"))).rejects.toThrow(
-      "cannot write the nftables table kept: another process deletes it",
+      "cannot write the nftables table kept: another process keeps deleting the table",
     );
     await table.repair();
     expect(await listed()).toMatch(/10\.0\.0\.1, 10\.0\.0\.2[^]*ip saddr @members accept/);

@@ -423,7 +423,7 @@ describe("cp", () => {
     for (const [args, word] of [
       [["cp", "web:/a", "web:/b"], "both source and target"],
       [["cp", "/tmp", "/var"], "neither source nor target"],
-      [["cp", "web:", "/tmp"], "has no path"],
+      [["cp", "web:", "/tmp"], "has no container path"],
       [["cp", "we b:/x", "/tmp"], "is not a valid deployment name"],
     ] as const) {
       const { code, errors } = await muster(args);

@@ -34,5 +34,7 @@ test.each(["\0", "y\n", "7"])("an endless stream of %j is rejected as not being 
 
 test("input that starts like an archive is limited in size", async () => {
   const gzip = Buffer.concat([Bun.gzipSync("a"), Buffer.alloc(1_000)]);
-  await expect(Array.fromAsync(checked(endless(gzip), 51_200, "it"))).rejects.toThrow("exceeds the 50Ki");
+  await expect(Array.fromAsync(checked(endless(gzip), 51_200, "it"))).rejects.toThrow(
+    "exceeds the limit of 50Ki",
+  );
 });

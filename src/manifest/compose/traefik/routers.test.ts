@@ -148,8 +148,8 @@ const rewrite = (kind: string, regex: string, replacement: string): readonly str
 test.each<[readonly string[], string]>([
   [["headers.sslhost=${UNSET}", "headers.sslforcehost=true"], "sslhost and 1 more of x are ignored"],
   [["headers.accesscontrolalloworiginlist=*"], "CORS"],
-  [["headers.customrequestheaders.Connection=upgrade"], "is not set: Connection controls"],
-  [["headers.customresponseheaders.X-Name=Zoë"], "is not set: X-Name"],
+  [["headers.customrequestheaders.Connection=upgrade"], "is not set: the header Connection controls"],
+  [["headers.customresponseheaders.X-Name=Zoë"], "is not set: the value of the header X-Name"],
   [["headers.allowedhosts=a.org,b.org"], ""],
   [["buffering.maxresponsebodybytes=1000"], "does not limit responses"],
   [["buffering.maxrequestbodybytes=1000"], "411"],
