@@ -288,7 +288,7 @@ test("an unsuitable target, a slow copy, a cancellation or a deletion aborts a m
   expect(await fleet.move({ withinMs: 1 })).toMatchObject({ stage: "given-up", toName: third.name });
   const move = await fleet.begun({});
   expect((await fleet.begun({ to: third.name })).id).toBe(move.id);
-  expect(await refusal({ to: to.name })).toContain("is moving");
+  expect(await refusal({ to: to.name })).toContain("is already moving");
   const removal = third.agent?.volumes.remove(db, "data").catch(String);
   expect(await fleet.ask(async () => removal)).toContain("is moving");
   expect(await fleet.ask((agent) => agent.moves.cancel(move, {}))).toMatchObject({
