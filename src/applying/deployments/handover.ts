@@ -9,6 +9,7 @@ import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec
 import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown } from "../../model/deployment/listed-deployment.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { OpenQuestion } from "../failures.ts";
@@ -83,10 +84,10 @@ export async function handoverOf(
  * Returns the shared volumes that a service mounts read-write. An old and a new deployment, such as two
  * database servers, must not write to the same volume at once.
  */
-function writableVolumesOf({ namespace, template, job }: DeploymentSpec): readonly string[] {
-  const mounts = job === undefined ? allVolumeMountsOf(template) : [];
-  return mounts.flatMap(({ shared, readOnly, volume }) =>
-    shared === true && !readOnly ? `${namespace}/${volume}` : [],
+function writableVolumesOf(spec: DeploymentSpec): readonly string[] {
+  if (workloadOf(spec).kind === "job") return [];
+  return allVolumeMountsOf(spec.template).flatMap(({ shared, readOnly, volume }) =>
+    shared === true && !readOnly ? `${spec.namespace}/${volume}` : [],
   );
 }
 

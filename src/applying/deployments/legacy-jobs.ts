@@ -7,6 +7,7 @@ import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type ContainerTemplate, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
@@ -39,7 +40,7 @@ async function storedFormOf(
     if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
     throw error;
   });
-  if (view?.status !== "active" || view.spec.job !== undefined) return undefined;
+  if (view?.status !== "active" || workloadOf(view.spec).kind === "job") return undefined;
   for (const form of [plain, legacyFormOf(plain, "timeoutMs"), legacyFormOf(plain, "periodMs")]) {
     const { template } = hasSecrets(form.template) ? await client.sealed(form) : form;
     if (templateHashOf(template) === templateHashOf(view.spec.template)) return form;

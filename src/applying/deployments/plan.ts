@@ -23,6 +23,7 @@ import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 
 export interface DeploymentChange {
   readonly kind: "deployment";
@@ -223,7 +224,9 @@ export function changeOf(
     ...about,
     action: isRun && areOtherFieldsSame && view.heldUpdate === undefined ? "none" : "change",
     replaced:
-      isOther && spec.job === undefined ? Math.min(spec.replicas, replacedBy(spec, view, tags).length) : 0,
+      isOther && workloadOf(spec).kind !== "job"
+        ? Math.min(spec.replicas, replacedBy(spec, view, tags).length)
+        : 0,
     fields: [
       ...differences(view.spec, spec),
       ...tags.moved.map(({ image, ...digests }) => ({ path: `digest of ${image}`, ...digests })),

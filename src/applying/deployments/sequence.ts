@@ -6,6 +6,7 @@ import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec
 import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 export class Sequence {
@@ -69,14 +70,14 @@ export class Sequence {
    * `after`).
    */
   isJob(spec: DeploymentSpec): boolean {
-    if (spec.job !== undefined) return true;
+    if (workloadOf(spec).kind === "job") return true;
     const name = deploymentName(spec);
     return [...this.#specs.values()].some(({ after }) => after?.[name] === "ended");
   }
 
   /** Returns whether declaring a new version starts a run. A scheduled job runs only on its schedule. */
   runsWhenDeclared(spec: DeploymentSpec): boolean {
-    return this.isJob(spec) && spec.job?.schedule === undefined && spec.replicas > 0;
+    return this.isJob(spec) && !isScheduledJob(spec) && spec.replicas > 0;
   }
 
   /** Returns true for a failed job, which `apply` runs again. A successful job is not repeated. */
@@ -121,7 +122,7 @@ function noneWhenRefused(error: unknown): readonly DeploymentView[] {
 function hasReached(view: DeploymentView | undefined, milestone: Milestone): boolean {
   if (view?.freshness.source !== "steward" || view.awaits !== undefined) return false;
   // The result of an earlier scheduled run is irrelevant to this apply.
-  if (view.spec.job?.schedule !== undefined) return true;
+  if (isScheduledJob(view.spec)) return true;
   if (view.job !== undefined) return resultOf(view) === "ok";
   const replicas = view.replicas.filter(({ phase }) => phase !== "broken");
   const isAlone = replicas.every(({ templateHash }) => templateHash === view.templateHash);

@@ -6,6 +6,7 @@ import { baseHash } from "../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./plan.ts";
@@ -41,8 +42,9 @@ const settleMs = 5_000;
 export function isRunning(view: DeploymentView, sinceMs: number, nowMs: number): boolean {
   const { spec, job, replicas, templateHash } = view;
   if (view.freshness.source !== "steward" || view.heldUpdate !== undefined) return false;
-  if (spec.replicas === 0 || spec.job?.schedule !== undefined) return true;
-  if (spec.job !== undefined) return job?.last?.templateHash === templateHash && job.last.result === "ok";
+  if (spec.replicas === 0 || isScheduledJob(spec)) return true;
+  if (workloadOf(spec).kind === "job")
+    return job?.last?.templateHash === templateHash && job.last.result === "ok";
   const isGood = (one: ReplicaView): boolean =>
     one.phase === "completed"
       ? one.exitCode === 0
@@ -95,7 +97,7 @@ function failureOf(view: DeploymentView, version: string, isOther: boolean): str
   if (isOwn && (isOther || status === "paused")) return formatReason(failure.cause);
   // A failed run of a scheduled job is not a sync failure, because the job runs again at its next scheduled
   // time.
-  if (isOther || view.spec.job?.schedule !== undefined || !hasFailed(view)) return undefined;
+  if (isOther || isScheduledJob(view.spec) || !hasFailed(view)) return undefined;
   return view.job === undefined
     ? "a replica has exited and will not be restarted"
     : `its run failed: ${formatReason(view.job.last?.reason ?? "it was stopped")}`;

@@ -6,6 +6,7 @@ import { waitUntilGone, readinessWaiter, type WaitOptions } from "../../client/w
 import type { Key, Reached } from "../kind.ts";
 import type { Note } from "../note.ts";
 import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 
 export interface DeploymentWrite {
   readonly kind: "deployment";
@@ -38,8 +39,8 @@ export function waitFor(
   const untilReady = readinessWaiter(client, key, response);
   return async (options) => {
     const { running, desired, spec } = await untilReady(options);
-    if (spec.job !== undefined)
-      return spec.job.schedule === undefined && spec.replicas > 0 ? "completed" : "accepted";
+    if (workloadOf(spec).kind === "job")
+      return !isScheduledJob(spec) && spec.replicas > 0 ? "completed" : "accepted";
     return running === 0 && desired > 0 ? "completed" : "running";
   };
 }

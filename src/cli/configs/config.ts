@@ -16,6 +16,7 @@ import {
 } from "../../model/storage/config.ts";
 import { bytesOfContent } from "../../model/container/file-content.ts";
 import { stopsFirstWarning } from "../../model/deployment/stop-first.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import { formatAge } from "../../format/duration.ts";
 import { CommandFailure } from "../../client/failures.ts";
@@ -236,12 +237,12 @@ async function waitForConsumer(
     const copy = copyOf(seen.spec.template.configs, key.name);
     const hasVersion =
       copy === undefined ||
-      seen.spec.template.oneOff !== undefined ||
+      workloadOf(seen.spec).kind === "one-off" ||
       (copy.declined ?? copy).version >= version;
     return { done: hasVersion ? seen : undefined, state: `${name} ${waitSubject.lacks}` };
   });
   const copy = copyOf(view.spec.template.configs, key.name);
-  if (copy === undefined || view.spec.template.oneOff !== undefined) return [];
+  if (copy === undefined || workloadOf(view.spec).kind === "one-off") return [];
   if (copy.declined?.version === version)
     throw new CommandFailure({
       code: "failed",

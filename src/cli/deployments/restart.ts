@@ -8,6 +8,7 @@ import {
   type DiscardOption,
 } from "../../model/storage/unnamed-data.ts";
 import { sanitize } from "../../model/sanitize.ts";
+import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import {
   tagNotes,
   tagsOfRestart,
@@ -109,7 +110,7 @@ async function unresponsiveHosts(
   const names = new Set(keys.map(deploymentName));
   const views = (await client.deployments(undefined)).filter(isKnown);
   const replicas = views.flatMap((view) =>
-    names.has(deploymentName(view)) && view.spec.job === undefined ? view.replicas : [],
+    names.has(deploymentName(view)) && workloadOf(view.spec).kind !== "job" ? view.replicas : [],
   );
   return unresponsive.filter(({ id }) => replicas.some(({ node }) => node === id)).map(({ name }) => name);
 }
@@ -142,8 +143,8 @@ async function restartNamespace(
  * Otherwise a database migration, for example, would run a second time while its database is also restarting.
  */
 function hasSucceeded({ desired, replicas, spec, job }: DeploymentView): boolean {
-  if (spec.job !== undefined)
-    return spec.job.schedule === undefined && job?.working === undefined && job?.last?.result === "ok";
+  if (workloadOf(spec).kind === "job")
+    return !isScheduledJob(spec) && job?.working === undefined && job?.last?.result === "ok";
   return (
     desired > 0 &&
     replicas.length >= desired &&

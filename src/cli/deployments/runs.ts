@@ -5,6 +5,7 @@ import type { RunsView, RunView } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { noteUnknown } from "./status/incomplete-list-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -39,7 +40,7 @@ export function registerRuns(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       if (name === undefined) {
         const views = await client.deployments(options.allNamespaces === true ? undefined : flags.namespace);
-        const jobs = views.filter(isKnown).filter(({ spec }) => spec.job !== undefined);
+        const jobs = views.filter(isKnown).filter(({ spec }) => workloadOf(spec).kind === "job");
         const json = jobs.map(({ namespace, name: own, job }) => ({ namespace, name: own, ...job }));
         await show(context, flags, json, () => formatJobs(jobs));
         await noteUnknown(context, views);

@@ -1,5 +1,6 @@
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { writeEach } from "../../applying/batch-writes.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -53,5 +54,5 @@ export function registerStop(program: Program, context: CliContext): void {
  * spec, because `desired` is 0 between runs.
  */
 function replicasOf({ spec, desired }: DeploymentView): number {
-  return spec.job === undefined ? desired : spec.replicas;
+  return workloadOf(spec).kind === "job" ? spec.replicas : desired;
 }

@@ -5,6 +5,7 @@ import { commandOf } from "../../model/problems/advice-text.ts";
 import type { JobView, Run } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { isScheduledJob } from "../../model/deployment/workload.ts";
 import { CommandFailure } from "../failures.ts";
 import { formatRunResult } from "../../format/job-status.ts";
 
@@ -21,7 +22,7 @@ export function isJobFulfilled(
   const { spec, replicas } = view;
   if (spec.replicas === 0)
     return working === undefined && replicas.every(({ phase }) => phase === "broken" || phase === "stopped");
-  if (spec.job?.schedule !== undefined) return nextDueMs !== undefined;
+  if (isScheduledJob(spec)) return nextDueMs !== undefined;
   if (working !== undefined || waiting !== undefined || last?.templateHash !== view.templateHash)
     return false;
   if (last.result !== "ok") throw runFailure(view, last);

@@ -4,6 +4,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import { isOver, type MoveRequest, type MoveView } from "../../model/storage/volume-move.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { allKnown, isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { readAll } from "../queries/known-views.ts";
 import { CommandFailure, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
@@ -154,7 +155,7 @@ async function readyReplicas(client: MusterClient, move: MoveView): Promise<read
   return (await movedDeployments(client, move)).filter(isKnown).flatMap(({ name, replicas, spec }) => {
     const moving = move.deployments.find((one) => one.name === name)?.replicas ?? [];
     const serving = replicas.filter(({ replica, ready }) => ready && moving.includes(replica));
-    return spec.template.restart === "always" && spec.job === undefined
+    return spec.template.restart === "always" && workloadOf(spec).kind !== "job"
       ? serving.map(({ replica }) => ({ name, replica }))
       : [];
   });

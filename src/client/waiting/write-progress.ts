@@ -5,6 +5,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatImages } from "../../model/deployment/template.ts";
 import { problemsOf, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { CommandFailure } from "../failures.ts";
 import { isJobFulfilled } from "./job-progress.ts";
 import { Settling } from "./settling.ts";
@@ -156,7 +157,8 @@ function refuseOthers(view: DeploymentView, write: WriteResponse): void {
   const isSameTemplate = view.templateHash === write.templateHash;
   // The replica count of jobs, per-node deployments and autoscaled deployments changes by itself, so a
   // different count is no conflict.
-  const isSpread = spec.job !== undefined || (hasDynamicReplicaCount(spec) && desired * write.desired > 0);
+  const isSpread =
+    workloadOf(spec).kind === "job" || (hasDynamicReplicaCount(spec) && desired * write.desired > 0);
   if (status === "active" && isSameTemplate && (isSpread || desired === write.desired)) return;
   const replicas = desired === 1 ? "1 replica" : `${desired} replicas`;
   const change = isSameTemplate

@@ -19,6 +19,7 @@ import type { CohortState } from "./state.ts";
 import { formatImages } from "../../model/deployment/template.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import type { StoreState } from "./store/state.ts";
 
 export interface BootstrapParams {
@@ -73,7 +74,7 @@ export const bootstrapTerm = 1;
 export function initialCohortState(params: BootstrapParams): CohortState {
   const state = declaredState(params);
   const { places = [], templateHash, atMs, founder: actor } = params;
-  if (state.spec.job !== undefined) {
+  if (workloadOf(state.spec).kind === "job") {
     // A job gets no initial awards, because it may have no run yet. The leader schedules replicas when a run
     // starts.
     const draft = openDraft(state, bootstrapIndex, { atMs, actor });

@@ -25,6 +25,7 @@ import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import { placementRequestFor, type OfferResults } from "./request-offers.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { isScheduledJob } from "../../model/deployment/workload.ts";
 import { sourceDataNode } from "./one-off-data.ts";
 import type { StoreState } from "../../core/cohort/store/state.ts";
 
@@ -117,7 +118,7 @@ export async function initialPlacement(
       awaited.length > 0 ||
       isMoreImportant ||
       isWaiting ||
-      spec.job?.schedule !== undefined ||
+      isScheduledJob(spec) ||
       isNearOthers(spec.place),
     isWaiting,
   };

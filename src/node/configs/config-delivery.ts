@@ -9,6 +9,7 @@ import {
 } from "../../model/storage/config.ts";
 import { byField } from "../../model/cohort/event.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
@@ -72,7 +73,7 @@ export class ConfigDelivery {
     if (!isKnown(view)) return { name, effect: "untold" };
     const { template } = view.spec;
     const before = copyOf(template.configs, copy.name);
-    if (before === undefined || template.oneOff !== undefined) return undefined;
+    if (before === undefined || workloadOf(view.spec).kind === "one-off") return undefined;
     const requestId = sha256Hex(`configs ${copy.name} ${copy.setMs} ${freshness.index}`);
     const response = await this.#ports.deployments.change(
       view,

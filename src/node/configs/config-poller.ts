@@ -5,6 +5,7 @@
  */
 import { newerCopiesFor } from "../../model/storage/config.ts";
 import type { GroupId } from "../../model/ids.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
@@ -88,9 +89,9 @@ export class ConfigPoller {
 
 /** Returns a key that changes whenever the group should poll again, or undefined if it need not poll. */
 function pollKeyOf({ state, isSteward }: Group): string | undefined {
-  const { configs, oneOff } = state?.spec.template ?? {};
-  if (state?.status !== "active" || configs === undefined || oneOff !== undefined || !isSteward)
-    return undefined;
+  if (state?.status !== "active" || !isSteward) return undefined;
+  const { configs } = state.spec.template;
+  if (configs === undefined || workloadOf(state.spec).kind === "one-off") return undefined;
   // Poll again after a merge of lineages, because the other lineage may have received a config version that
   // this one missed.
   const met = state.relations?.met.map(({ group }) => group) ?? [];

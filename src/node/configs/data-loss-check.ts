@@ -8,6 +8,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import type { Problem } from "../../model/problems/problem.ts";
 import { uncheckedDataProblem, unnamedDataProblem } from "../../model/storage/unnamed-data.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import type { LivePromises } from "../promises/promise-gathering.ts";
 
 export type PromisesOn = (nodes: ReadonlySet<NodeId>) => Promise<LivePromises>;
@@ -47,6 +48,6 @@ export async function replacementProblem(
  * that their machines need not respond.
  */
 function longRunningReplicas({ spec, replicas }: DeploymentView): readonly ReplicaView[] {
-  if (spec.job !== undefined || spec.template.oneOff !== undefined) return [];
+  if (workloadOf(spec).kind !== "service") return [];
   return replicas.filter(({ phase }) => !["completed", "stopping", "stopped", "broken"].includes(phase));
 }

@@ -12,6 +12,7 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 
 export interface ChosenContainer {
@@ -101,7 +102,7 @@ export function isRunning({ replica, container }: ChosenContainer): boolean {
  * waiting for its client in the `starting` phase.
  */
 export function isAttachable(chosen: ChosenContainer, { spec }: DeploymentView): boolean {
-  return isRunning(chosen) || (spec.template.oneOff !== undefined && chosen.replica.phase === "starting");
+  return isRunning(chosen) || (workloadOf(spec).kind === "one-off" && chosen.replica.phase === "starting");
 }
 
 /** Returns whether the container has a file system, which also exists before it starts and after it exits. */

@@ -17,6 +17,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeUsageView, UsageView } from "../../model/usage/usage.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { Forwards, type ForwardsPorts } from "./forwards.ts";
@@ -100,7 +101,7 @@ export class Containers implements ContainersApi {
       });
     const view = await this.#ports.inspect(key);
     if (!view.ok) return view;
-    if (view.value.spec.job !== undefined) {
+    if (workloadOf(view.value.spec).kind === "job") {
       const unknown = unknownContainer(view.value, query.container);
       return unknown === undefined ? this.#runLogs.logs(view.value, query) : refused(unknown);
     }

@@ -20,6 +20,7 @@ import type { HeldTry } from "../../wire/rpc/run-outputs.ts";
 import { queryTimeoutMs } from "../peers/query-members.ts";
 import { runBytesMax } from "../promises/output/run-outputs.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
+import { isScheduledJob } from "../../model/deployment/workload.ts";
 import { rangeOf, type Holder, type LogStreams, type LogStreamsPorts } from "./log-streams.ts";
 
 export interface RunLogsPorts extends LogStreamsPorts {
@@ -90,7 +91,7 @@ export class RunLogs {
     first: RunView | undefined,
     query: LogQuery,
   ): AsyncGenerator<ReplicaLogLine> {
-    const followsLaterRuns = query.run === undefined && view.spec.job?.schedule !== undefined;
+    const followsLaterRuns = query.run === undefined && isScheduledJob(view.spec);
     let [run, progress, tail, lastFinished] = [
       first,
       newProgress(),

@@ -9,6 +9,7 @@ import { hasFailed } from "../../model/jobs/job-problems.ts";
 import type { Run } from "../../model/jobs/job.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { withProblems, type DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
 
 interface Cohort {
@@ -39,7 +40,7 @@ export function deploymentMetrics(
     name,
     help,
     samples: all
-      .filter(({ spec }) => spec.job !== undefined)
+      .filter(({ spec }) => workloadOf(spec).kind === "job")
       .map((one) => ({
         labels: labelsOf(one),
         value: Math.max(0, ...one.runs.filter(fits).map(({ endedMs = 0 }) => endedMs)) / 1_000,

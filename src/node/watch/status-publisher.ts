@@ -6,6 +6,7 @@
 import { excerptOf } from "../../core/watch/bookmark.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { StatusUpdate } from "../../model/watch/status-update.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";
@@ -18,7 +19,6 @@ import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 import { Notifier } from "./notifier.ts";
 import { keptHistoryOf, statusUpdateOf } from "./cohort-status.ts";
-import { isStore } from "../../model/storage/store.ts";
 
 /** Debounce delay: changes within this time share a frame. */
 const debounceMs = 50;
@@ -173,7 +173,7 @@ export class StatusPublisher {
     const group = groups.get(id);
     const state = group?.state;
     if (group === undefined || state === undefined || group.standing.kind === "set-aside") return undefined;
-    if (isStore(state.spec)) return undefined;
+    if (workloadOf(state.spec).kind === "store") return undefined;
     const isDeleted = state.status === "deleted";
     const isSteward = group.isCurrentSteward && !isDeleted;
     if (!isSteward && !isDeleted && !(wasLeaderless && isLeaderless(group))) return undefined;

@@ -8,6 +8,7 @@ import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
+import { workloadOf } from "../../../model/deployment/workload.ts";
 import type { Draft } from "../log/draft.ts";
 import { note } from "../log/draft.ts";
 import { isWaiting } from "../dependencies.ts";
@@ -31,7 +32,7 @@ import { followTries } from "./tries.ts";
 
 /** Brings the job in line with the rest of the state. Called after every entry. */
 export function settleJob(draft: Draft, reports: readonly InstanceReport[] = []): void {
-  if (draft.spec.job === undefined && draft.job === undefined) return;
+  if (workloadOf(draft.spec).kind !== "job" && draft.job === undefined) return;
   draft.job = jobOf(draft);
   followTries(draft, reports);
   const idle = whyIdle(draft);
@@ -41,14 +42,14 @@ export function settleJob(draft: Draft, reports: readonly InstanceReport[] = [])
     if (draft.base.job === undefined) followTries(draft, []);
   } else suspendJob(draft, idle);
   releaseUnbound(draft);
-  if (draft.spec.job === undefined) draft.job = undefined;
+  if (workloadOf(draft.spec).kind !== "job") draft.job = undefined;
   else if (draft.rollout?.isUnderWay === true) draft.rollout = { ...draft.rollout, isUnderWay: false };
 }
 
 /** Returns the reason why no run may be active, or undefined if one may. */
 function whyIdle(draft: Draft): string | undefined {
   if (draft.status !== "active") return "the job is deleted";
-  if (draft.spec.job === undefined) return "it is no job any more";
+  if (workloadOf(draft.spec).kind !== "job") return "it is no job any more";
   if (draft.spec.replicas === 0) return "the job is stopped";
   return isWaiting(draft) ? "the job waits for other deployments" : undefined;
 }
@@ -141,7 +142,7 @@ function runOrSkip(draft: Draft, dueMs: number): void {
 /** Starts or ends a run at a user's request, and returns the run's number. */
 export function applyRunChange(draft: Draft, change: RunChange): Outcome<number, Problem> {
   const name = deploymentName(draft.spec);
-  if (draft.spec.job === undefined) return refused(noJobProblem(name));
+  if (workloadOf(draft.spec).kind !== "job") return refused(noJobProblem(name));
   const job = jobOf(draft);
   if (change.kind === "end-run") {
     const number = change.run ?? job.work?.number;

@@ -4,6 +4,7 @@
  */
 import type { Instant } from "../../machine.ts";
 import type { StewardStep } from "./steward-step.ts";
+import { workloadOf } from "../../../model/deployment/workload.ts";
 
 export const oneOffKeptMs = 3_600_000;
 const againMs = 5_000;
@@ -21,7 +22,7 @@ export class OneOffExpiry {
 
   advance({ state, now, isLost, propose }: StewardStep): void {
     const isIdle =
-      state.spec.template.oneOff !== undefined &&
+      workloadOf(state.spec).kind === "one-off" &&
       state.status === "active" &&
       !state.promises.values().some(({ phase, node }) => phase === "running" && !isLost(node));
     this.#dueAt = isIdle ? (this.#dueAt ?? now + oneOffKeptMs) : undefined;

@@ -23,6 +23,7 @@ import { boundedVersions, type FormerVersion } from "../versions/versions.ts";
 import { commonVersion, withMerged, type HeldInstance } from "../../../model/cohort/ancestry.ts";
 import { dropUpdate } from "../versions/held-update.ts";
 import { isAutoscaled, formatScale } from "../../../model/deployment/autoscaling.ts";
+import { workloadOf } from "../../../model/deployment/workload.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
@@ -62,7 +63,7 @@ export function applyLineageMerge(
   if (from.group !== draft.base.group) draft.relations = withMerged(draft.relations, known);
   mergeJob(draft, from, declared?.job);
   // A job's replicas are not adopted, because each is an attempt of a run in the other lineage.
-  if (draft.spec.job === undefined) for (const one of held) adoptReplica(draft, node, one);
+  if (workloadOf(draft.spec).kind !== "job") for (const one of held) adoptReplica(draft, node, one);
 }
 
 /**

@@ -40,6 +40,7 @@ import { changeStore } from "../store/change.ts";
 import { emptyStore, type StoreChange } from "../store/state.ts";
 import { hasDeclined, withCopies, type ConfigCopy } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { workloadOf } from "../../../model/deployment/workload.ts";
 import { isHashTaken, takeCopies, withKeptCopies } from "../versions/config-copies.ts";
 import { undoTarget } from "../versions/undo.ts";
 
@@ -98,7 +99,7 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     return run.ok ? ok({ ...receiptOf(draft, true), run: run.value }) : run;
   }
   if (change.kind === "scale") {
-    if (draft.spec.job !== undefined && change.replicas > 1)
+    if (workloadOf(draft.spec).kind === "job" && change.replicas > 1)
       return refused({
         code: "invalid-request",
         message: `${name} is a job: it is on with 1 replica, and stopped with 0`,
@@ -197,7 +198,7 @@ function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale
   const { replicas } = change;
   const held = waitingUpdate(draft);
   if (held !== undefined) {
-    const number = held.spec.job === undefined ? replicas : Math.min(1, replicas);
+    const number = workloadOf(held.spec).kind === "job" ? Math.min(1, replicas) : replicas;
     draft.heldUpdate = { ...held, spec: { ...held.spec, replicas: number } };
   }
   return applySpec(draft, { ...draft.spec, replicas }, draft.templateHash, change);

@@ -6,6 +6,7 @@
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
+import { workloadOf } from "../../../model/deployment/workload.ts";
 import { isWantedSlot } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
@@ -21,7 +22,7 @@ type State = Pick<CohortState, "status" | "spec" | "templateHash" | "rollout" | 
 export function mayReinstate(state: State, promise: PromiseRecord): boolean {
   const { node, replica, templateHash } = promise;
   // A job's replica is never reinstated, because the run has already counted that attempt as lost.
-  if (state.spec.job !== undefined) return false;
+  if (workloadOf(state.spec).kind === "job") return false;
   // An exclusive replica stopped when its lease expired, and its successor needs a higher fencing token.
   if (isOccupying(promise) || state.status !== "active" || state.spec.guarantee !== undefined) return false;
   return (

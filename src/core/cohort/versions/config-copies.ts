@@ -17,6 +17,7 @@ import {
 } from "../../../model/storage/config.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
+import { workloadOf } from "../../../model/deployment/workload.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { hasUnknownEnd, isServing, type PromiseRecord } from "../state.ts";
 
@@ -31,7 +32,7 @@ function runsToEnd({ spec, promises, checksEnds }: Draft): boolean {
   const hasSucceeded = (promise: PromiseRecord): boolean =>
     promise.phase === "completed" && (promise.exitCode ?? 0) === 0 && !(checksEnds && hasUnknownEnd(promise));
   const isOver = serving.length > 0 && serving.every(hasSucceeded);
-  return spec.job !== undefined || spec.template.restart === "never" || isOver;
+  return workloadOf(spec).kind === "job" || spec.template.restart === "never" || isOver;
 }
 
 /**

@@ -16,6 +16,7 @@ import {
 } from "../../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { awardedHash, restartedHash, strayHash } from "../../../model/deployment/spec-version.ts";
+import { isScheduledJob } from "../../../model/deployment/workload.ts";
 import { note, type Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
 
@@ -98,7 +99,7 @@ export function pinsOfAward(
   templateHash: string,
   template: ReplicaTemplate,
 ): readonly Pin[] {
-  const unpinned = spec.job?.schedule === undefined ? [] : tagsToResolve(template, true);
+  const unpinned = isScheduledJob(spec) ? tagsToResolve(template, true) : [];
   return (pins.get(templateHash) ?? []).filter(({ image }) => !unpinned.includes(image));
 }
 

@@ -16,6 +16,7 @@ import { growthProblem, hasRaisedPriority, type Size } from "../../../model/perm
 import { deploymentName, type DeploymentSpec, type PortSpec } from "../../../model/deployment/spec.ts";
 import { needsOf, portsOf } from "../../../model/deployment/template.ts";
 import type { FormerVersionView } from "../../../model/views.ts";
+import { isScheduledJob, workloadOf } from "../../../model/deployment/workload.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import { findDemand, useIn, type Finding } from "../quotas/namespace-use.ts";
@@ -71,7 +72,7 @@ export class Admission {
     confinement: Confinement,
     write: () => Promise<Outcome<WriteResponse, Problem>>,
   ): Promise<Outcome<WriteResponse, Problem>> {
-    const beginsRun = spec.job !== undefined && spec.job.schedule === undefined && spec.replicas > 0;
+    const beginsRun = workloadOf(spec).kind === "job" && !isScheduledJob(spec) && spec.replicas > 0;
     return beginsRun ? this.pass(spec, { kind: "run" }, confinement, write) : write();
   }
 
@@ -209,7 +210,7 @@ function undoTargetOf(
   if (to !== undefined) return rollout?.former.find(({ version }) => version === to);
   if (heldUpdate !== undefined) return undefined;
   return rollout?.former.findLast(({ outcome }) =>
-    spec.job === undefined ? outcome === "ran" : outcome !== "failed",
+    workloadOf(spec).kind === "job" ? outcome !== "failed" : outcome === "ran",
   );
 }
 

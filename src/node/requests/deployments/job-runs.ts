@@ -6,6 +6,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { workloadOf } from "../../../model/deployment/workload.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { Groups } from "../../cohorts/groups.ts";
 import { noSteward } from "../../cohorts/routing/no-steward.ts";
@@ -32,7 +33,7 @@ export async function runsOf(
 ): Promise<Outcome<RunsView, Problem>> {
   const { peers, groups, view, seal, clock } = ports;
   if (!isKnown(known)) return refused(noSteward(charter, view, new Map()));
-  if (known.spec.job === undefined) return refused(noJobProblem(deploymentName(charter)));
+  if (workloadOf(known.spec).kind !== "job") return refused(noJobProblem(deploymentName(charter)));
   const response = await callSteward(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
     peers.call(node, methods.runs, { group: charter.group }, timeoutMs).then(
       (result) => (result.kind === "runs" ? { kind: "done" as const, value: result.job } : result),
