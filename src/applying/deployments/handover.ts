@@ -10,6 +10,7 @@ import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts"
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown } from "../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { OpenQuestion } from "../failures.ts";
@@ -56,7 +57,7 @@ export async function handoverOf(
           before === undefined &&
           writableVolumesOf(spec).some((volume) => writableVolumesOf(holder.spec).includes(volume))),
     );
-  const candidates = specs.filter((spec) => spec.replicas > 0 && blockersOf(spec).length > 0);
+  const candidates = specs.filter((spec) => !isStopped(spec) && blockersOf(spec).length > 0);
   const names = new Set(candidates.map(deploymentName));
   const read = async () =>
     (await client.deployments(undefined)).filter((one) => names.has(deploymentName(one)));

@@ -24,6 +24,7 @@ import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 
 export interface DeploymentChange {
   readonly kind: "deployment";
@@ -72,7 +73,7 @@ export async function planDeployments(
     const takenPorts = conflictingPorts(spec, view, sharers);
     // A new deployment with zero replicas may declare a port that is in use, because the port is not needed
     // until the deployment is scaled up.
-    if (view !== undefined || spec.replicas > 0) refusals.push(...portRefusals(spec, takenPorts, left));
+    if (view !== undefined || !isStopped(spec)) refusals.push(...portRefusals(spec, takenPorts, left));
     const isOther = view === undefined || isOtherVersion(spec, view, tags);
     const isAgain = !isOther && sequence.runsAgain(written);
     const awaits =

@@ -7,6 +7,7 @@ import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 export class Sequence {
@@ -77,7 +78,7 @@ export class Sequence {
 
   /** Returns whether declaring a new version starts a run. A scheduled job runs only on its schedule. */
   runsWhenDeclared(spec: DeploymentSpec): boolean {
-    return this.isJob(spec) && !isScheduledJob(spec) && spec.replicas > 0;
+    return this.isJob(spec) && !isScheduledJob(spec) && !isStopped(spec);
   }
 
   /** Returns true for a failed job, which `apply` runs again. A successful job is not repeated. */
@@ -142,7 +143,7 @@ function resultOf({ job, templateHash }: DeploymentView): string | undefined {
 
 export function hasFailed(view: DeploymentView): boolean {
   // A stopped job does not count as failed, because scaling it up starts a new run anyway.
-  if (view.job !== undefined) return view.spec.replicas > 0 && (resultOf(view) ?? "ok") !== "ok";
+  if (view.job !== undefined) return !isStopped(view.spec) && (resultOf(view) ?? "ok") !== "ok";
   return problemsOf(view, { nowMs: Date.now() }).some(
     ({ kind, needs }) => kind === "failed" && needs === "person",
   );

@@ -7,6 +7,7 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./plan.ts";
@@ -42,7 +43,7 @@ const settleMs = 5_000;
 export function isRunning(view: DeploymentView, sinceMs: number, nowMs: number): boolean {
   const { spec, job, replicas, templateHash } = view;
   if (view.freshness.source !== "steward" || view.heldUpdate !== undefined) return false;
-  if (spec.replicas === 0 || isScheduledJob(spec)) return true;
+  if (isStopped(spec) || isScheduledJob(spec)) return true;
   if (workloadOf(spec).kind === "job")
     return job?.last?.templateHash === templateHash && job.last.result === "ok";
   const isGood = (one: ReplicaView): boolean =>

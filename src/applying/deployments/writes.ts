@@ -7,6 +7,7 @@ import type { Key, Reached } from "../kind.ts";
 import type { Note } from "../note.ts";
 import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 
 export interface DeploymentWrite {
   readonly kind: "deployment";
@@ -40,7 +41,7 @@ export function waitFor(
   return async (options) => {
     const { running, desired, spec } = await untilReady(options);
     if (workloadOf(spec).kind === "job")
-      return !isScheduledJob(spec) && spec.replicas > 0 ? "completed" : "accepted";
+      return !isScheduledJob(spec) && !isStopped(spec) ? "completed" : "accepted";
     return running === 0 && desired > 0 ? "completed" : "running";
   };
 }

@@ -3,6 +3,7 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 import { readPause } from "../../addons/gitops/pause.ts";
 import { managerOf } from "../../addons/gitops/status.ts";
 import type { Key, Write } from "../../applying/kind.ts";
@@ -49,7 +50,7 @@ async function noteFor(client: MusterClient, manager: DeploymentView): Promise<s
   const { namespace, name, spec } = manager;
   if ((await readPause({ client, self: { namespace, name } }, true).catch(ignoreRefusal)) !== undefined)
     return `GitOps is paused, and will revert this change after muster gitops resume -n ${namespace}`;
-  const when = spec.replicas === 0 ? " when it runs again" : "";
+  const when = isStopped(spec) ? " when it runs again" : "";
   return `GitOps manages this deployment and will revert this change${when}; change the repository, or first run muster gitops pause -n ${namespace}`;
 }
 

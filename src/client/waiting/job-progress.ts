@@ -6,6 +6,7 @@ import type { JobView, Run } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 import { CommandFailure } from "../failures.ts";
 import { formatRunResult } from "../../format/job-status.ts";
 
@@ -20,7 +21,7 @@ export function isJobFulfilled(
   { working, waiting, last, nextDueMs }: JobView,
 ): boolean {
   const { spec, replicas } = view;
-  if (spec.replicas === 0)
+  if (isStopped(spec))
     return working === undefined && replicas.every(({ phase }) => phase === "broken" || phase === "stopped");
   if (isScheduledJob(spec)) return nextDueMs !== undefined;
   if (working !== undefined || waiting !== undefined || last?.templateHash !== view.templateHash)

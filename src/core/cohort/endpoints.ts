@@ -11,6 +11,7 @@ import { portsOf } from "../../model/deployment/template.ts";
 import { isOccupying, isRunning, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { listedCauseMax, type ListedVersion } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 import { causeOfRun, progressOfJob, runOfTemplate } from "./jobs/progress.ts";
 import { hasFailedDependency } from "./dependencies.ts";
 import { portsClaimedField } from "./port-claims.ts";
@@ -86,7 +87,7 @@ function listedVersion(state: CohortState): ListedVersion {
  */
 function standingOf(state: CohortState): ListedVersion["standing"] {
   const { spec, rollout, templateHash } = state;
-  if (spec.replicas === 0) return "stopped";
+  if (isStopped(spec)) return "stopped";
   const { progress = "idle" } = progressOf(state);
   if (state.job !== undefined) return progress;
   const serving = [...state.promises.values()].filter(isServing);

@@ -19,6 +19,7 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { protocolOfSpec } from "../../model/fleet/protocol.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
@@ -171,7 +172,7 @@ class BootstrapNode {
     this.#offerResults = offerResults;
     this.#first = first;
     const nodes = this.#withoutLeaving(this.#withProtocolSupport(offerResults.respondents));
-    const isPlaceable = first.placeable > 0 || spec.replicas === 0 || first.mayWait;
+    const isPlaceable = first.placeable > 0 || isStopped(spec) || first.mayWait;
     const votersMax = votersTarget(nodes.length, spec.replicas);
     this.#driver.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
   }

@@ -9,6 +9,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
+import { isStopped } from "../../../model/deployment/replica-count.ts";
 import type { Draft } from "../log/draft.ts";
 import { note } from "../log/draft.ts";
 import { isWaiting } from "../dependencies.ts";
@@ -50,7 +51,7 @@ export function settleJob(draft: Draft, reports: readonly InstanceReport[] = [])
 function whyIdle(draft: Draft): string | undefined {
   if (draft.status !== "active") return "the job is deleted";
   if (workloadOf(draft.spec).kind !== "job") return "it is no job any more";
-  if (draft.spec.replicas === 0) return "the job is stopped";
+  if (isStopped(draft.spec)) return "the job is stopped";
   return isWaiting(draft) ? "the job waits for other deployments" : undefined;
 }
 

@@ -5,6 +5,7 @@
 import type { Calendar, JobSpec } from "../../../model/jobs/job.ts";
 import type { JobState, Task, ActiveRun } from "../../../model/jobs/job-state.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { desiredReplicas } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
 import { lossOf } from "../fleet.ts";
 import type { Leases } from "../leader/leases.ts";
@@ -76,7 +77,7 @@ export class JobController {
 
   #keepSchedule(step: StewardStep, job: JobState): void {
     const { now, state } = step;
-    const settings = state.status === "active" && state.spec.replicas > 0 ? state.spec.job : undefined;
+    const settings = desiredReplicas(state) > 0 ? state.spec.job : undefined;
     if (settings?.schedule === undefined || step.isInFlight("due") || step.isInFlight("too-late"))
       return this.clock.cancel();
     const nextCheckAt = (): Instant => {

@@ -41,6 +41,7 @@ import { emptyStore, type StoreChange } from "../store/state.ts";
 import { hasDeclined, withCopies, type ConfigCopy } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
+import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 import { isHashTaken, takeCopies, withKeptCopies } from "../versions/config-copies.ts";
 import { undoTarget } from "../versions/undo.ts";
 
@@ -111,7 +112,7 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
         message: formatAutoscaled(name, draft.spec.scale),
         ...advise`apply it with another scale.min or scale.max, or without scale; or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
       });
-    if (isEverywhere(draft.spec.place) && change.replicas > 0 && draft.spec.replicas > 0)
+    if (isEverywhere(draft.spec.place) && change.replicas > 0 && !isStopped(draft.spec))
       return refused({
         code: "invalid-request",
         message: `${name} has one replica on each machine for it, however many there are`,
@@ -309,7 +310,7 @@ function guaranteeProblem(
  */
 function keepEverywhereCount(before: DeploymentSpec, spec: DeploymentSpec): DeploymentSpec {
   const isKept =
-    isEverywhere(before.place) && isEverywhere(spec.place) && before.replicas * spec.replicas > 0;
+    isEverywhere(before.place) && isEverywhere(spec.place) && !isStopped(before) && !isStopped(spec);
   return isKept ? { ...spec, replicas: before.replicas } : spec;
 }
 
@@ -408,7 +409,7 @@ function receiptOf(draft: Draft, changed: boolean): WriteReceipt {
   return {
     deployment: draft.base.deployment,
     templateHash: draft.templateHash,
-    desired: draft.status === "active" ? draft.spec.replicas : 0,
+    desired: desiredReplicas(draft),
     changed,
     epoch: draft.epoch,
     index: draft.index,

@@ -6,6 +6,7 @@
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit } from "../../../model/scheduling/constraints.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 import type { StewardChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Candidate } from "../messages.ts";
@@ -31,7 +32,7 @@ export function spreadOver<Spec extends Pick<DeploymentSpec, "place" | "replicas
   spec: Spec,
   alive: Iterable<Candidate>,
 ): Spec {
-  if (!isEverywhere(spec.place) || spec.replicas === 0) return spec;
+  if (!isEverywhere(spec.place) || isStopped(spec)) return spec;
   return { ...spec, replicas: Math.max(1, nodesFor(spec, alive).length) };
 }
 
@@ -46,7 +47,7 @@ export function slotsEverywhere(
   back: readonly PromiseRecord[],
 ): readonly number[] | undefined {
   const { spec, promises } = state;
-  if (!isEverywhere(spec.place) || spec.replicas === 0 || state.status !== "active") return undefined;
+  if (!isEverywhere(spec.place) || desiredReplicas(state) === 0) return undefined;
   const wanted = wantedSlots(state);
   const slots = new Map<NodeId, number>();
   for (const { id, node, replica, stage } of promises.values())
@@ -86,8 +87,7 @@ export function applyEverywhereSlots(
   { slots }: Extract<StewardChange, { readonly kind: "fitted" }>,
 ): void {
   const { spec } = draft;
-  if (draft.status !== "active" || !isEverywhere(spec.place) || spec.replicas === 0 || slots.length === 0)
-    return;
+  if (!isEverywhere(spec.place) || desiredReplicas(draft) === 0 || slots.length === 0) return;
   const before = new Set(wantedSlots(draft));
   draft.spec = { ...spec, replicas: slots.length };
   draft.closed = closedExcept(slots);

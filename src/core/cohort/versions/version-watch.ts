@@ -11,6 +11,7 @@ import { startupAllowanceMs } from "../../../model/container/probe.ts";
 import { failedContainer } from "../../../model/cohort/promise.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
+import { isStopped } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
 import { isOwnSlot } from "../slots.ts";
 import { isAvailable, isServing, type PromiseRecord } from "../state.ts";
@@ -34,7 +35,7 @@ export function watchVersion(step: StewardStep, observations: Observations): Ins
     if (!step.isInFlight("failed")) step.propose({ kind: "failed", templateHash, cause: failure.cause });
     return undefined;
   }
-  const hasAll = fresh.length === serving.length && (fresh.length > 0 || spec.replicas === 0);
+  const hasAll = fresh.length === serving.length && (fresh.length > 0 || isStopped(spec));
   const isFull = fresh.filter(({ replica }) => isOwnSlot(state, replica)).length === spec.replicas;
   if (!hasAll || !fresh.every(isAvailable) || (!isFull && state.unplaced.key === "")) return failure.dueAt;
   const watchMs = Math.max(options.trialMs, spec.update?.watchMs ?? 0);

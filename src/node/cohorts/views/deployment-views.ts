@@ -40,6 +40,7 @@ import {
   versionContents,
 } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
@@ -258,9 +259,9 @@ function homesField({ homes, spec }: CohortState, fleet: FleetView): Pick<Deploy
 }
 
 /** Returns the desired replica count. A job has replicas only during a run. */
-function desiredOf({ status, spec, job }: CohortState): number {
-  if (status !== "active") return 0;
-  return job === undefined ? spec.replicas : (job.work?.tasks.length ?? 0);
+function desiredOf(state: CohortState): number {
+  const { status, job } = state;
+  return status === "active" && job !== undefined ? (job.work?.tasks.length ?? 0) : desiredReplicas(state);
 }
 
 /**
@@ -271,7 +272,7 @@ function desiredOf({ status, spec, job }: CohortState): number {
 function hasYetToStart({ spec, job, promises, history, historyCount }: CohortState): boolean {
   return (
     job === undefined &&
-    spec.replicas > 0 &&
+    !isStopped(spec) &&
     historyCount === history.length &&
     !history.some(({ kind }) => kind === "running" || kind === "ready") &&
     ![...promises.values()].some(({ phase }) => hasRun(phase))

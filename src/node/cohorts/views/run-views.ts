@@ -5,6 +5,7 @@ import { jobDefaults, type JobView, type RunsView, type RunView } from "../../..
 import type { JobState, KeptRun } from "../../../model/jobs/job-state.ts";
 import { unmetRun } from "../../../model/jobs/job-problems.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { isStopped } from "../../../model/deployment/replica-count.ts";
 
 type NameOf = (node: NodeId) => string;
 
@@ -28,7 +29,7 @@ export function jobView(job: JobState, spec: DeploymentSpec, nameOf: NameOf): Jo
   return {
     ...(schedule === undefined ? {} : { schedule, timeZone }),
     ...nextDueOf(job),
-    ...(spec.replicas === 0 ? { isStopped: true } : {}),
+    ...(isStopped(spec) ? { isStopped: true } : {}),
     ...(working === undefined ? {} : { working: runView(working, nameOf) }),
     ...(waiting === undefined ? {} : { waiting: runView(waiting, nameOf) }),
     ...(last === undefined ? {} : { last: runView(last, nameOf) }),

@@ -17,6 +17,7 @@ import { deploymentName, type DeploymentSpec, type PortSpec } from "../../../mod
 import { needsOf, portsOf } from "../../../model/deployment/template.ts";
 import type { FormerVersionView } from "../../../model/views.ts";
 import { isScheduledJob, workloadOf } from "../../../model/deployment/workload.ts";
+import { isStopped } from "../../../model/deployment/replica-count.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import { findDemand, useIn, type Finding } from "../quotas/namespace-use.ts";
@@ -72,7 +73,7 @@ export class Admission {
     confinement: Confinement,
     write: () => Promise<Outcome<WriteResponse, Problem>>,
   ): Promise<Outcome<WriteResponse, Problem>> {
-    const beginsRun = workloadOf(spec).kind === "job" && !isScheduledJob(spec) && spec.replicas > 0;
+    const beginsRun = workloadOf(spec).kind === "job" && !isScheduledJob(spec) && !isStopped(spec);
     return beginsRun ? this.pass(spec, { kind: "run" }, confinement, write) : write();
   }
 
