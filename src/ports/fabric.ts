@@ -9,6 +9,7 @@
 import type { AddressFamily, ReplicaNetwork } from "../model/network/endpoints.ts";
 import type { HostPort } from "../model/network/host-port.ts";
 import type { NetworkMode, PortSpec, Protocol } from "../model/deployment/spec.ts";
+import type { Holds } from "./holds.ts";
 
 /**
  * The node's addresses as seen from its replicas. A host resolver that listens only on loopback is reachable
@@ -56,6 +57,8 @@ export interface Endpoint {
   readonly networkMode?: NetworkMode;
   /** How other nodes reach the endpoint. Undefined if other nodes cannot reach it. */
   readonly network?: ReplicaNetwork;
+  /** Set if the endpoint has a hold, open or closed. */
+  readonly hasHold?: true;
 }
 
 /** A listening socket that other machines can reach. Sockets bound to loopback are excluded. */
@@ -67,6 +70,8 @@ export interface Listener {
 }
 
 export interface Fabric {
+  /** Undefined if this fabric cannot hold clients. Replicas on such a node never sleep. */
+  readonly holds?: Holds;
   /** Creates an endpoint. On failure, rejects with FabricError and leaves nothing behind. */
   attach(spec: EndpointSpec): Promise<Endpoint>;
   detach(id: string): Promise<void>;
@@ -79,8 +84,9 @@ export interface Fabric {
   portHolder(place: HostPort, except?: string): Promise<string | undefined>;
   /**
    * Returns the listening sockets in an endpoint's network namespace. UDP sockets may be omitted if the
-   * endpoint declares no UDP port, because a client's UDP socket looks the same as a listener. Empty if the
-   * endpoint does not exist or its sockets are not visible, as in a sandbox with its own network stack.
+   * endpoint has no hold and declares no UDP port, because a client's UDP socket looks the same as a listener.
+   * Empty if the endpoint does not exist or its sockets are not visible, as in a sandbox with its own network
+   * stack.
    */
   listeners(id: string): Promise<readonly Listener[]>;
   /**

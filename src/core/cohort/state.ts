@@ -22,6 +22,7 @@ import type { Rollout } from "./versions/versions.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import type { HeldUpdate } from "./versions/held-update.ts";
 import type { StoreState } from "./store/state.ts";
+import type { SleepStatus } from "../../model/deployment/sleep.ts";
 
 /**
  * The stage of a promise:
@@ -52,6 +53,7 @@ export interface PromiseRecord {
   readonly chosenPorts?: readonly PortSpec[];
   readonly network?: ReplicaNetwork;
   readonly problems?: readonly ReportedProblem[];
+  readonly sleep?: SleepStatus;
   /**
    * The replica had completed when its data moved to another node, so the replica's status reports do not
    * show where the data is.

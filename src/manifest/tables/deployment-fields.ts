@@ -22,7 +22,10 @@ import { scaleFlags, scaleForm } from "../schemas/scale-schema.ts";
  * Deployment fields as written in a manifest. Unlike in a spec, the namespace is optional, both for the
  * deployment itself and in references to other deployments.
  */
-export interface DeploymentFields extends Omit<DeploymentSpec, "template" | "namespace" | "after" | "place"> {
+export interface DeploymentFields extends Omit<
+  DeploymentSpec,
+  "template" | "namespace" | "after" | "place" | "sleep"
+> {
   readonly namespace?: string;
   readonly after?: Readonly<Record<string, string>> | undefined;
   readonly place?: GivenPlace;

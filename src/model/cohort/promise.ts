@@ -8,6 +8,7 @@ import type { Pin } from "../images/pin.ts";
 import type { Place } from "../scheduling/constraints.ts";
 import type { ReportedProblem } from "../problems/reported-problems.ts";
 import type { PortSpec, ReplicaTemplate } from "../deployment/spec.ts";
+import type { SleepPolicy, SleepStatus } from "../deployment/sleep.ts";
 
 /** The terms that a leader awards and a node records in its promise table. */
 export interface PromiseTerms {
@@ -182,6 +183,8 @@ export interface InstanceReport {
    * protocol version is below `reportedProblemsSince`.
    */
   readonly problems?: readonly ReportedProblem[];
+  /** Absent while the replica is awake. */
+  readonly sleep?: SleepStatus;
   /** The containers in template order, init containers first. Empty once the replica is being stopped. */
   readonly containers: readonly ContainerReport[];
 }
@@ -213,6 +216,8 @@ export interface CohortRef {
   readonly asOf?: number;
   /** The placement rules, including affinity to other deployments. Each replica's node enforces the rules. */
   readonly place?: Place;
+  /** The spec's sleep policy. The policy is not part of a promise's terms, so a change replaces no replica. */
+  readonly sleep?: SleepPolicy;
   /** The earlier lineages whose promises the cohort has inherited. Undefined if there are none. */
   readonly groupsBefore?: readonly GroupId[];
 }

@@ -7,6 +7,7 @@ import { reachChanges, type Reach } from "../network/reach.ts";
 import type { DeploymentSpec } from "./spec.ts";
 import { areSameUpdates, formatUpdatePolicy } from "./update-policy.ts";
 import { formatScale } from "./autoscaling.ts";
+import { formatSleep } from "./sleep.ts";
 
 type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
 
@@ -19,6 +20,7 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
   const { application, after = {}, update = {}, place, guarantee } = spec;
   const changes: Readonly<Record<Beside, string | false>> = {
     scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,
+    sleep: formatSleep(spec.sleep) !== formatSleep(before.sleep) && `sleep ${formatSleep(spec.sleep)}`,
     application: application !== before.application && `application ${application ?? "none"}`,
     after: !areSamePrerequisites(after, before.after) && `after ${formatPrerequisites(after) || "none"}`,
     programs: programsChange(before.programs, spec.programs),

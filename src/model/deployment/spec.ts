@@ -14,6 +14,7 @@ import type { UpdatePolicy } from "./update-policy.ts";
 import type { ApiScope } from "../permissions/program.ts";
 import type { Scale } from "./autoscaling.ts";
 import type { ConfigCopy, FromConfig } from "../storage/config.ts";
+import type { SleepPolicy } from "./sleep.ts";
 
 export const protocols = ["tcp", "udp"] as const;
 export type Protocol = (typeof protocols)[number];
@@ -327,6 +328,8 @@ export interface DeploymentSpec extends Reach {
   readonly replicas: number;
   /** Autoscaling settings. If undefined, the replica count is fixed. */
   readonly scale?: Scale;
+  /** Lets idle replicas sleep. A manifest asks for this with `scale: { min: 0 }`. */
+  readonly sleep?: SleepPolicy;
   readonly template: ReplicaTemplate;
   /**
    * The application in this namespace to which the deployment belongs. The field lets an apply detect
@@ -403,6 +406,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
 };
 export const deploymentSince: Since<DeploymentSpec> = {
   scale: 3,
+  sleep: 4,
   allow: 2,
   private: 2,
   aliases: 2,

@@ -100,11 +100,11 @@ export function protocolOfCopies(copies: readonly Pick<ConfigCopy, "binary">[]):
 }
 
 /**
- * Returns the protocol version that a node must support to run one replica, including the replica's guarantee
- * and job settings.
+ * Returns the protocol version that a node must support to run one replica, including the replica's
+ * guarantee, job and sleep settings.
  */
-export function protocolOfReplica({ template, guarantee, job }: DeploymentSpec): number {
-  return Math.max(protocolOf(template), newestIn({ guarantee, job }, deploymentSince));
+export function protocolOfReplica({ template, guarantee, job, sleep }: DeploymentSpec): number {
+  return Math.max(protocolOf(template), newestIn({ guarantee, job, sleep }, deploymentSince));
 }
 
 function protocolOfContainer(container: ContainerTemplate): number {

@@ -30,6 +30,7 @@ import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { jobValidationErrors, jobSchema } from "./job-body.ts";
 import { parsed, templateSchema } from "./template-body.ts";
 import { cpuPercentMax, scaleConflict } from "../../model/deployment/autoscaling.ts";
+import { idleMsMax, sleepModes, sleepTimeMsMin, waitMsMax } from "../../model/deployment/sleep.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -92,6 +93,13 @@ export const specSchema = v.pipe(
         min: integerInRange(1, replicasMax),
         max: integerInRange(1, replicasMax),
         cpuPercent: integerInRange(1, cpuPercentMax),
+      }),
+    ),
+    sleep: v.exactOptional(
+      closedObject({
+        mode: choiceOf(sleepModes),
+        idleMs: integerInRange(sleepTimeMsMin, idleMsMax),
+        waitMs: integerInRange(sleepTimeMsMin, waitMsMax),
       }),
     ),
     allow: v.exactOptional(callersSchema),

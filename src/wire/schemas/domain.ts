@@ -28,6 +28,7 @@ import {
   reachEntries,
 } from "./scalars.ts";
 import { portsSchema, resourcesSchema, templateSchema, type FieldsOf } from "./template.ts";
+import { sleepModes, sleepStatuses } from "../../model/deployment/sleep.ts";
 
 const updateSchema = v.object({
   parallel: v.exactOptional(v.pipe(countSchema, v.minValue(1))),
@@ -40,11 +41,19 @@ const updateSchema = v.object({
 const positiveSchema = v.pipe(countSchema, v.minValue(1));
 export const scaleSchema = v.object({ min: positiveSchema, max: positiveSchema, cpuPercent: positiveSchema });
 
+export const sleepSchema = v.object({
+  mode: v.picklist(sleepModes),
+  idleMs: positiveSchema,
+  waitMs: positiveSchema,
+});
+export const sleepStatusSchema = v.picklist(sleepStatuses);
+
 export const specSchema = v.object({
   namespace: nameSchema,
   name: nameSchema,
   replicas: countSchema,
   scale: v.exactOptional(scaleSchema),
+  sleep: v.exactOptional(sleepSchema),
   template: templateSchema,
   ...reachEntries,
   programs: v.exactOptional(programsSchema),
@@ -143,6 +152,7 @@ export const reportSchema = v.object({
   network: v.exactOptional(networkSchema),
   sealedOutput: v.exactOptional(sealedOutputSchema),
   problems: v.exactOptional(reportedProblemsSchema),
+  sleep: v.exactOptional(sleepStatusSchema),
   containers: containerReportsSchema,
 });
 
@@ -158,6 +168,7 @@ export const cohortRefSchema = v.object({
   voters: v.pipe(v.array(idSchema), v.maxLength(64)),
   asOf: v.exactOptional(countSchema),
   place: v.exactOptional(placeSchema),
+  sleep: v.exactOptional(sleepSchema),
   groupsBefore: v.exactOptional(v.pipe(v.array(groupIdSchema), v.maxLength(64))),
 });
 

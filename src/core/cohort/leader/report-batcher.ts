@@ -159,7 +159,7 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
   if (report.seq <= promise.seq) return false;
   if (report.phase === "stopped" || promise.stage === "awarded") return true;
   if (promise.stage !== "promised") return false;
-  if (!areSameProblems(report.problems, promise.problems)) return true;
+  if (report.sleep !== promise.sleep || !areSameProblems(report.problems, promise.problems)) return true;
   const isSame =
     report.phase === promise.phase &&
     report.ready === promise.ready &&

@@ -103,6 +103,7 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
     chosenPorts: _ports,
     network: _network,
     problems: _problems,
+    sleep: _sleep,
     ...rest
   } = promise;
   draft.promises.set(promise.id, {
@@ -120,6 +121,7 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
       chosenPorts: report.chosenPorts,
       network: report.network,
       problems: report.problems,
+      sleep: report.sleep,
     }),
   });
   if (promise.isLeftBehind !== true) recordDataNode(draft, promise, report.phase);
