@@ -27,8 +27,7 @@ import { pauseNote } from "./versions/apply-rollout.ts";
 import { outageWarning } from "./versions/outage.ts";
 import type { CohortState, RequestOutcome } from "./state.ts";
 import { Steward } from "./leader/steward.ts";
-import { earlier, type StewardStep } from "./leader/steward-step.ts";
-import type { GroupConfig } from "./leader/voter-controller.ts";
+import { earlier, type GroupConfig, type StewardStep } from "./leader/steward-step.ts";
 import { toleranceNotes } from "./voters.ts";
 
 export interface CohortSetup {
@@ -124,7 +123,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     if (this.#steward !== undefined && this.#fleet !== undefined) {
       const step = this.#stepOf(now, this.#steward);
       if (input.kind === "report" && input.inquiry === undefined) this.#steward.advanceReports(step);
-      else this.#steward.advance(step, this.#config);
+      else this.#steward.advance(step);
     }
     this.#retire(now);
     return this.#effects;
@@ -328,6 +327,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         ...omitUndefined({ place }),
         ...(before.length === 0 ? {} : { groupsBefore: before }),
       },
+      config: this.#config,
       options: this.#options,
       isLost: (node) => steward.isLost(fleet, node, now),
       isLeased: (promise) => steward.isLeased(state, promise, now),

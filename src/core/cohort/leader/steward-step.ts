@@ -1,4 +1,4 @@
-/** The context that the leader's components share during one step. */
+/** The context that the leader's components share during one step, and the interface of its controllers. */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
@@ -8,11 +8,19 @@ import type { CohortEffect } from "../messages.ts";
 import type { CohortOptions } from "../options.ts";
 import type { CohortState } from "../state.ts";
 
+export interface GroupConfig {
+  readonly voters: readonly NodeId[];
+  readonly learners: readonly NodeId[];
+  readonly joint: boolean;
+}
+
 export interface StewardStep {
   readonly now: Instant;
   readonly state: CohortState;
   readonly fleet: KnownFleet;
   readonly cohort: CohortRef;
+  /** The Raft configuration, or undefined until Raft has reported it. */
+  readonly config: GroupConfig | undefined;
   readonly options: CohortOptions;
   /** Returns whether the node is dead, or has been unknown to the membership protocol for too long. */
   readonly isLost: (node: NodeId) => boolean;
@@ -25,6 +33,13 @@ export interface StewardStep {
   readonly propose: (change: OwnChange) => void;
   /** Returns whether a change of this kind is proposed but not yet committed or dropped. */
   readonly isInFlight: (kind: StewardChange["kind"]) => boolean;
+}
+
+/** One task of the leader. Each reconciliation pass advances all controllers in a fixed order. */
+export interface Controller {
+  advance(step: StewardStep): void;
+  /** Returns the time at which the controller must advance again. A controller without timers omits it. */
+  deadline?(): Instant | undefined;
 }
 
 /** Returns the earlier of two deadlines. */

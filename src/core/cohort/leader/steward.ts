@@ -8,42 +8,32 @@ import type { Calendar } from "../../../model/jobs/job.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { absentSeq, type InstanceReport } from "../../../model/cohort/promise.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
-import { keepsData } from "../../../model/deployment/template.ts";
-import { parallelOf } from "../../../model/deployment/update-policy.ts";
-import { isEverywhere, placeText } from "../../../model/scheduling/constraints.ts";
+import { placeText } from "../../../model/scheduling/constraints.ts";
 import type { Instant } from "../../machine.ts";
 import { Balance } from "../scheduling/balance.ts";
 import { Scheduler } from "../scheduling/scheduler.ts";
 import { charterWithDeclaration, versionWithDeclaration } from "../charter.ts";
 import type { CohortCommand } from "../log/commands.ts";
 import { PendingCalls, nodesToReload } from "./pending-calls.ts";
-import { slotsEverywhere } from "../scheduling/everywhere.ts";
-import { lossOf, nodeName, type KnownFleet } from "../fleet.ts";
+import { nodeName, type KnownFleet } from "../fleet.ts";
 import { JobController } from "../jobs/job-controller.ts";
 import { Leases } from "./leases.ts";
-import { nextFilling } from "../scheduling/filling.ts";
 import { ForgottenHomes } from "../scheduling/forgotten-data-nodes.ts";
 import { Reinstatement } from "../scheduling/reinstatement.ts";
 import { bootstrapTerm } from "../bootstrap.ts";
 import type { CohortInput, VoterChange } from "../messages.ts";
-import { Evictions, isFull } from "../scheduling/misplaced.ts";
 import type { CohortOptions } from "../options.ts";
-import { isWaiting, DependencyTracker } from "../dependencies.ts";
+import { DependencyTracker } from "../dependencies.ts";
 import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
 import { Preparation } from "../scheduling/preparation.ts";
 import type { Proposals } from "./proposals.ts";
 import { isSpent } from "../run-once.ts";
-import { reconcile } from "./reconcile.ts";
-import { observationsOf, type Observations } from "../versions/observations.ts";
-import { ReplacementController } from "../versions/replacement-controller.ts";
-import { successorSlot } from "../versions/replacements.ts";
+import { ReplicaController } from "./replica-controller.ts";
 import { ReportBatcher } from "./report-batcher.ts";
 import { ReturningNodes } from "./returning-nodes.ts";
-import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import { Trial } from "../versions/trial.ts";
-import { earlier, type StewardStep } from "./steward-step.ts";
-import { watchVersion } from "../versions/version-watch.ts";
-import { VoterController, type GroupConfig } from "./voter-controller.ts";
+import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import { earlier, type Controller, type GroupConfig, type StewardStep } from "./steward-step.ts";
+import { VoterController } from "./voter-controller.ts";
 import { HeldUpdateController } from "../versions/held-update-controller.ts";
 import { Autoscaler } from "../load/autoscaler.ts";
 import { OneOffExpiry } from "./one-off-expiry.ts";
@@ -58,26 +48,20 @@ export class Steward {
   readonly jobs: JobController;
   readonly #options: CohortOptions;
   readonly #proposals: Proposals;
-  readonly #proposeChange: (change: VoterChange) => number;
   readonly #scheduler: Scheduler;
   readonly #dependencies = new DependencyTracker();
-  readonly #hold = new HeldUpdateController();
   readonly #pendingCalls = new PendingCalls();
   readonly #reports = new ReportBatcher();
   readonly #group: VoterController;
-  readonly #trial: Trial;
   readonly #preparation = new Preparation();
-  readonly #succession = new ReplacementController();
   readonly balance = new Balance();
-  readonly #evictions = new Evictions();
-  #observations: Observations = new Map();
   readonly #leases = new Leases();
   readonly #locks = new LockManager();
   readonly #returns = new ReturningNodes();
   readonly #reinstatement = new Reinstatement();
-  readonly #forgottenHomes = new ForgottenHomes();
-  readonly #expiry = new OneOffExpiry();
-  readonly #unknown = new UnknownNodes();
+  readonly #unknown: UnknownNodes;
+  /** The order matters: a controller sees the proposals and queued calls of the controllers before it. */
+  readonly #controllers: readonly Controller[];
   #isSettled = false;
   #inquiriesEndAt: Instant | undefined;
   #publishedVersion = 0;
@@ -98,11 +82,32 @@ export class Steward {
     this.term = who.term;
     this.#options = options;
     this.#proposals = ports.proposals;
-    this.#proposeChange = ports.proposeChange;
-    this.#group = new VoterController(who.self);
+    this.#unknown = new UnknownNodes(who.self);
+    this.#group = new VoterController(who.self, ports.proposeChange);
     this.#scheduler = new Scheduler(ports.policy, options);
     this.jobs = new JobController(ports.calendar);
-    this.#trial = new Trial(options.trialMs);
+    this.#controllers = [
+      this.#unknown,
+      this.#reports,
+      { advance: (step) => this.#inquireReturned(step) },
+      new HeldUpdateController(this.#dependencies),
+      new ReplicaController(options, {
+        scheduler: this.#scheduler,
+        dependencies: this.#dependencies,
+        jobs: this.jobs,
+        leases: this.#leases,
+        reinstatement: this.#reinstatement,
+        balance: this.balance,
+        preparation: this.#preparation,
+      }),
+      new ForgottenHomes(),
+      this.load,
+      new OneOffExpiry(),
+      { advance: (step) => this.#proposeLocks(step), deadline: () => this.#locks.deadline() },
+      { advance: (step) => this.#sendCalls(step), deadline: () => this.#pendingCalls.deadline() },
+      this.#group,
+      { advance: (step) => this.#publish(step) },
+    ];
   }
 
   /**
@@ -293,7 +298,7 @@ export class Steward {
   }
 
   /** Runs one reconciliation pass. */
-  advance(step: StewardStep, config: GroupConfig | undefined): void {
+  advance(step: StewardStep): void {
     this.#deadline = undefined;
     if (this.#pausedUntil !== undefined && step.now < this.#pausedUntil) {
       this.#deadline = this.#pausedUntil;
@@ -312,124 +317,32 @@ export class Steward {
       this.#inquiriesEndAt = step.now + this.#options.briefingMs;
     }
     this.#isSettled = true;
-    this.#unknown.check(step, this.self, config?.voters ?? []);
-    this.#waitFor(this.#unknown);
-    this.#reports.advance(step);
-    const back = this.#reinstatement.candidates(step);
-    for (const node of this.#reinstatement.unreported(back))
+    for (const controller of this.#controllers) {
+      controller.advance(step);
+      this.#deadline = earlier(this.#deadline, controller.deadline?.());
+    }
+  }
+
+  /** Queries the nodes whose broken promises may be reinstated. */
+  #inquireReturned(step: StewardStep): void {
+    this.#reinstatement.findCandidates(step);
+    for (const node of this.#reinstatement.unreported())
       if (!this.#pendingCalls.isInquiring(node)) this.#pendingCalls.inquire(node);
-    this.#deadline = earlier(this.#deadline, this.#hold.advance(step, this.#dependencies.versions));
-    this.#reconcile(step, back);
-    this.#forgottenHomes.advance(step);
-    this.load.advance(step);
-    this.#waitFor(this.load);
-    this.#expiry.advance(step);
-    const locks = this.#locks.advance(step, step.isInFlight("locks"));
-    if (locks !== undefined) step.propose(locks);
-    this.#waitFor(this.#locks);
+  }
+
+  #proposeLocks(step: StewardStep): void {
+    const change = this.#locks.advance(step, step.isInFlight("locks"));
+    if (change !== undefined) step.propose(change);
+  }
+
+  #sendCalls(step: StewardStep): void {
     const settling = this.#proposals.settling();
+    const { candidates } = this.#reinstatement;
     this.#pendingCalls.advance(step, {
-      isSettling: (promise) => settling.has(promise) || back.some(({ id }) => id === promise),
+      isSettling: (promise) => settling.has(promise) || candidates.some(({ id }) => id === promise),
       makesRoom: (promise) => this.#scheduler.makesRoom(step.state, promise),
     });
     if (!this.#pendingCalls.hasOpenInquiries && this.#reports.isIdle) this.#inquiriesEndAt = undefined;
-    this.#group.advance(step, config, this.#proposeChange);
-    this.#publish(step);
-    this.#waitFor(this.#pendingCalls, this.#group, this.#expiry, this.#forgottenHomes);
-  }
-
-  /**
-   * Merges the components' deadlines into the leader's. Pass only components that advanced in this step. A
-   * skipped component's deadline may already be in the past, and would fire repeatedly.
-   */
-  #waitFor(...parts: readonly { deadline(): Instant | undefined }[]): void {
-    for (const part of parts) this.#deadline = earlier(this.#deadline, part.deadline());
-  }
-
-  /** Proposes the changes that move the deployment toward its desired state. */
-  #reconcile(step: StewardStep, back: readonly PromiseRecord[]): void {
-    if (isWaiting(step.state)) {
-      this.#deadline = earlier(this.#deadline, this.#dependencies.advance(step));
-      return;
-    }
-    if (step.state.job !== undefined) {
-      this.jobs.advance(step, step.state.job, { scheduler: this.#scheduler, leases: this.#leases });
-      return this.#waitFor(this.jobs);
-    }
-    const toGo = this.#evictions.check(step);
-    this.#waitFor(this.#evictions);
-    const slots = slotsEverywhere(step, toGo, back);
-    if (slots !== undefined) {
-      if (!step.isInFlight("fitted")) step.propose({ kind: "fitted", slots });
-      return;
-    }
-    const kept = this.#reinstatement.advance(step, back);
-    this.#observations = observationsOf(step.state, this.#observations, step.now);
-    const trial = this.#trial.check(step.state, this.#observations, step.now);
-    this.#deadline = earlier(this.#deadline, trial.dueAt);
-    this.#deadline = earlier(this.#deadline, watchVersion(step, this.#observations));
-    const { spec, rollout } = step.state;
-    const about = { replicas: spec.replicas, keepsData: keepsData(spec.template) };
-    const pace = {
-      isTried: trial.isOver,
-      parallel: trial.isProven ? parallelOf(spec.update ?? {}, about) : 1,
-      isWatched: trial.isWatched,
-      isLeased: step.isLeased,
-    };
-    const wanted = reconcile(step.state, step.isLost, pace);
-    if (!step.isInFlight("break"))
-      for (const [node, promises] of wanted.breaks)
-        step.propose({ kind: "break", promises, ...lossOf(step.fleet, node) });
-    const forgotten = this.#leases.advance(step);
-    this.#waitFor(this.#leases);
-    if (forgotten.length > 0 && !step.isInFlight("break"))
-      step.propose({ kind: "break", promises: forgotten, reason: "its node no longer has it" });
-    const isInVain = this.#scheduler.hasFailed;
-    const move = this.balance.check(step);
-    this.#waitFor(this.balance);
-    if (move !== undefined && step.state.replacements.size === 0)
-      this.#scheduler.expect(successorSlot(step.state), move.to);
-    const leaving = move === undefined ? toGo : new Map([...toGo, [move.promise, move.reason] as const]);
-    this.#succession.advance(step, pace, { isInVain, toGo: leaving });
-    if (!step.isInFlight("release")) {
-      for (const { promises, reason } of wanted.releases) step.propose({ kind: "release", promises, reason });
-      this.#update(step, rollout?.isPaused === true ? undefined : wanted.outdated);
-      this.#waitFor(this.#preparation);
-    }
-    const isDecided = trial.isProven || this.#scheduler.hasFailed;
-    const empty = wanted.missing.filter((slot) => !kept.has(slot));
-    const filling = nextFilling(step.state, empty, {
-      isDecided,
-      isEmptied: (slot) => this.#scheduler.isExpected(slot),
-    });
-    const { template, templateHash } = filling.version;
-    const filled = { ...step, state: { ...step.state, templateHash, spec: { ...spec, template } } };
-    this.#scheduler.advance(filled, filling.slots, this.#preparation.reasons(step));
-    this.#waitFor(this.#scheduler);
-  }
-
-  /**
-   * Advances a rolling update. A serving replica keeps running until a node is prepared for its replacement.
-   */
-  #update(step: StewardStep, outdated: PromiseRecord | undefined): void {
-    if (outdated === undefined || step.isInFlight("replace")) return this.#preparation.cancel();
-    // A replica that is still starting is also kept until the new image has been pulled.
-    const isWorthKeeping = isAvailable(outdated) || !["backoff", "completed"].includes(outdated.phase);
-    const node = isWorthKeeping ? this.#preparation.check(step, outdated) : outdated.node;
-    if (node === undefined) return;
-    this.#preparation.cancel();
-    const reason = `replaced by version ${step.state.specVersion} of the spec`;
-    const { update, place } = step.state.spec;
-    const hasPlace =
-      node !== outdated.node ||
-      !isFull(step.state, node) ||
-      (update?.order === "start-first" && !isEverywhere(place));
-    if (isAvailable(outdated) && hasPlace && this.#succession.canBegin(step, outdated)) {
-      this.#scheduler.expect(successorSlot(step.state), node);
-      return step.propose({ kind: "replace", replicas: [outdated.replica], reason });
-    }
-    this.#scheduler.expect(outdated.replica, node);
-    step.propose({ kind: "release", promises: [outdated.id], reason });
   }
 
   #proposeReleased(step: StewardStep, node: NodeId, ids: readonly PromiseId[]): void {

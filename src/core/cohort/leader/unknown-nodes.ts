@@ -9,8 +9,13 @@ import { isOccupying } from "../state.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
 
 export class UnknownNodes {
+  readonly #self: NodeId;
   readonly #lostAt = new Map<NodeId, Instant>();
   #deadline: Instant | undefined;
+
+  constructor(self: NodeId) {
+    this.#self = self;
+  }
 
   isLost(node: NodeId, now: Instant): boolean {
     return now >= (this.#lostAt.get(node) ?? Infinity);
@@ -20,14 +25,14 @@ export class UnknownNodes {
     return this.#deadline;
   }
 
-  check({ state, fleet, options, now }: StewardStep, self: NodeId, voters: readonly NodeId[]): void {
-    const relevant = new Set(voters);
+  advance({ state, fleet, config, options, now }: StewardStep): void {
+    const relevant = new Set(config?.voters);
     for (const promise of state.promises.values()) if (isOccupying(promise)) relevant.add(promise.node);
     for (const node of this.#lostAt.keys())
       if (!relevant.has(node) || !isUnknown(fleet, node)) this.#lostAt.delete(node);
     this.#deadline = undefined;
     for (const node of relevant) {
-      if (node === self || !isUnknown(fleet, node)) continue;
+      if (node === this.#self || !isUnknown(fleet, node)) continue;
       const lostAt = this.#lostAt.get(node) ?? now + options.unknownGraceMs;
       this.#lostAt.set(node, lostAt);
       if (lostAt > now) this.#deadline = earlier(this.#deadline, lostAt);

@@ -6,20 +6,15 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { Leadership } from "./leadership-transfer.ts";
 import type { VoterChange } from "../messages.ts";
-import type { StewardStep } from "./steward-step.ts";
+import type { GroupConfig, StewardStep } from "./steward-step.ts";
 import { planVoters, successorsOf } from "../voters.ts";
-
-export interface GroupConfig {
-  readonly voters: readonly NodeId[];
-  readonly learners: readonly NodeId[];
-  readonly joint: boolean;
-}
 
 export class VoterController {
   readonly #caughtUp = new Set<NodeId>();
   /** Voters that have lost log entries that they had acknowledged. */
   readonly #votersWithLostLog = new Set<NodeId>();
   readonly #self: NodeId;
+  readonly #proposeChange: (change: VoterChange) => number;
   #inFlight: { readonly proposal: number; readonly until: Instant } | undefined;
   #transfer: { readonly to: NodeId; readonly until: Instant } | undefined;
 
@@ -35,8 +30,9 @@ export class VoterController {
    */
   #deadline: Instant | undefined;
 
-  constructor(self: NodeId) {
+  constructor(self: NodeId, proposeChange: (change: VoterChange) => number) {
     this.#self = self;
+    this.#proposeChange = proposeChange;
   }
 
   progress(node: NodeId, caughtUp: boolean): void {
@@ -73,18 +69,14 @@ export class VoterController {
     return this.#leadership.isWatching;
   }
 
-  advance(
-    step: StewardStep,
-    config: GroupConfig | undefined,
-    proposeChange: (change: VoterChange) => number,
-  ): void {
+  advance(step: StewardStep): void {
+    const { config, state, now } = step;
     this.#deadline = undefined;
     if (config === undefined || config.joint) {
       // Raft leaves joint consensus automatically and reports that as an input.
       this.#inFlight = undefined;
       return;
     }
-    const { state, now } = step;
     if (!sameNodes(config.voters, state.voters) && !step.isInFlight("voters-changed"))
       step.propose({ kind: "voters-changed", voters: config.voters });
     if (this.#handOver(step, config.voters)) {
@@ -107,7 +99,7 @@ export class VoterController {
     });
     if (change === undefined) return this.#rebalanceLeadership(step, config.voters);
     this.#inFlight = {
-      proposal: proposeChange(change),
+      proposal: this.#proposeChange(change),
       until: now + step.options.confChangeTimeoutMs,
     };
     this.#deadline = this.#inFlight.until;

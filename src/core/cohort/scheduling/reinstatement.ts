@@ -38,6 +38,12 @@ export class Reinstatement {
    * stopping.
    */
   readonly #reported = new Map<PromiseId, InstanceReport | undefined>();
+  #candidates: readonly PromiseRecord[] = [];
+
+  /** The result of the last `findCandidates`. */
+  get candidates(): readonly PromiseRecord[] {
+    return this.#candidates;
+  }
 
   /** Records the response to an inquiry. `reports` lists all of this cohort's promises that the node has. */
   reported({ promises }: CohortState, node: NodeId, reports: readonly InstanceReport[]): void {
@@ -50,14 +56,14 @@ export class Reinstatement {
   }
 
   /**
-   * Returns the broken promises to reinstate, unless their nodes report the replicas as gone. These promises
+   * Finds the broken promises to reinstate, unless their nodes report the replicas as gone. These promises
    * are not released in the meantime.
    */
-  candidates({ state, fleet }: StewardStep): readonly PromiseRecord[] {
+  findCandidates({ state, fleet }: StewardStep): void {
     for (const id of this.#reported.keys())
       if (state.promises.get(id)?.stage !== "broken") this.#reported.delete(id);
     const { place, replicas } = state.spec;
-    return [...state.promises.values()].filter((promise) => {
+    this.#candidates = [...state.promises.values()].filter((promise) => {
       const node = isOccupying(promise) ? undefined : fleet.alive.get(promise.node);
       if (node === undefined) return false;
       if (this.#reported.has(promise.id) && this.#reported.get(promise.id) === undefined) return false;
@@ -72,17 +78,17 @@ export class Reinstatement {
     });
   }
 
-  /** Returns the nodes that have not yet reported on these promises. */
-  unreported(back: readonly PromiseRecord[]): readonly NodeId[] {
-    return back.filter(({ id }) => !this.#reported.has(id)).map(({ node }) => node);
+  /** Returns the nodes that have not yet reported on the candidates. */
+  unreported(): readonly NodeId[] {
+    return this.#candidates.filter(({ id }) => !this.#reported.has(id)).map(({ node }) => node);
   }
 
   /**
    * Proposes the reinstatements and returns their slots. An unresponsive node does not prevent its slot from
    * being rescheduled.
    */
-  advance(step: StewardStep, back: readonly PromiseRecord[]): ReadonlySet<number> {
-    const going = back.filter(
+  advance(step: StewardStep): ReadonlySet<number> {
+    const going = this.#candidates.filter(
       ({ id, replica }) => this.#reported.has(id) && isWantedSlot(step.state, replica),
     );
     if (!step.isInFlight("gone-on"))

@@ -4,10 +4,10 @@
  */
 import type { DeploymentName } from "../../../model/ids.ts";
 import { formatWaiting } from "../../../model/deployment/start-order.ts";
-import { verdictOn, type ReportedVersion, type Verdict } from "../../../model/deployment/update-order.ts";
+import { verdictOn, type Verdict } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
-import { missingMs } from "../dependencies.ts";
+import { missingMs, type DependencyTracker } from "../dependencies.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { heldFor, waitingUpdate } from "./held-update.ts";
 
@@ -18,37 +18,41 @@ import { heldFor, waitingUpdate } from "./held-update.ts";
 export const goneMs = 30_000;
 
 export class HeldUpdateController {
+  readonly #dependencies: DependencyTracker;
   #missingSince = new Map<string, Instant>();
+  #deadline: Instant | undefined;
 
-  /**
-   * Proposes a log entry when the status of the awaited dependency versions has changed, and returns the time
-   * of the next check.
-   */
-  advance(
-    step: StewardStep,
-    reported: ReadonlyMap<DeploymentName, ReportedVersion | "missing">,
-  ): Instant | undefined {
+  constructor(dependencies: DependencyTracker) {
+    this.#dependencies = dependencies;
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  /** Proposes a log entry when the status of the awaited dependency versions has changed. */
+  advance(step: StewardStep): void {
+    this.#deadline = undefined;
     const { state, now } = step;
     const before = this.#missingSince;
     const update = waitingUpdate(state);
     if (before.size > 0) this.#missingSince = new Map();
-    if (update === undefined) return undefined;
+    if (update === undefined) return;
     const versions = state.awaitedVersions;
     const reached: DeploymentName[] = [];
     const reasons: string[] = [];
     let failure: string | undefined;
-    let againAt: Instant | undefined;
     for (const [name, milestone] of Object.entries(heldFor(state))) {
       const awaited = versions[name];
       if (awaited === undefined) continue;
-      let verdict = verdictOn(awaited, milestone, reported.get(name));
+      let verdict = verdictOn(awaited, milestone, this.#dependencies.versions.get(name));
       if (verdict.kind === "missing") {
         // Each new spec restarts the timeout.
         const key = `${name} ${update.declaredMs}`;
         const since = before.get(key) ?? now;
         this.#missingSince.set(key, since);
         const dueAt = [since + missingMs, since + goneMs].find((at) => at > now);
-        againAt = earlier(againAt, dueAt);
+        this.#deadline = earlier(this.#deadline, dueAt);
         verdict = verdictOnMissing(awaited.templateHash !== "", since, now);
       }
       // Omit the cause if the dependency is in another namespace, because the cause may contain details that
@@ -68,7 +72,6 @@ export class HeldUpdateController {
         reasons,
         ...omitUndefined({ failure }),
       });
-    return againAt;
   }
 }
 

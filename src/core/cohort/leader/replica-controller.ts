@@ -1,0 +1,150 @@
+/** The leader's controller for replicas: it schedules, replaces and releases them to match the spec. */
+import { keepsData } from "../../../model/deployment/template.ts";
+import { parallelOf } from "../../../model/deployment/update-policy.ts";
+import { isEverywhere } from "../../../model/scheduling/constraints.ts";
+import type { Instant } from "../../machine.ts";
+import type { Balance } from "../scheduling/balance.ts";
+import type { Scheduler } from "../scheduling/scheduler.ts";
+import { slotsEverywhere } from "../scheduling/everywhere.ts";
+import { lossOf } from "../fleet.ts";
+import type { JobController } from "../jobs/job-controller.ts";
+import type { Leases } from "./leases.ts";
+import { nextFilling } from "../scheduling/filling.ts";
+import type { Reinstatement } from "../scheduling/reinstatement.ts";
+import { Evictions, isFull } from "../scheduling/misplaced.ts";
+import type { CohortOptions } from "../options.ts";
+import { isWaiting, type DependencyTracker } from "../dependencies.ts";
+import type { Preparation } from "../scheduling/preparation.ts";
+import { reconcile } from "./reconcile.ts";
+import { observationsOf, type Observations } from "../versions/observations.ts";
+import { ReplacementController } from "../versions/replacement-controller.ts";
+import { successorSlot } from "../versions/replacements.ts";
+import { isAvailable, type PromiseRecord } from "../state.ts";
+import { Trial } from "../versions/trial.ts";
+import { earlier, type Controller, type StewardStep } from "./steward-step.ts";
+import { watchVersion } from "../versions/version-watch.ts";
+
+/** The components that the controller advances, and to which the leader also passes inputs. */
+interface Parts {
+  readonly scheduler: Scheduler;
+  readonly dependencies: DependencyTracker;
+  readonly jobs: JobController;
+  readonly leases: Leases;
+  readonly reinstatement: Reinstatement;
+  readonly balance: Balance;
+  readonly preparation: Preparation;
+}
+
+export class ReplicaController implements Controller {
+  readonly #parts: Parts;
+  readonly #trial: Trial;
+  readonly #succession = new ReplacementController();
+  readonly #evictions = new Evictions();
+  #observations: Observations = new Map();
+  #deadline: Instant | undefined;
+
+  constructor(options: CohortOptions, parts: Parts) {
+    this.#parts = parts;
+    this.#trial = new Trial(options.trialMs);
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  advance(step: StewardStep): void {
+    const { scheduler, dependencies, jobs, leases, reinstatement, balance, preparation } = this.#parts;
+    this.#deadline = undefined;
+    if (isWaiting(step.state)) {
+      this.#deadline = dependencies.advance(step);
+      return;
+    }
+    if (step.state.job !== undefined) {
+      jobs.advance(step, step.state.job, { scheduler, leases });
+      return this.#waitFor(jobs);
+    }
+    const toGo = this.#evictions.check(step);
+    this.#waitFor(this.#evictions);
+    const slots = slotsEverywhere(step, toGo, reinstatement.candidates);
+    if (slots !== undefined) {
+      if (!step.isInFlight("fitted")) step.propose({ kind: "fitted", slots });
+      return;
+    }
+    const kept = reinstatement.advance(step);
+    this.#observations = observationsOf(step.state, this.#observations, step.now);
+    const trial = this.#trial.check(step.state, this.#observations, step.now);
+    this.#deadline = earlier(this.#deadline, trial.dueAt);
+    this.#deadline = earlier(this.#deadline, watchVersion(step, this.#observations));
+    const { spec, rollout } = step.state;
+    const about = { replicas: spec.replicas, keepsData: keepsData(spec.template) };
+    const pace = {
+      isTried: trial.isOver,
+      parallel: trial.isProven ? parallelOf(spec.update ?? {}, about) : 1,
+      isWatched: trial.isWatched,
+      isLeased: step.isLeased,
+    };
+    const wanted = reconcile(step.state, step.isLost, pace);
+    if (!step.isInFlight("break"))
+      for (const [node, promises] of wanted.breaks)
+        step.propose({ kind: "break", promises, ...lossOf(step.fleet, node) });
+    const forgotten = leases.advance(step);
+    this.#waitFor(leases);
+    if (forgotten.length > 0 && !step.isInFlight("break"))
+      step.propose({ kind: "break", promises: forgotten, reason: "its node no longer has it" });
+    const isInVain = scheduler.hasFailed;
+    const move = balance.check(step);
+    this.#waitFor(balance);
+    if (move !== undefined && step.state.replacements.size === 0)
+      scheduler.expect(successorSlot(step.state), move.to);
+    const leaving = move === undefined ? toGo : new Map([...toGo, [move.promise, move.reason] as const]);
+    this.#succession.advance(step, pace, { isInVain, toGo: leaving });
+    if (!step.isInFlight("release")) {
+      for (const { promises, reason } of wanted.releases) step.propose({ kind: "release", promises, reason });
+      this.#update(step, rollout?.isPaused === true ? undefined : wanted.outdated);
+      this.#waitFor(preparation);
+    }
+    const isDecided = trial.isProven || scheduler.hasFailed;
+    const empty = wanted.missing.filter((slot) => !kept.has(slot));
+    const filling = nextFilling(step.state, empty, {
+      isDecided,
+      isEmptied: (slot) => scheduler.isExpected(slot),
+    });
+    const { template, templateHash } = filling.version;
+    const filled = { ...step, state: { ...step.state, templateHash, spec: { ...spec, template } } };
+    scheduler.advance(filled, filling.slots, preparation.reasons(step));
+    this.#waitFor(scheduler);
+  }
+
+  /**
+   * Advances a rolling update. A serving replica keeps running until a node is prepared for its replacement.
+   */
+  #update(step: StewardStep, outdated: PromiseRecord | undefined): void {
+    const { scheduler, preparation } = this.#parts;
+    if (outdated === undefined || step.isInFlight("replace")) return preparation.cancel();
+    // A replica that is still starting is also kept until the new image has been pulled.
+    const isWorthKeeping = isAvailable(outdated) || !["backoff", "completed"].includes(outdated.phase);
+    const node = isWorthKeeping ? preparation.check(step, outdated) : outdated.node;
+    if (node === undefined) return;
+    preparation.cancel();
+    const reason = `replaced by version ${step.state.specVersion} of the spec`;
+    const { update, place } = step.state.spec;
+    const hasPlace =
+      node !== outdated.node ||
+      !isFull(step.state, node) ||
+      (update?.order === "start-first" && !isEverywhere(place));
+    if (isAvailable(outdated) && hasPlace && this.#succession.canBegin(step, outdated)) {
+      scheduler.expect(successorSlot(step.state), node);
+      return step.propose({ kind: "replace", replicas: [outdated.replica], reason });
+    }
+    scheduler.expect(outdated.replica, node);
+    step.propose({ kind: "release", promises: [outdated.id], reason });
+  }
+
+  /**
+   * Merges a component's deadline into the controller's. The component must have advanced in this step. A
+   * skipped component's deadline may already be in the past, and would fire repeatedly.
+   */
+  #waitFor(part: { deadline(): Instant | undefined }): void {
+    this.#deadline = earlier(this.#deadline, part.deadline());
+  }
+}
