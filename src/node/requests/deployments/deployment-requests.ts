@@ -29,7 +29,7 @@ import { givenUpProblem, type Problem } from "../../../model/problems/problem.ts
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { isSameVersion } from "../../../model/deployment/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../../model/views.ts";
-import { deploymentIdOf, templateHashOf } from "../../../wire/encoding/digest.ts";
+import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import { requestChange, attemptId } from "../../cohorts/routing/change-request.ts";
 import { bootstrapCohort, type BootstrapPorts } from "../../bootstrap/bootstrap-node.ts";
 import { omitsContent, unmatchableVersion, sealedSpec, versionOf } from "../../cohorts/specs/sealed-spec.ts";
@@ -45,24 +45,22 @@ import { absenceProblem, livingCharter, lookUp, notFound } from "./look-up.ts";
 import { noSteward } from "../../cohorts/routing/no-steward.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
-import { preserveRestartLabel } from "../../cohorts/specs/restart-label.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
 import { KeyedMutex } from "../keyed-mutex.ts";
 import { QuotaGate } from "../quotas/quota-gate.ts";
-import { shareData } from "../volumes/shared-data.ts";
 import { callStewardForUser } from "../../cohorts/routing/steward-route.ts";
 import { pause } from "../../../ports/clock.ts";
 import { asDeclared } from "./as-declared.ts";
-import { resolveTags, firstPins, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
+import { resolveTags, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
 import type { FleetView } from "../../cohorts/views/deployment-views.ts";
 import { requestOffers } from "../../bootstrap/request-offers.ts";
-import { orderOf } from "../../../model/deployment/update-order.ts";
 import {
   isKnown,
   unknownProblem,
   type ListedDeployment,
 } from "../../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { prepareSpec } from "./prepare-spec.ts";
 import { withSource } from "./one-offs.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
@@ -143,22 +141,16 @@ export class DeploymentRequests implements DeploymentsApi {
         const known = lookedUp.charter;
         if (known !== undefined && !known.deleted) return { known };
         if (basis !== undefined) return { result: refused(absenceProblem(this.#ports, spec, lookedUp)) };
-        const denial = declarationProblem(options, spec, undefined);
-        if (denial !== undefined) return { result: refused(denial) };
+        const prepared = await prepareSpec(this.#ports, spec, "absent", options);
+        if (!prepared.ok) return { result: prepared };
         const { requestId } = options;
         const epoch = (known?.epoch ?? 0) + 1;
-        const sealed = sealedSpec(spec, undefined, this.#ports.seal, options);
-        if (!sealed.ok) return { result: sealed };
-        await shareData(this.#ports, { deployment, spec });
-        const templateHash = templateHashOf(sealed.value.template);
-        const creation = { deployment, spec: sealed.value, templateHash, requestId, epoch, volunteers };
+        const creation = { deployment, ...prepared.value, requestId, epoch, volunteers };
         if (options.isGivenUp !== undefined && (await options.isGivenUp()))
           return { result: refused(givenUpProblem) };
         return {
           result: await bootstrapCohort(this.#ports, {
             ...creation,
-            ...firstPins(spec, options),
-            ...orderOf(options),
             ...byField(options.by),
           }),
         };
@@ -183,27 +175,13 @@ export class DeploymentRequests implements DeploymentsApi {
   ): Promise<Outcome<WriteResponse, Problem>> {
     const { createOnly, basis } = options;
     if (!createOnly && omitsContent(declared)) return this.#declareKeepingContent(charter, declared, options);
-    const known = createOnly ? ok(undefined) : await this.#declaredIn(charter);
-    if (!known.ok) return known;
-    const held = known.value;
-    // Check permissions before `shareData` converts any volume into a shared one. The cohort checks again
-    // when it applies the entry.
-    const denial = held && declarationProblem(options, declared, held.spec);
-    if (denial !== undefined) return refused(denial);
-    const sealed = sealedSpec(declared, undefined, this.#ports.seal, options);
-    if (!sealed.ok) return sealed;
-    const spec = held === undefined ? sealed.value : preserveRestartLabel(sealed.value, held);
-    const problem =
-      held === undefined
-        ? undefined
-        : await shareData(this.#ports, { ...charter, spec, before: held.spec.template });
-    if (problem !== undefined) return refused(problem);
+    const held = createOnly ? ok("unread" as const) : await this.#declaredIn(charter);
+    if (!held.ok) return held;
+    const prepared = await prepareSpec(this.#ports, declared, held.value, options);
+    if (!prepared.ok) return prepared;
     return this.#change(charter, options, {
       kind: "declare",
-      spec,
-      templateHash: templateHashOf(spec.template),
-      ...(await nextPins(this.#ports, spec, held, options)),
-      ...orderOf(options),
+      ...prepared.value,
       createOnly,
       ...omitUndefined({ basis }),
     });
@@ -224,23 +202,15 @@ export class DeploymentRequests implements DeploymentsApi {
       const response = await this.#reads.awaitLeader(charter);
       if (!response.ok) return refused(noSteward(charter, this.#ports.view, response.error.tried));
       const held = response.value;
-      const denial = declarationProblem(options, declared, held.spec);
-      if (denial !== undefined) return refused(denial);
-      const sealed = sealedSpec(declared, held.spec, this.#ports.seal, options);
-      if (!sealed.ok) return sealed;
-      const spec = preserveRestartLabel(sealed.value, held);
-      const problem = await shareData(this.#ports, { ...charter, spec, before: held.spec.template });
-      if (problem !== undefined) return refused(problem);
+      const prepared = await prepareSpec(this.#ports, declared, held, options);
+      if (!prepared.ok) return prepared;
       const version = versionOf(held);
       const outcome = await this.#change(
         charter,
         { ...options, requestId: attemptId(requestId, attempt) },
         {
           kind: "declare",
-          spec,
-          templateHash: templateHashOf(spec.template),
-          ...(await nextPins(this.#ports, spec, held, options)),
-          ...orderOf(options),
+          ...prepared.value,
           createOnly: false,
           basis: basis === undefined || isSameVersion(basis, version) ? version : unmatchableVersion,
         },

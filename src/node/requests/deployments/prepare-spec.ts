@@ -1,0 +1,50 @@
+/** The steps that every declaration takes before it is written to a cohort. */
+import type { DeclareOptions } from "../../../api/deployments.ts";
+import type { UserChange } from "../../../core/cohort/log/commands.ts";
+import { declarationProblem } from "../../../model/permissions/confinement.ts";
+import { refused, ok, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { deploymentIdOf, templateHashOf } from "../../../wire/encoding/digest.ts";
+import { omitsContent, sealedSpec } from "../../cohorts/specs/sealed-spec.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
+import { preserveRestartLabel } from "../../cohorts/specs/restart-label.ts";
+import { shareData, type SharedDataPorts } from "../volumes/shared-data.ts";
+import { firstPins, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
+import { orderOf } from "../../../model/deployment/update-order.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
+
+type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
+
+/**
+ * Checks permissions, seals secret files, converts volumes that become shared, and pins images.
+ *
+ * `current` is `absent` for a new deployment. It is `unread` for a create-only request to an existing cohort,
+ * which cannot change the deployment and therefore must not convert its volumes.
+ */
+export async function prepareSpec(
+  ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal },
+  declared: DeploymentSpec,
+  current: CurrentDeployment | "absent" | "unread",
+  options: DeclareOptions,
+): Promise<Outcome<PreparedSpec, Problem>> {
+  const held = typeof current === "string" ? undefined : current;
+  // Check permissions before `shareData` converts any volume into a shared one. An existing cohort checks
+  // again when it applies the entry.
+  const denial = current === "unread" ? undefined : declarationProblem(options, declared, held?.spec);
+  if (denial !== undefined) return refused(denial);
+  const sealed = sealedSpec(declared, omitsContent(declared) ? held?.spec : undefined, ports.seal, options);
+  if (!sealed.ok) return sealed;
+  const spec = held === undefined ? sealed.value : preserveRestartLabel(sealed.value, held);
+  if (current !== "unread") {
+    const deployment = deploymentIdOf(spec.namespace, spec.name);
+    const problem = await shareData(ports, {
+      deployment,
+      spec,
+      ...omitUndefined({ before: held?.spec.template }),
+    });
+    if (problem !== undefined) return refused(problem);
+  }
+  const pins = current === "absent" ? firstPins(spec, options) : await nextPins(ports, spec, held, options);
+  return ok({ spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) });
+}
