@@ -1,5 +1,15 @@
 /** A lab's state on disk: one file written by `up`, and a pid file for each powered machine. */
-import { chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmdirSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
 import { LabError } from "./errors.ts";
@@ -32,6 +42,23 @@ export function writeLabFile(directory: string, lab: LabFile): void {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   chmodSync(directory, 0o700);
   replaceFile(labFilePath(directory), JSON.stringify(lab, undefined, 2));
+}
+
+/**
+ * Removes the directory that an interrupted `writeLabFile` leaves: an empty one, or one with only the
+ * temporary file. Returns whether the directory was removed.
+ */
+export function removeUnfinishedDirectory(directory: string): boolean {
+  const temporary = temporaryPath(labFilePath(directory));
+  try {
+    if (readdirSync(directory).some((name) => join(directory, name) !== temporary)) return false;
+    rmSync(temporary, { force: true });
+    rmdirSync(directory);
+    return true;
+  } catch {
+    // The path is missing, or is not a directory that `up` created, such as a mount point or a symbolic link.
+    return false;
+  }
 }
 
 /** Returns undefined if the file does not exist. */
@@ -82,7 +109,11 @@ function programPath(directory: string, machine: string): string {
   return join(directory, `${machine}.program`);
 }
 
+function temporaryPath(path: string): string {
+  return `${path}.new`;
+}
+
 function replaceFile(path: string, text: string): void {
-  writeFileSync(`${path}.new`, text, { mode: 0o600 });
-  renameSync(`${path}.new`, path);
+  writeFileSync(temporaryPath(path), text, { mode: 0o600 });
+  renameSync(temporaryPath(path), path);
 }

@@ -14,6 +14,7 @@ import {
   readPid,
   readProgram,
   removePid,
+  removeUnfinishedDirectory,
   writeLabFile,
   writePid,
   writeProgram,
@@ -154,9 +155,10 @@ export class Lab {
   static async down(place: LabLocation): Promise<boolean> {
     const file = readLabFile(place.directory);
     const hasFound = await removeLeftovers(file?.name ?? place.name);
-    // A directory without lab.json may not belong to a lab, so it is kept.
-    if (file !== undefined) rmSync(place.directory, { recursive: true, force: true });
-    return hasFound || file !== undefined;
+    // A directory with other files and no lab.json may not belong to a lab, so it is kept.
+    if (file === undefined) return removeUnfinishedDirectory(place.directory) || hasFound;
+    rmSync(place.directory, { recursive: true, force: true });
+    return true;
   }
 
   get name(): string {

@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync, readdirSync } from "node:fs";
-import { copyFile, mkdtemp, rm } from "node:fs/promises";
+import { copyFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isAlive } from "../../src/lab/processes.ts";
@@ -224,6 +224,19 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect(leftovers()).toEqual([]);
     expect(existsSync(join(directory, "lab"))).toBe(false);
     expect(await mustLab("down")).toContain("there was no lab");
+  });
+
+  test("down removes a directory without lab.json unless it has other files", async () => {
+    const path = join(directory, "lab");
+    await mustLab("down");
+    for (const files of [[], ["lab.json.new"], ["lab.json.new", "notes.txt"]]) {
+      await mkdir(path);
+      for (const file of files) await writeFile(join(path, file), "");
+      await mustLab("down");
+      expect(existsSync(path)).toBe(files.includes("notes.txt"));
+    }
+    expect(readdirSync(path).toSorted()).toEqual(["lab.json.new", "notes.txt"]);
+    await rm(path, { recursive: true });
   });
 
   test("down cleans up after an up that was killed at any moment", async () => {
