@@ -176,8 +176,29 @@ export interface AttachOptions {
 export interface ContainerRuntime {
   create(spec: ContainerSpec): Promise<void>;
   start(id: string): Promise<void>;
-  /** Sends a signal, by number, to the container's main process. Does nothing if the process has exited. */
+  /**
+   * Sends a signal, by number, to the container's main process. Does nothing if the process has exited.
+   * SIGKILL also thaws a frozen container. Any other signal is delivered at the latest after the thaw.
+   */
   signal(id: string, signal: number): Promise<void>;
+  /**
+   * Suspends all processes of a running container, and resolves once they have stopped. If that takes too
+   * long, thaws the container and rejects. Does nothing for a created or exited container.
+   *
+   * A frozen container is listed as `running`, appears in `usage`, and stays frozen when the agent restarts.
+   * `exec` rejects until the thaw.
+   */
+  freeze(id: string): Promise<void>;
+  /**
+   * Resumes a frozen container. Does nothing for any other container, or for a missing one. May be called
+   * during `freeze` or `reclaim`: `thaw` ends that call, which resolves, and does not wait for it.
+   */
+  thaw(id: string): Promise<void>;
+  /**
+   * Frees as much of a frozen container's memory as possible: its page cache, and its anonymous memory if the
+   * machine has swap. Can take seconds. Does nothing for a container that is missing or not frozen.
+   */
+  reclaim(id: string): Promise<void>;
   /**
    * Replaces the content of `files[index]` of the container's spec. The process sees the change immediately,
    * even through an open descriptor.
@@ -220,6 +241,8 @@ export interface ContainerRuntime {
   copyIn(id: string, path: string, archive: AsyncIterable<Uint8Array>): Promise<void>;
   /** Returns the usage of all running containers. */
   usage(): Promise<readonly ContainerUsage[]>;
+  /** Returns a container's cumulative CPU time in microseconds, or 0 if unknown. Costs one file read. */
+  cpuMicros(id: string): Promise<number>;
   /**
    * Returns how often a container has hit its resource limits. Cheap enough to call every few seconds. All
    * counters are 0 if they are unavailable or the container does not exist.

@@ -48,6 +48,13 @@ export interface MemoryContainer {
   status: ContainerStatus;
   /** Signals received, oldest first. */
   signals?: readonly number[];
+  isFrozen: boolean;
+  /** True from `reclaim` until the thaw. */
+  isReclaimed: boolean;
+  /** The exit code of a program that would have exited while frozen. The program exits at the thaw. */
+  pendingExitCode?: number;
+  /** Set by a test to simulate the program's cumulative CPU time. */
+  cpuMicros: number;
   /** Set by a test to simulate the kernel's counters. */
   limitCounts?: LimitCounts;
   /** Set by a test to simulate writes by the program. */
@@ -91,6 +98,9 @@ export class MemoryMachine {
       spec,
       program: this.#options.programOf(spec.args, spec),
       status: { id: spec.id, labels: spec.labels, phase: "created" },
+      isFrozen: false,
+      isReclaimed: false,
+      cpuMicros: 0,
       lines: [...(this.#containers.get(spec.replaces ?? "")?.lines ?? [])],
       archives: new Map(),
       readers: new Set(),
@@ -107,7 +117,23 @@ export class MemoryMachine {
     wake(container);
     const { endsAfterMs, exitCode } = container.program;
     if (endsAfterMs === undefined) return;
-    container.cancelEnd = this.clock.at(this.clock.now() + endsAfterMs, () => this.end(id, exitCode));
+    container.cancelEnd = this.clock.at(this.clock.now() + endsAfterMs, () =>
+      this.endOnceThawed(container, exitCode),
+    );
+  }
+
+  /** Makes the container's program exit now or, if the container is frozen, at the thaw. */
+  endOnceThawed(container: MemoryContainer, exitCode: number): void {
+    if (container.isFrozen) container.pendingExitCode ??= exitCode;
+    else this.end(container.status.id, exitCode);
+  }
+
+  thaw(id: string): void {
+    const container = this.#containers.get(id);
+    if (container === undefined) return;
+    container.isFrozen = false;
+    container.isReclaimed = false;
+    if (container.pendingExitCode !== undefined) this.end(id, container.pendingExitCode);
   }
 
   /** Makes the container's program exit. Does nothing if it is not running. */
@@ -151,6 +177,8 @@ export class MemoryMachine {
   #ended(container: MemoryContainer, end: Pick<ContainerStatus, "phase" | "exitCode">): void {
     const { id, labels } = container.status;
     container.cancelEnd();
+    container.isFrozen = false;
+    container.isReclaimed = false;
     container.status = { id, labels, ...end };
     wake(container);
     for (const listener of this.#listeners) listener(container.status);

@@ -40,7 +40,22 @@ export class MemoryRuntime implements ContainerRuntime {
   async signal(id: string, signal: number): Promise<void> {
     const container = this.#get(id);
     container.signals = [...(container.signals ?? []), signal];
-    if (signal === killSignal || !container.program.ignoresSignals) this.#machine.end(id, 128 + signal);
+    if (signal === killSignal) this.#machine.end(id, 128 + signal);
+    else if (!container.program.ignoresSignals) this.#machine.endOnceThawed(container, 128 + signal);
+  }
+
+  async freeze(id: string): Promise<void> {
+    const container = this.#get(id);
+    container.isFrozen = container.status.phase === "running";
+  }
+
+  async thaw(id: string): Promise<void> {
+    this.#machine.thaw(id);
+  }
+
+  async reclaim(id: string): Promise<void> {
+    const container = this.#machine.get(id);
+    if (container?.isFrozen === true) container.isReclaimed = true;
   }
 
   async rewrite(id: string, index: number, file: FileSpec): Promise<void> {
@@ -86,7 +101,8 @@ export class MemoryRuntime implements ContainerRuntime {
   }
 
   async exec(id: string, request: ExecRequest): Promise<ExecSession> {
-    if (this.#get(id).status.phase !== "running") throw notRunning(id);
+    const { status, isFrozen } = this.#get(id);
+    if (status.phase !== "running" || isFrozen) throw notRunning(id);
     const program = this.#machine.programOf(request.args);
     if (!program.exists)
       return endedSession(`${request.args[0] ?? ""}: not found`, request.terminal !== undefined);
@@ -120,14 +136,19 @@ export class MemoryRuntime implements ContainerRuntime {
 
   async usage(): Promise<readonly ContainerUsage[]> {
     const running = this.#machine.all().filter(({ status }) => status.phase === "running");
-    return running.map(({ status: { id, labels }, spec }) => ({
+    return running.map(({ status: { id, labels }, spec, cpuMicros }) => ({
       ...noUsage,
+      cpuMicros,
       id,
       labels,
       atMs: this.#machine.clock.now(),
       memoryLimitBytes: spec.memoryBytes,
       pids: 1,
     }));
+  }
+
+  async cpuMicros(id: string): Promise<number> {
+    return this.#machine.get(id)?.cpuMicros ?? 0;
   }
 
   async limitCounts(id: string): Promise<LimitCounts> {
@@ -154,7 +175,6 @@ export class MemoryRuntime implements ContainerRuntime {
 }
 
 const noUsage = {
-  cpuMicros: 0,
   memoryBytes: 0,
   readBytes: 0,
   writtenBytes: 0,

@@ -49,6 +49,18 @@ export class RuntimeRouter implements ContainerRuntime {
     await (await this.#runtimeOf(id)).signal(id, signal);
   }
 
+  async freeze(id: string): Promise<void> {
+    await (await this.#runtimeOf(id)).freeze(id);
+  }
+
+  async thaw(id: string): Promise<void> {
+    await (await this.#runtimeOf(id)).thaw(id);
+  }
+
+  async reclaim(id: string): Promise<void> {
+    await (await this.#runtimeOf(id)).reclaim(id);
+  }
+
   async rewrite(id: string, index: number, file: FileSpec): Promise<void> {
     await (await this.#runtimeOf(id)).rewrite(id, index, file);
   }
@@ -95,6 +107,10 @@ export class RuntimeRouter implements ContainerRuntime {
 
   async usage(): Promise<readonly ContainerUsage[]> {
     return (await Promise.all([this.#oci.usage(), this.#process.usage()])).flat();
+  }
+
+  async cpuMicros(id: string): Promise<number> {
+    return (await this.#runtimeOf(id)).cpuMicros(id);
   }
 
   async limitCounts(id: string): Promise<LimitCounts> {

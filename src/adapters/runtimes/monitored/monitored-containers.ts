@@ -34,7 +34,7 @@ import {
   runtimeDirectories,
   type RuntimeDirectories,
 } from "./bundle/layout.ts";
-import { readUsage } from "./cgroups/cgroup-usage.ts";
+import { readCpuMicros, readUsage } from "./cgroups/cgroup-usage.ts";
 import {
   oomKills,
   readCgroupTree,
@@ -42,6 +42,8 @@ import {
   removeNodeCgroup,
   type CgroupTree,
 } from "./cgroups/cgroups.ts";
+import { freezeCgroup, isFrozen, thawCgroup } from "./cgroups/freezer.ts";
+import { MemoryReclaimer } from "./cgroups/memory-reclaim.ts";
 import { startConmon } from "./conmon.ts";
 import type { ContainerKind, MonitoredContainer, HostState, NewContainer } from "./container-kind.ts";
 import { StatusReader } from "./container-status.ts";
@@ -53,7 +55,14 @@ import { inheritLog } from "./logs/inherited-log.ts";
 import { LogChanges } from "./logs/log-changes.ts";
 import { LogRotation } from "./logs/log-rotation.ts";
 import { isProcessOf, SIGKILL } from "./processes.ts";
-import { asRuntimeError, describeFailure, failed, notRunning, unavailable } from "./runtime-failure.ts";
+import {
+  asRuntimeError,
+  attempting,
+  describeFailure,
+  failed,
+  notRunning,
+  unavailable,
+} from "./runtime-failure.ts";
 import { attachTo } from "./sessions/attach.ts";
 import { tearDown } from "./teardown.ts";
 import type { FileSpec } from "../../../model/deployment/spec.ts";
@@ -103,6 +112,7 @@ interface Opened {
   readonly tree: CgroupTree;
   readonly conmonPath: string;
   readonly kind: ContainerKind;
+  readonly reclaimer: MemoryReclaimer;
 }
 
 /**
@@ -199,6 +209,29 @@ export class MonitoredContainers implements ContainerRuntime {
     const pid = readPid(container.paths.pid);
     if (pid !== undefined && isProcessOf(pid, container))
       await this.#open().kind.signal(container, pid, signal);
+    if (signal === SIGKILL) await this.thaw(id);
+  }
+
+  async freeze(id: string): Promise<void> {
+    const { cgroup } = this.#existing(id);
+    if (this.#status(id)?.phase !== "running") return;
+    await attempting("freeze", id, () => freezeCgroup(this.#open().tree, cgroup, this.#ports.clock));
+  }
+
+  async thaw(id: string): Promise<void> {
+    const { tree, reclaimer } = this.#open();
+    const { cgroup } = this.#container(id);
+    await attempting("thaw", id, async () => {
+      reclaimer.end(cgroup);
+      thawCgroup(tree, cgroup);
+    });
+  }
+
+  async reclaim(id: string): Promise<void> {
+    const { tree, reclaimer } = this.#open();
+    const { cgroup } = this.#container(id);
+    if (isFrozen(tree, cgroup))
+      await attempting("reclaim the memory of", id, () => reclaimer.reclaim(cgroup));
   }
 
   async rewrite(id: string, index: number, file: FileSpec): Promise<void> {
@@ -229,6 +262,7 @@ export class MonitoredContainers implements ContainerRuntime {
   }
 
   async exec(id: string, request: ExecRequest): Promise<ExecSession> {
+    if (isFrozen(this.#open().tree, this.#container(id).cgroup)) throw notRunning(id);
     return this.#openSession("exec", id, (container) => this.#open().kind.exec(container, request));
   }
 
@@ -270,6 +304,10 @@ export class MonitoredContainers implements ContainerRuntime {
     return usages;
   }
 
+  async cpuMicros(id: string): Promise<number> {
+    return readCpuMicros(this.#open().tree, this.#container(id).cgroup);
+  }
+
   async limitCounts(id: string): Promise<LimitCounts> {
     const { tree } = this.#open();
     const { cgroup } = this.#container(id);
@@ -291,6 +329,7 @@ export class MonitoredContainers implements ContainerRuntime {
     const opened = this.#opened;
     if (opened === undefined) return;
     this.#opened = undefined;
+    opened.reclaimer.close();
     await opened.kind.close();
     if (listIds(this.#directories.containers).length === 0)
       removeNodeCgroup(opened.tree, this.#options.cgroupParent);
@@ -308,7 +347,12 @@ export class MonitoredContainers implements ContainerRuntime {
     // container in the cache uses.
     const containers = listIds(this.#directories.containers).map((id) => this.#container(id));
     const place = { directories: this.#directories, tree, metas: this.#metas };
-    this.#opened = { tree, conmonPath, kind: this.#ports.openKind(place) };
+    this.#opened = {
+      tree,
+      conmonPath,
+      kind: this.#ports.openKind(place),
+      reclaimer: new MemoryReclaimer(tree),
+    };
     for (const container of containers) this.#startMonitoring(container);
     return this.#opened;
   }
@@ -320,9 +364,7 @@ export class MonitoredContainers implements ContainerRuntime {
   async #change(attempt: string, id: string, work: () => Promise<void>): Promise<void> {
     this.#inTransition.add(id);
     try {
-      await this.#permits.run(work);
-    } catch (error) {
-      throw asRuntimeError(id, attempt, error);
+      await attempting(attempt, id, () => this.#permits.run(work));
     } finally {
       this.#inTransition.delete(id);
     }
@@ -406,7 +448,8 @@ export class MonitoredContainers implements ContainerRuntime {
     const container = this.#container(id);
     const { paths } = container;
     if (!existsSync(paths.directory)) return;
-    const { kind, tree } = this.#open();
+    const { kind, tree, reclaimer } = this.#open();
+    reclaimer.end(container.cgroup);
     this.#logChanges.remove(paths.directory);
     this.#rotation.remove(id);
     this.#disk.remove(id);

@@ -84,3 +84,12 @@ export function asRuntimeError(id: string, attempt: string, error: unknown): Run
   const detail = errorMessage(error);
   return new RuntimeError(`${attempt} ${id}: ${detail}`, { code: "failed", id, detail }, { cause: error });
 }
+
+/** Runs `work`, and converts its error to a RuntimeError that names the operation. */
+export async function attempting(attempt: string, id: string, work: () => Promise<void>): Promise<void> {
+  try {
+    await work();
+  } catch (error) {
+    throw asRuntimeError(id, attempt, error);
+  }
+}

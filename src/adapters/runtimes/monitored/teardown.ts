@@ -3,6 +3,7 @@ import { rm } from "node:fs/promises";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import { readPid, type BundlePaths } from "./bundle/layout.ts";
 import { cgroupProcesses, killCgroup, removeCgroup, type CgroupTree } from "./cgroups/cgroups.ts";
+import { thawCgroup } from "./cgroups/freezer.ts";
 import type { MonitoredContainer } from "./container-kind.ts";
 import {
   argumentsOf,
@@ -46,6 +47,8 @@ export async function tearDown(
   if (pid === undefined) await killInterruptedCreate(paths, clock);
   else await killProcess(pid, container, clock);
   if (cgroupProcesses(tree, cgroup).length > 0) killCgroup(tree, cgroup);
+  // cgroup v1 delivers SIGKILL to a frozen process only after the thaw.
+  thawCgroup(tree, cgroup);
   const isEmpty = () => cgroupProcesses(tree, cgroup).length === 0;
   if (!(await waitUntil(clock, isEmpty)))
     throw new Error(`the processes of container ${id} did not exit after SIGKILL`);

@@ -9,6 +9,7 @@ import { RuntimeError } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { CopyTarget } from "../copy/copy-process.ts";
 import { isContainerId } from "../monitored/bundle/layout.ts";
+import { thawCgroup } from "../monitored/cgroups/freezer.ts";
 import type { ConmonResult } from "../monitored/conmon.ts";
 import type {
   ContainerKind,
@@ -129,6 +130,8 @@ class OciContainers implements ContainerKind {
     const { id, paths } = container;
     const program = this.#commands.programOf(paths);
     if (program.hasVisibleProcess) return sendSignal(pid, signal);
+    // The runtime passes the signal to the container's own kernel, which cannot respond while frozen.
+    thawCgroup(this.#place.tree, container.cgroup);
     const { exitCode, stderr } = await this.#commands.run(program, ["kill", id, String(signal)]);
     if (exitCode !== 0 && isProcessOf(pid, container)) throw describeFailure(id, "signal", stderr);
   }

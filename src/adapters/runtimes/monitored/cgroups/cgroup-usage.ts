@@ -11,25 +11,36 @@ export type GroupUsage = Omit<ContainerUsage, "id" | "labels" | "atMs">;
 const noLimit = 2 ** 60;
 
 export function readUsage(tree: CgroupTree, group: string, pid: number | undefined): GroupUsage {
-  const read = (controller: string, file: string): string => {
-    const mount = tree.controllers.get(controller);
-    return mount === undefined ? "" : (readIfExists(join(mount, group, file)) ?? "");
-  };
+  const read = readerOf(tree, group);
   const network = pid === undefined ? { receivedBytes: 0, sentBytes: 0 } : readNetwork(pid);
   return {
+    cpuMicros: readCpuMicros(tree, group),
     ...(tree.isV2 ? readUnified(read) : readSeparate(read)),
     pids: numberIn(read("pids", "pids.current")),
     ...network,
   };
 }
 
+/** Returns the cgroup's cumulative CPU time, or 0 if the cgroup does not exist. */
+export function readCpuMicros(tree: CgroupTree, group: string): number {
+  const read = readerOf(tree, group);
+  if (tree.isV2) return fieldIn(read("cpu", "cpu.stat"), "usage_usec");
+  return Math.floor(numberIn(read("cpuacct", "cpuacct.usage")) / 1_000);
+}
+
+function readerOf(tree: CgroupTree, group: string): Read {
+  return (controller: string, file: string): string => {
+    const mount = tree.controllers.get(controller);
+    return mount === undefined ? "" : (readIfExists(join(mount, group, file)) ?? "");
+  };
+}
+
 type Read = (controller: string, file: string) => string;
-type ControllerUsage = Omit<GroupUsage, "pids" | "receivedBytes" | "sentBytes">;
+type ControllerUsage = Omit<GroupUsage, "cpuMicros" | "pids" | "receivedBytes" | "sentBytes">;
 
 function readUnified(read: Read): ControllerUsage {
   const io = read("io", "io.stat");
   return {
-    cpuMicros: fieldIn(read("cpu", "cpu.stat"), "usage_usec"),
     memoryBytes: memoryOf(
       read("memory", "memory.current"),
       fieldIn(read("memory", "memory.stat"), "inactive_file"),
@@ -45,7 +56,6 @@ function readSeparate(read: Read): ControllerUsage {
     read("blkio", "blkio.throttle.io_service_bytes_recursive") ||
     read("blkio", "blkio.throttle.io_service_bytes");
   return {
-    cpuMicros: Math.floor(numberIn(read("cpuacct", "cpuacct.usage")) / 1_000),
     memoryBytes: memoryOf(
       read("memory", "memory.usage_in_bytes"),
       fieldIn(read("memory", "memory.stat"), "total_inactive_file"),

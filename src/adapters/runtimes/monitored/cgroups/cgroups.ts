@@ -1,5 +1,14 @@
 /** Reads, kills and removes container cgroups. Supports cgroup v1, hybrid and v2. */
-import { existsSync, readFileSync, readdirSync, rmdirSync, writeFileSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  openSync,
+  existsSync,
+  readFileSync,
+  readdirSync,
+  rmdirSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname } from "node:path";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { sendSignal, SIGKILL } from "../processes.ts";
@@ -15,7 +24,16 @@ export interface CgroupTree {
   readonly isV2: boolean;
 }
 
-const used: ReadonlySet<string> = new Set(["blkio", "cpu", "cpuacct", "cpuset", "io", "memory", "pids"]);
+const used: ReadonlySet<string> = new Set([
+  "blkio",
+  "cpu",
+  "cpuacct",
+  "cpuset",
+  "freezer",
+  "io",
+  "memory",
+  "pids",
+]);
 
 /** Finds the mounted cgroup hierarchies. `mounts` is the text of /proc/self/mounts. */
 export function readCgroupTree(mounts = readFileSync("/proc/self/mounts", "utf8")): CgroupTree {
@@ -39,6 +57,20 @@ export function readCgroupTree(mounts = readFileSync("/proc/self/mounts", "utf8"
   if (isV2 && unified !== undefined)
     add((readIfExists(`${unified}/cgroup.controllers`) ?? "").trim().split(" "), unified);
   return { mounts: found, controllers, unified, isV2 };
+}
+
+/** Writes a cgroup's control file. Does nothing if the file is missing or the cgroup is being removed. */
+export function writeCgroupFile(path: string, value: string): void {
+  let fd: number | undefined;
+  try {
+    // With O_CREAT, the error for a missing file would be EACCES.
+    fd = openSync(path, constants.O_WRONLY | constants.O_TRUNC);
+    writeFileSync(fd, value);
+  } catch (error) {
+    if (!isErrno(error, "ENOENT", "ENODEV")) throw error;
+  } finally {
+    if (fd !== undefined) closeSync(fd);
+  }
 }
 
 /** Returns the number of OOM kills in the cgroup. */
