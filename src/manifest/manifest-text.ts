@@ -78,6 +78,7 @@ const full = {
  */
 const minimalManifests: readonly Fields[] = [
   { name: "a", containers: [bare] },
+  { name: "a", containers: [bare], scale: { min: "0" } },
   { name: "a", containers: [bare], initContainers: [{ ...bare, name: "b" }] },
   {
     name: "a",

@@ -35,6 +35,7 @@ const companions: readonly { readonly below: RegExp; readonly text: Readonly<Rec
   { below: /\.mounts\.propagation$/, text: { bind: "/srv" } },
   { below: /^hosts\.(?!redirectTo)/, text: { port: "80" } },
   { below: /^hosts\.listen$/, text: { protocol: "tls" } },
+  { below: /^scale\./, text: { min: "0", max: "10", cpu: "60%" } },
   { below: /^oneOff\.replica$/, text: { from: "wiki" } },
 ];
 

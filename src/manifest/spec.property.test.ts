@@ -34,7 +34,7 @@ import { specSchema as peerSpecSchema } from "../wire/schemas/domain.ts";
 import { templateSchema } from "../wire/schemas/template.ts";
 import { specSchema } from "../server/requests/request-schemas.ts";
 import { differences } from "./differences.ts";
-import { withoutConflicts, withScale } from "./testing/fitting-harness.ts";
+import { withoutConflicts, withScale, withSleep } from "./testing/fitting-harness.ts";
 import type { Json } from "../model/deployment/programs.ts";
 import { hostConflicts } from "./schemas/hosts-schema.ts";
 import { settings, text } from "./testing/texts-harness.ts";
@@ -45,6 +45,13 @@ import { prerequisitesOf } from "./schemas/after-schema.ts";
 import { parseCpu, parseMemory, parseDuration } from "./values/quantity.ts";
 import { canonicalSpec, canonicalTemplate, writtenSpec } from "./tables/spec-fields.ts";
 import { equivalentManifest } from "./testing/other-notation-harness.ts";
+import {
+  idleMsMax,
+  sleepDefaults,
+  sleepModes,
+  sleepTimeMsMin,
+  waitMsMax,
+} from "../model/deployment/sleep.ts";
 
 const name = fc.stringMatching(/^[a-z0-9][a-z0-9-]{0,8}[a-z0-9]$/).filter((text) => text !== "tmpfs");
 const port = fc.integer({ min: 1, max: 65_535 });
@@ -339,14 +346,22 @@ const spec: fc.Arbitrary<DeploymentSpec> = fc
       range: fc
         .tuple(fc.integer({ min: 1, max: 5_000 }), fc.nat(5_000), fc.integer({ min: 1, max: cpuPercentMax }))
         .map(([min, more, cpuPercent]) => ({ min, max: min + more, cpuPercent })),
+      sleep: fc.oneof(
+        fc.constant(sleepDefaults),
+        fc.record({
+          mode: fc.constantFrom(...sleepModes),
+          idleMs: fc.integer({ min: sleepTimeMsMin, max: idleMsMax }),
+          waitMs: fc.integer({ min: sleepTimeMsMin, max: waitMsMax }),
+        }),
+      ),
       others: fc.dictionary(fc.oneof(name, fullName), milestone, { maxKeys: 3 }),
     },
     {
       requiredKeys: ["namespace", "name", "replicas", "template", "allow", "isPrivate", "aliases", "others"],
     },
   )
-  .map(({ allow, isPrivate, aliases, others, range: scale, ...fixed }) => {
-    const rest = withScale(fixed, scale);
+  .map(({ allow, isPrivate, aliases, others, range: scale, sleep, ...fixed }) => {
+    const rest = withSleep(withScale(fixed, scale), sleep);
     const { after: { [deploymentName(rest)]: _own, ...after } = {} } = prerequisitesOf(
       others,
       rest.namespace,

@@ -14,6 +14,7 @@ import type { ReportedProblem } from "./problems/reported-problems.ts";
 import type { DeploymentSpec, PortSpec, Resources } from "./deployment/spec.ts";
 import type { OpenEnum } from "./open-enum.ts";
 import type { ScaleView } from "./deployment/autoscaling.ts";
+import type { SleepStatus } from "./deployment/sleep.ts";
 
 export interface NodeView {
   readonly id: NodeId;
@@ -101,6 +102,8 @@ export interface ReplicaView {
    * deployment's `running`.
    */
   readonly ready: boolean;
+  /** Absent while the replica is awake. A replica that is `asleep` or `waking` is running and ready. */
+  readonly sleep?: OpenEnum<SleepStatus>;
   readonly restarts: number;
   readonly exitCode?: number;
   readonly message?: string;
@@ -308,6 +311,8 @@ export interface PromiseView {
   readonly node: NodeId;
   readonly nodeName: string;
   readonly phase: OpenEnum<InstancePhase>;
+  /** Absent while the replica is awake. */
+  readonly sleep?: OpenEnum<SleepStatus>;
   readonly assessment: OpenEnum<"kept" | "late" | "broken">;
   readonly restarts: number;
   readonly sinceMs: number;

@@ -22,6 +22,7 @@ import { orderConflict } from "./update-schema.ts";
 import { scaleConflict } from "../../model/deployment/autoscaling.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { hasReplicasWithScale } from "./scale-schema.ts";
+import { sleepConflicts, type SleepConflictFields } from "../../model/deployment/sleep-conflicts.ts";
 
 /** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
@@ -105,7 +106,8 @@ function specOf(
 ) {
   const initContainers = fields.initContainers.map((container) => containerOf(container.name, container));
   const template: ReplicaTemplate = { ...readFields(replicaFields, fields), initContainers, containers };
-  return { ...readFields(deploymentFields, fields), template };
+  const { scaling, ...deployment } = readFields(deploymentFields, fields);
+  return { ...deployment, ...scaling, template };
 }
 
 type AddIssue = (info: {
@@ -113,9 +115,21 @@ type AddIssue = (info: {
   readonly path?: [v.IssuePathItem, ...v.IssuePathItem[]];
 }) => void;
 
+/** Converts the path of a spec's field to the path of that field in the manifest. */
+function manifestPath(path: Conflict["path"], at: At): Conflict["path"] {
+  const [first, key, index, ...rest] = path;
+  if (first !== "template") return path;
+  if (key === "containers" && typeof index === "number") return [...at(key, index), ...rest];
+  return replicaRows.filter((row) => row.key === key).map(({ name }) => name);
+}
+
 /** Reports each conflict as an issue at its path in the document. */
-function addConflicts(spec: { readonly template: ReplicaTemplate }, at: At, addIssue: AddIssue): void {
-  for (const { path, message } of conflictsOf(spec.template, at)) {
+function addConflicts(spec: SleepConflictFields, at: At, addIssue: AddIssue): void {
+  const withSleep = sleepConflicts(spec).map(({ path, reason }) => ({
+    path: manifestPath(path, at),
+    message: `cannot be combined with scale to zero (min: 0): ${reason}`,
+  }));
+  for (const { path, message } of [...conflictsOf(spec.template, at), ...withSleep]) {
     const items = issuePath(spec, path);
     addIssue({ message, ...omitUndefined({ path: items }) });
   }

@@ -25,7 +25,7 @@ test.each([
 
 test.each([
   [{ replicas: "1" }, "cannot be combined with scale"],
-  [{ scale: { ...scale, min: "0" } }, "no load to measure"],
+  [{ scale: { ...scale, max: "0" } }, "is less than 1"],
   [{ scale: { ...scale, min: "11" } }, "above its max"],
   [{ scale: { ...scale, cpu: "0.6" } }, "such as 60%"],
   [{ resources: { cpuReservation: "0" } }, "none is reserved"],

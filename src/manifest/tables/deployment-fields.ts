@@ -16,7 +16,7 @@ import { choice, listOf, namedTexts, parsedText } from "../schemas/text-schemas.
 import { updateForm } from "../schemas/update-schema.ts";
 import type { Table } from "./field.ts";
 import { defaulted, optionalTrueForm, optional, required, textSet } from "./forms.ts";
-import { scaleFlags, scaleForm } from "../schemas/scale-schema.ts";
+import { scaleFlags, scaleForm, type Scaling } from "../schemas/scale-schema.ts";
 
 /**
  * Deployment fields as written in a manifest. Unlike in a spec, the namespace is optional, both for the
@@ -24,8 +24,9 @@ import { scaleFlags, scaleForm } from "../schemas/scale-schema.ts";
  */
 export interface DeploymentFields extends Omit<
   DeploymentSpec,
-  "template" | "namespace" | "after" | "place" | "sleep"
+  "template" | "namespace" | "after" | "place" | keyof Scaling
 > {
+  readonly scaling?: Scaling;
   readonly namespace?: string;
   readonly after?: Readonly<Record<string, string>> | undefined;
   readonly place?: GivenPlace;
@@ -83,11 +84,12 @@ export const deploymentFields: Table<DeploymentFields> = {
     compose: undefined,
     otherNames: ["count"],
   },
-  scale: {
+  scaling: {
+    name: "scale",
     form: scaleForm,
     type: "map",
     meaning:
-      "Autoscaling by CPU use. Scales up immediately, and down after five minutes. Cannot be combined with `replicas`, except `replicas: 0` to stop the deployment. Changing this field does not replace replicas.",
+      "Autoscaling by CPU use. Scales up immediately, and down after five minutes. With `min: 0`, an idle replica sleeps until a client connects. Cannot be combined with `replicas`, except `replicas: 0` to stop the deployment. Changing this field does not replace replicas.",
     example: "{min: 2, max: 10, cpu: 60%}",
     absent: "no autoscaling",
     flags: scaleFlags,

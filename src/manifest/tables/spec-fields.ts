@@ -7,7 +7,8 @@ import { containerFields } from "./container-fields.ts";
 import { deploymentFields, type DeploymentFields } from "./deployment-fields.ts";
 import { canonicalFields, inOrder, rowsOf, writtenFields, type Row, type WrittenFields } from "./field.ts";
 import { replicaFields } from "./replica-fields.ts";
-import { isAutoscaled, withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
+import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
 
 export const deploymentRows = rowsOf(deploymentFields);
 export const replicaRows = rowsOf(replicaFields);
@@ -28,7 +29,8 @@ export function canonicalTemplate(template: ReplicaTemplate): ReplicaTemplate {
 
 /** Normalizes a spec, and qualifies references to other deployments with their namespace. */
 export function canonicalSpec(
-  given: DeploymentFields & Pick<DeploymentSpec, "namespace" | "template">,
+  given: Omit<DeploymentFields, "scaling"> &
+    Pick<DeploymentSpec, "namespace" | "template" | "scale" | "sleep">,
 ): DeploymentSpec {
   const { after = {}, place = {}, ...spec } = canonicalFields(deploymentFields, hostsInPrograms(given));
   return {
@@ -46,8 +48,11 @@ export function canonicalSpec(
 export function writtenSpec(spec: DeploymentSpec): WrittenFields {
   const { template } = spec;
   return {
-    ...writtenFields(deploymentFields, extractHosts({ ...spec, after: writtenPrerequisites(spec) })),
-    ...(isAutoscaled(spec) ? { replicas: undefined } : {}),
+    ...writtenFields(
+      deploymentFields,
+      extractHosts({ ...spec, scaling: spec, after: writtenPrerequisites(spec) }),
+    ),
+    ...((spec.scale ?? spec.sleep) !== undefined && !isStopped(spec) ? { replicas: undefined } : {}),
     ...writtenFields(replicaFields, template),
     // A job's restart policy is derived from `job.tries`.
     ...(spec.job === undefined ? {} : { restart: undefined }),

@@ -2,6 +2,8 @@
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { scaleConflict, type Scale } from "../../model/deployment/autoscaling.ts";
 import { conflictsOf } from "../validation/conflicts.ts";
+import type { SleepPolicy } from "../../model/deployment/sleep.ts";
+import { sleepConflicts, type SleepConflictFields } from "../../model/deployment/sleep-conflicts.ts";
 
 /** Removes conflicting settings one at a time until the template is valid. */
 export function withoutConflicts(generated: ReplicaTemplate): ReplicaTemplate {
@@ -57,4 +59,13 @@ export function withScale<Spec extends Parameters<typeof scaleConflict>[0] & { r
 ): Spec {
   if (scale === undefined || scaleConflict({ ...spec, scale }) !== undefined) return spec;
   return { ...spec, scale, replicas: spec.replicas % 4 === 0 ? 0 : scale.min };
+}
+
+/** Adds `sleep` to the spec if that causes no conflict, and lowers the replica counts as `min: 0` does. */
+export function withSleep<
+  Spec extends SleepConflictFields & { readonly replicas: number; readonly scale?: Scale },
+>(spec: Spec, sleep: SleepPolicy | undefined): Spec {
+  if (sleep === undefined || sleepConflicts({ ...spec, sleep }).length > 0) return spec;
+  const range = spec.scale === undefined ? {} : { scale: { ...spec.scale, min: 1 } };
+  return { ...spec, ...range, sleep, replicas: Math.min(1, spec.replicas) };
 }

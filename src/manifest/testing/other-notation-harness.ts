@@ -2,7 +2,7 @@
 import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import { formatDuration } from "../../format/duration.ts";
-import { isAutoscaled } from "../../model/deployment/autoscaling.ts";
+
 import {
   anyPort,
   type ContainerTemplate,
@@ -163,7 +163,7 @@ export function equivalentManifest(
   );
   const replica = {
     ...written,
-    replicas: isAutoscaled(one) ? undefined : unless(one.replicas === 1, `${one.replicas}`),
+    replicas: written["replicas"] === undefined ? undefined : unless(one.replicas === 1, `${one.replicas}`),
     allow: unless(one.allow === undefined, mixed([...(one.allow ?? []), ...(one.allow ?? [])])),
     after: lines(one.after ?? {}),
     labels: lines(one.template.labels),

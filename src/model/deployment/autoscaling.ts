@@ -2,8 +2,9 @@
  * Autoscaling settings. In an autoscaled spec, `replicas` is the current count, or 0 while the deployment is
  * stopped.
  */
-import type { ReplicaTemplate } from "./spec.ts";
+import type { DeploymentSpec, ReplicaTemplate } from "./spec.ts";
 import { reservationOf } from "./template.ts";
+import { sleepConflicts, type SleepConflictFields } from "./sleep-conflicts.ts";
 
 export interface Scale {
   readonly min: number;
@@ -69,18 +70,26 @@ export function formatAutoscaled(name: string, scale: Scale): string {
   return `${name} follows its load, by the field scale: ${formatScale(scale)}`;
 }
 
+/** Returns whether the deployment scales to zero without autoscaling, and so has at most one replica. */
+export function scalesFromZeroToOne({ scale, sleep }: Pick<DeploymentSpec, "scale" | "sleep">): boolean {
+  return sleep !== undefined && scale === undefined;
+}
+
+/** Returns why a deployment that scales from zero to one cannot get more replicas. Cohorts store this text. */
+export function formatZeroToOne(name: string): string {
+  return `${name} scales to zero, and its scale.max is 1`;
+}
+
 /** Returns why the spec's `scale` is invalid, as a phrase whose subject is that field. */
-export function scaleConflict(spec: {
-  readonly scale?: Scale | undefined;
-  readonly place?: { readonly everywhere?: boolean | undefined } | undefined;
-  readonly template: ReplicaTemplate;
-}): string | undefined {
+export function scaleConflict(spec: SleepConflictFields & Pick<Sized, "scale">): string | undefined {
   const { scale, place, template } = spec;
   if (scale === undefined) return undefined;
   if (scale.min > scale.max) return `has a min (${scale.min}) above its max (${scale.max})`;
+  // `sleepConflicts` covers the next three cases, and reports each at the conflicting field.
+  if (sleepConflicts(spec).length > 0) return undefined;
   if (place?.everywhere === true)
     return "cannot be combined with place.everywhere, which runs one replica per machine: remove one of them";
-  if ("job" in spec && spec.job !== undefined)
+  if (spec.job !== undefined)
     return "cannot be combined with job: use job.parallel to set how many replicas run at a time";
   if (template.restart === "never")
     return "cannot be combined with restart: never: each new replica would repeat the work";

@@ -11,6 +11,7 @@ import { programsDigestOf, type Programs } from "./programs.ts";
 import type { DeploymentView } from "../views.ts";
 import { formatScale, type Scale } from "./autoscaling.ts";
 import { omitUndefined } from "../omit-undefined.ts";
+import { formatSleep, sleepModes, type SleepPolicy } from "./sleep.ts";
 
 /**
  * Returns the template hash for a rolling restart. Replicas are replaced only when the hash changes, so a
@@ -49,6 +50,7 @@ export interface SpecVersion extends Reach {
   readonly templateHash: string;
   readonly replicas: number;
   readonly scale?: Scale;
+  readonly sleep?: SleepPolicy;
   readonly after?: Prerequisites;
   readonly place?: Place;
   readonly programsDigest?: string;
@@ -74,6 +76,7 @@ export function isSameVersion(one: Compared, other: Compared): boolean {
     one.templateHash === other.templateHash &&
     (one.replicas === other.replicas || (hasDynamicReplicaCount(one) && one.replicas * other.replicas > 0)) &&
     formatScale(one.scale) === formatScale(other.scale) &&
+    formatSleep(one.sleep) === formatSleep(other.sleep) &&
     reachChanges(one, other).length === 0 &&
     areSamePrerequisites(one.after, other.after) &&
     placeText(one.place) === placeText(other.place) &&
@@ -83,7 +86,7 @@ export function isSameVersion(one: Compared, other: Compared): boolean {
 
 /** Returns the version as an entity tag for ETag and If-Match (RFC 9110, section 8.8.3). */
 export function versionTag({ spec, templateHash }: DeploymentView): string {
-  const { allow = [], aliases = [], after, scale } = spec;
+  const { allow = [], aliases = [], after, scale, sleep } = spec;
   // An autoscaling step does not count as a new version.
   const replicas =
     scale === undefined
@@ -95,24 +98,42 @@ export function versionTag({ spec, templateHash }: DeploymentView): string {
   const others = aliases.length === 0 ? "" : `~${aliases.join()}`;
   const place = spec.place === undefined ? "" : `|${placeText(spec.place)}`;
   const programs = spec.programs === undefined ? "" : `@${programsDigestOf(spec.programs)}`;
-  return `"${[replicas, templateHash, ...callers].join("-")}${order}${others}${mark}${place}${programs}"`;
+  const policy = sleep === undefined ? "" : `^${sleep.mode}:${sleep.idleMs}:${sleep.waitMs}`;
+  return `"${[replicas, templateHash, ...callers].join("-")}${order}${others}${mark}${place}${programs}${policy}"`;
 }
 
 /** The inverse of `versionTag`. Returns undefined for an invalid tag. */
 export function parseVersionTag(tag: string): SpecVersion | undefined {
-  const [, replicas, min, max, cpuPercent, templateHash, allow, order, aliases, mark, place, programsDigest] =
-    /^"(\d{1,9})(?::([1-9]\d{0,4}):([1-9]\d{0,4}):([1-9]\d{0,3}))?-([0-9a-f]{1,110}(?:\+\d{1,16})?)(?:-([a-z0-9/*,-]{1,16384}))?(?:;([a-z0-9/,=-]{1,16384}))?(?:~([a-z0-9_.,-]{1,16384}))?(!)?(?:\|([A-Za-z0-9_.,/!=|-]{1,16384}))?(?:@([0-9a-f]{16}))?"$/.exec(
+  const [
+    ,
+    replicas,
+    min,
+    max,
+    cpuPercent,
+    templateHash,
+    allow,
+    order,
+    aliases,
+    mark,
+    place,
+    programsDigest,
+    ...policy
+  ] =
+    /^"(\d{1,9})(?::([1-9]\d{0,4}):([1-9]\d{0,4}):([1-9]\d{0,3}))?-([0-9a-f]{1,110}(?:\+\d{1,16})?)(?:-([a-z0-9/*,-]{1,16384}))?(?:;([a-z0-9/,=-]{1,16384}))?(?:~([a-z0-9_.,-]{1,16384}))?(!)?(?:\|([A-Za-z0-9_.,/!=|-]{1,16384}))?(?:@([0-9a-f]{16}))?(?:\^(stop|freeze):([1-9]\d{0,9}):([1-9]\d{0,9}))?"$/.exec(
       tag,
     ) ?? [];
   const after = order === undefined ? undefined : parsePrerequisites(order);
   if (replicas === undefined || templateHash === undefined || (order !== undefined && after === undefined))
     return undefined;
+  const [modeText, idleMs, waitMs] = policy;
+  const mode = sleepModes.find((one) => one === modeText);
   return {
     templateHash,
     replicas: Number(replicas),
     ...(min === undefined
       ? {}
       : { scale: { min: Number(min), max: Number(max), cpuPercent: Number(cpuPercent) } }),
+    ...(mode === undefined ? {} : { sleep: { mode, idleMs: Number(idleMs), waitMs: Number(waitMs) } }),
     ...(allow === undefined ? {} : { allow: allow.split(",") }),
     ...(mark === undefined ? {} : { private: true }),
     ...(aliases === undefined ? {} : { aliases: aliases.split(",") }),

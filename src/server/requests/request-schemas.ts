@@ -30,7 +30,7 @@ import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { jobValidationErrors, jobSchema } from "./job-body.ts";
 import { parsed, templateSchema } from "./template-body.ts";
 import { cpuPercentMax, scaleConflict } from "../../model/deployment/autoscaling.ts";
-import { idleMsMax, sleepModes, sleepTimeMsMin, waitMsMax } from "../../model/deployment/sleep.ts";
+import { sleepSchema, sleepValidationErrors } from "./sleep-body.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -95,13 +95,7 @@ export const specSchema = v.pipe(
         cpuPercent: integerInRange(1, cpuPercentMax),
       }),
     ),
-    sleep: v.exactOptional(
-      closedObject({
-        mode: choiceOf(sleepModes),
-        idleMs: integerInRange(sleepTimeMsMin, idleMsMax),
-        waitMs: integerInRange(sleepTimeMsMin, waitMsMax),
-      }),
-    ),
+    sleep: v.exactOptional(sleepSchema),
     allow: v.exactOptional(callersSchema),
     private: v.exactOptional(flag),
     aliases: v.exactOptional(aliasesSchema),
@@ -125,6 +119,7 @@ export const specSchema = v.pipe(
   v.rawCheck(({ dataset, addIssue }) => {
     const conflict = dataset.typed ? scaleConflict(dataset.value) : undefined;
     if (conflict !== undefined) addIssue({ message: `scale ${conflict}` });
+    for (const message of dataset.typed ? sleepValidationErrors(dataset.value) : []) addIssue({ message });
   }),
   v.transform(({ private: isPrivate, update = {}, guarantee, ...spec }) =>
     canonicalSpec({

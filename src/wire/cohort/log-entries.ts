@@ -18,6 +18,7 @@ import {
   refusalSchema,
   reportSchema,
   scaleSchema,
+  sleepSchema,
   specSchema,
 } from "../schemas/domain.ts";
 import {
@@ -77,6 +78,7 @@ const declareChange = {
       templateHash: hashSchema,
       replicas: countSchema,
       scale: v.exactOptional(scaleSchema),
+      sleep: v.exactOptional(sleepSchema),
       ...reachEntries,
       after: v.exactOptional(prerequisitesSchema),
       place: v.exactOptional(placeSchema),

@@ -35,6 +35,7 @@ import { prerequisitesSchema, openEnumSchema } from "../schemas/scalars.ts";
 import { specSchema } from "../schemas/domain.ts";
 import { limitFieldsOf } from "../schemas/quota.ts";
 import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "../schemas/template.ts";
+import { sleepStatuses, type SleepStatus } from "../../model/deployment/sleep.ts";
 
 export interface ViewRules {
   readonly object: TemplateRules["object"];
@@ -103,6 +104,13 @@ function containerViewOf(is: ViewRules): Checked<ContainerView> {
   } satisfies FieldsOf<ContainerView>);
 }
 
+function sleepStatusOf(is: ViewRules): Checked<OpenEnum<SleepStatus>> {
+  return described(
+    is.word(sleepStatuses),
+    "Absent while the replica is awake. A replica that is `asleep` or `waking` counts as running and ready. `timed-out`: the replica did not become ready within `sleep.waitMs`.",
+  );
+}
+
 function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
   return is.object({
     replica: is.count,
@@ -111,6 +119,7 @@ function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
     nodeName: text,
     phase: is.word([...instancePhases, "awarded", "broken", "releasing"]),
     ready: flag,
+    sleep: optional(sleepStatusOf(is)),
     restarts: is.count,
     exitCode: optional(v.pipe(number, v.safeInteger())),
     message: optional(text),
@@ -365,6 +374,7 @@ export function promiseViewOf(is: ViewRules): Checked<PromiseView> {
     node: text,
     nodeName: text,
     phase: is.word(instancePhases),
+    sleep: optional(sleepStatusOf(is)),
     assessment: is.word(["kept", "late", "broken"]),
     restarts: is.count,
     sinceMs: is.count,

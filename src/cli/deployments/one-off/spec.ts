@@ -49,6 +49,7 @@ export async function oneOffOf(
       : { spec: await specFromFlags(line, signal), pins: [] };
   if (run.spec.replicas !== 1 || run.spec.place?.everywhere === true)
     throw usageFailure("a one-off run must have exactly one replica", "omit --replicas and --everywhere");
+  if (run.spec.sleep !== undefined) throw usageFailure("a one-off run cannot sleep", "omit --scale-min 0");
   return run;
 }
 

@@ -33,6 +33,8 @@ import {
   isAutoscaled,
   formatAutoscaled,
   withCurrentReplicaCount,
+  formatZeroToOne,
+  scalesFromZeroToOne,
 } from "../../../model/deployment/autoscaling.ts";
 import { applyMove } from "../scheduling/data-moves.ts";
 import { storeKeyOf } from "../../../model/storage/store.ts";
@@ -111,6 +113,12 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
         code: "invalid-request",
         message: formatAutoscaled(name, draft.spec.scale),
         ...advise`apply it with another scale.min or scale.max, or without scale; or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
+      });
+    if (scalesFromZeroToOne(draft.spec) && change.replicas > 1)
+      return refused({
+        code: "invalid-request",
+        message: formatZeroToOne(name),
+        next: "apply it with a higher scale.max and a scale.cpu, or with replicas instead of scale",
       });
     if (isEverywhere(draft.spec.place) && change.replicas > 0 && !isStopped(draft.spec))
       return refused({
@@ -199,7 +207,8 @@ function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale
   const { replicas } = change;
   const held = waitingUpdate(draft);
   if (held !== undefined) {
-    const number = workloadOf(held.spec).kind === "job" ? Math.min(1, replicas) : replicas;
+    const hasAtMostOne = workloadOf(held.spec).kind === "job" || scalesFromZeroToOne(held.spec);
+    const number = hasAtMostOne ? Math.min(1, replicas) : replicas;
     draft.heldUpdate = { ...held, spec: { ...held.spec, replicas: number } };
   }
   return applySpec(draft, { ...draft.spec, replicas }, draft.templateHash, change);

@@ -92,12 +92,12 @@ function fileIn(
 }
 
 export function versionOf({ spec, templateHash }: CurrentSpec): SpecVersion {
-  const { replicas, scale, after, place } = spec;
+  const { replicas, scale, sleep, after, place } = spec;
   const programsDigest = programsDigestOf(spec.programs);
   return {
     templateHash,
     replicas,
-    ...omitUndefined({ scale }),
+    ...omitUndefined({ scale, sleep }),
     ...reachOf(spec),
     ...omitUndefined({ after, place, programsDigest }),
   };

@@ -103,7 +103,7 @@ export function promiseView(
     assessment: isLate ? "late" : "kept",
     restarts: report.restarts,
     sinceMs: report.sinceMs,
-    ...omitUndefined({ message: report.message }),
+    ...omitUndefined({ sleep: report.sleep, message: report.message }),
     resources: requestOf(terms.template),
   };
 }
@@ -155,6 +155,7 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
     nodeName: nodeNameOf(fleet, promise.node),
     phase: promise.stage === "promised" ? promise.phase : promise.stage,
     ready: isRunning(promise),
+    ...(promise.stage === "promised" ? omitUndefined({ sleep: promise.sleep }) : {}),
     restarts: promise.restarts,
     ...omitUndefined({ exitCode: promise.exitCode, message: promise.message }),
     sinceMs: promise.sinceMs,

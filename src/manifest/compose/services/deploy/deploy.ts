@@ -56,16 +56,26 @@ function setReplicas(service: MapTree, deploy: MapTree | undefined, draft: Draft
   draft.set("replicas", replicas.value, replicas);
 }
 
+/** The keys of `x-muster-scale`, each with the kind of value that an error asks for. */
+const scaleMembers: Readonly<Record<string, string>> = {
+  min: "a whole number",
+  max: "a whole number",
+  cpu: "a percentage",
+  idle: "a duration",
+  sleep: "stop or freeze",
+  wait: "a duration",
+};
+
 /**
  * Reads the autoscaling settings from `x-muster-scale`. They need an extension key, because Compose's own
  * `scale` accepts only a number.
  */
 function setScale(service: MapTree, draft: Draft, report: Report): void {
-  const keys = ["min", "max", "cpu"];
+  const keys = Object.keys(scaleMembers);
   const scale = expectMap(memberOf(service, "x-muster-scale"), keys, report);
   if (scale === undefined) return;
-  const members = keys.flatMap((key) => {
-    const text = expectText(memberOf(scale, key), key === "cpu" ? "a percentage" : "a whole number", report);
+  const members = Object.entries(scaleMembers).flatMap(([key, expected]) => {
+    const text = expectText(memberOf(scale, key), expected, report);
     return text === undefined ? [] : [[key, { value: text.value, from: text }] as const];
   });
   draft.set("scale", {}, scale);
