@@ -308,7 +308,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     const state = defined(this.#state, "the leader's state");
     const { group, deployment, epoch, founder } = state;
     const first = state.relations?.first;
-    const { place } = state.spec;
+    const { place, sleep } = state.spec;
     const before = groupsBefore(state.relations);
     const voters = this.#config === undefined || this.#config.joint ? state.voters : this.#config.voters;
     return {
@@ -324,7 +324,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         term: steward.term,
         voters,
         asOf: state.index,
-        ...omitUndefined({ place }),
+        ...omitUndefined({ place, sleep }),
         ...(before.length === 0 ? {} : { groupsBefore: before }),
       },
       config: this.#config,

@@ -49,6 +49,7 @@ import { viewOf } from "./promises/report.ts";
 import { Sweeps } from "./reconcile/sweeps.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { markAttached } from "./containers/attach-wait.ts";
+import { applySleepInput } from "./sleep/steps.ts";
 
 type Input<Kind extends SupervisorInput["kind"]> = Extract<SupervisorInput, { readonly kind: Kind }>;
 
@@ -190,6 +191,14 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         return;
       case "leased":
         return this.#leased(input);
+      case "sleep-step-done":
+      case "sleep-step-failed":
+      case "session":
+        return applySleepInput(this.#table.instances.get(input.promise), input, now, this.#options);
+      case "client-held": {
+        const held = this.#table.instances.values().find(({ endpointId }) => endpointId === input.endpointId);
+        return applySleepInput(held, input, now, this.#options);
+      }
       case "attended":
         return markAttached(this.#table.instances.get(input.promise), input.containerId);
       case "endpoints-changed":
@@ -313,13 +322,18 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     if (instance === undefined || instance.entry.desired === "released") return;
     instance.needsVisit = true;
     for (const part of instance.parts) {
-      const { isDone, retries } = entryOf(instance, part);
+      const { isDone, retries, awaitsWake } = entryOf(instance, part);
       // Restarting one container also restarts the sidecars that were stopped when the replica's main
       // containers finished.
       const isSelected = container === undefined || part.name === container || (isDone && isSidecar(part));
       if (part.isInit || !isSelected) continue;
       if (isDone) updateContainerEntry(instance, part, { isDone: false });
       if (retries !== undefined) updateContainerEntry(instance, part, { retries: 0 });
+      if (awaitsWake === true) {
+        // The container is already stopped for a sleep. Its next start is the requested restart.
+        updateContainerEntry(instance, part, { awaitsWake: false, lastEnd: cause });
+        if (part.ending !== undefined) part.ending = { ...part.ending, cause };
+      }
       restartRun(part, cause, now);
       if (part.ending?.cause === cause)
         this.#effects.event({ name: "ending", promise, container: part.name, cause });

@@ -21,6 +21,8 @@ import type { Instant } from "../machine.ts";
 import type { ContainerTemplate, PortSpec, Resources } from "../../model/deployment/spec.ts";
 import type { PortNeeds } from "../../model/deployment/template.ts";
 import type { ConfigCopy } from "../../model/storage/config.ts";
+import { formatSleep, type SleepStatus } from "../../model/deployment/sleep.ts";
+import type { ListeningPort, SleepInput, SleepStepEffect } from "./sleep/protocol.ts";
 
 /** The stored state of one container of a promise. */
 export interface ContainerEntry {
@@ -47,6 +49,8 @@ export interface ContainerEntry {
    * While the flag is set, a restarted container is ready without waiting again.
    */
   readonly isPortSilent?: boolean;
+  /** True from the decision to stop the container for a sleep until its next start, which is no restart. */
+  readonly awaitsWake?: boolean;
   readonly phase: ContainerPhase;
   readonly ready: boolean;
   readonly exitCode?: number;
@@ -88,6 +92,9 @@ export interface PromiseEntry {
   readonly network?: ReplicaNetwork;
   /** The problems that the replica reports about itself through the API. Absent if there are none. */
   readonly reported?: { readonly problems: readonly ReportedProblem[]; readonly ttlMs: number };
+  readonly sleep?: SleepStatus;
+  /** The ports on which the replica listened when it last fell asleep. */
+  readonly portsBeforeSleep?: readonly ListeningPort[];
   /** Wall clock, milliseconds since 1970, when the phase began. */
   readonly sinceMs: number;
 }
@@ -135,6 +142,7 @@ export interface ObservedEndpoint {
   readonly chosenPorts?: readonly PortSpec[];
   /** The address at which other machines reach the endpoint. */
   readonly network?: ReplicaNetwork;
+  readonly hasHold?: true;
 }
 
 export type StepName =
@@ -176,6 +184,7 @@ export interface StepFailure {
 }
 
 export type SupervisorInput =
+  | SleepInput
   /**
    * New contents of configs whose mounted files all have `reload` set, so that the containers need no
    * restart.
@@ -383,6 +392,7 @@ export type SupervisorEffect =
    */
   | { readonly kind: "abort"; readonly promise: PromiseId; readonly container: string }
   | ProbeEffect
+  | SleepStepEffect
   /** Request a lease from the cohort's leader. A grant comes back as `leased`. */
   | {
       readonly kind: "ask-lease";
@@ -586,6 +596,7 @@ export function sameCohort(a: CohortRef, b: CohortRef): boolean {
     a.epoch === b.epoch &&
     a.founder === b.founder &&
     placeText(a.place) === placeText(b.place) &&
+    formatSleep(a.sleep) === formatSleep(b.sleep) &&
     a.voters.length === b.voters.length &&
     voters(a).every((voter, i) => voter === theirs[i])
   );

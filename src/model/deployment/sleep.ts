@@ -33,6 +33,11 @@ export const waitMsMax = 120_000;
 export const sleepStatuses = ["asleep", "waking", "timed-out"] as const;
 export type SleepStatus = (typeof sleepStatuses)[number];
 
+/** Returns true if the replica is reported as running and ready, whatever the state of its containers. */
+export function isAsleepOrWaking({ sleep }: { readonly sleep?: string }): boolean {
+  return sleep === "asleep" || sleep === "waking";
+}
+
 /**
  * The TCP port at which Prometheus scrapes a replica that may sleep. The node forwards this port to the
  * replica's metrics port, and does not count the traffic as use.

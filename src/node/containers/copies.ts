@@ -11,10 +11,12 @@ import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";
 import { requireRunOf, type ChosenContainer } from "./chosen-container.ts";
+import type { PromiseId } from "../../model/ids.ts";
+import { awakeArchive, awakeDuring } from "./keep-awake.ts";
 
 export interface CopiesPorts {
   readonly peers: Peers;
-  readonly promiseTable: Pick<PromiseTableDriver, "get">;
+  readonly promiseTable: Pick<PromiseTableDriver, "get" | "keepAwake">;
   readonly runtime: ContainerRuntime;
   readonly logger: Logger;
 }
@@ -32,8 +34,8 @@ export class Copies {
   }
 
   async out(chosen: ChosenContainer, path: string): Promise<AsyncIterable<Uint8Array>> {
-    const id = this.#localRunId(chosen);
-    if (id !== undefined) return this.#ports.runtime.copyOut(id, path);
+    const { promise, node } = chosen.replica;
+    if (node === this.#ports.peers.self) return this.#localOut(promise, chosen.container, path);
     const duplex = await this.#open(chosen, "out", path);
     const messages = new MessageStream(duplex).messages();
     try {
@@ -48,8 +50,8 @@ export class Copies {
   }
 
   async in(chosen: ChosenContainer, path: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
-    const id = this.#localRunId(chosen);
-    if (id !== undefined) return this.#ports.runtime.copyIn(id, path, archive);
+    const { promise, node } = chosen.replica;
+    if (node === this.#ports.peers.self) return this.#localIn(promise, chosen.container, path, archive);
     const duplex = await this.#open(chosen, "in", path);
     try {
       await sendAll(new MessageStream(duplex), archive);
@@ -58,10 +60,27 @@ export class Copies {
     }
   }
 
-  /** Returns the local container ID, or undefined if the replica is on another node. */
-  #localRunId({ container, replica: { promise, node } }: ChosenContainer): string | undefined {
-    const { promiseTable, peers } = this.#ports;
-    return node === peers.self ? requireRunOf(promiseTable, promise, container) : undefined;
+  #localOut(
+    promise: PromiseId,
+    container: string | undefined,
+    path: string,
+  ): Promise<AsyncIterable<Uint8Array>> {
+    const { promiseTable, runtime } = this.#ports;
+    return awakeArchive(promiseTable, promise, () =>
+      runtime.copyOut(requireRunOf(promiseTable, promise, container), path),
+    );
+  }
+
+  #localIn(
+    promise: PromiseId,
+    container: string | undefined,
+    path: string,
+    archive: AsyncIterable<Uint8Array>,
+  ): Promise<void> {
+    const { promiseTable, runtime } = this.#ports;
+    return awakeDuring(promiseTable, promise, () =>
+      runtime.copyIn(requireRunOf(promiseTable, promise, container), path, archive),
+    );
   }
 
   #open({ container, replica }: ChosenContainer, direction: "in" | "out", path: string): Promise<Duplex> {
@@ -70,16 +89,15 @@ export class Copies {
   }
 
   async #serve(header: Uint8Array, duplex: Duplex): Promise<void> {
-    const { promiseTable, logger, runtime } = this.#ports;
+    const { logger } = this.#ports;
     const stream = new MessageStream(duplex);
     try {
       const { promise, container, direction, path } = decodeAs(copyHeaderSchema, header);
-      const id = requireRunOf(promiseTable, promise, container);
       if (direction === "out") {
-        const archive = await runtime.copyOut(id, path);
+        const archive = await this.#localOut(promise, container, path);
         await stream.send({ kind: "started" });
         for await (const data of splitChunks(archive)) await stream.send({ kind: "data", data });
-      } else await runtime.copyIn(id, path, dataOf(stream.messages()));
+      } else await this.#localIn(promise, container, path, dataOf(stream.messages()));
       await stream.send({ kind: "done" });
       await stream.finish();
     } catch (error) {

@@ -14,11 +14,12 @@ import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { replicaMovedProblem, type ChosenContainer } from "./chosen-container.ts";
 import { openSession, serveSession } from "./session-relay.ts";
+import { awakeSession } from "./keep-awake.ts";
 
 export interface ForwardsPorts {
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly promiseTable: Pick<PromiseTableDriver, "get">;
+  readonly promiseTable: Pick<PromiseTableDriver, "get" | "keepAwake">;
   readonly fabric: Pick<Fabric, "list">;
   /** Connects to the first address that accepts the connection. */
   readonly connect: (addresses: readonly string[], port: number) => Promise<ExecSession>;
@@ -57,7 +58,8 @@ export class Forwards {
     const ipv6 = terms && replicaAddress(this.#fleetPrefix, terms.deployment, terms.replica);
     const endpoint = (await fabric.list()).find((one) => one.ipv6 === ipv6);
     if (endpoint === undefined) throw new ProblemError(replicaMovedProblem("the node"));
-    return connect([endpoint.ipv4, endpoint.ipv6], port).catch((cause: unknown) => {
+    const addresses = [endpoint.ipv4, endpoint.ipv6];
+    return awakeSession(promiseTable, promise, () => connect(addresses, port)).catch((cause: unknown) => {
       throw new ProblemError(
         {
           code: "conflict",

@@ -11,11 +11,12 @@ import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { requireRunOf, type ChosenContainer } from "./chosen-container.ts";
 import { openSession, serveSession } from "./session-relay.ts";
+import { awakeSession } from "./keep-awake.ts";
 
 export interface SessionsPorts {
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly promiseTable: Pick<PromiseTableDriver, "get" | "attended">;
+  readonly promiseTable: Pick<PromiseTableDriver, "get" | "attended" | "keepAwake">;
   readonly runtime: ContainerRuntime;
 }
 
@@ -30,17 +31,17 @@ export class Sessions {
 
   constructor(ports: SessionsPorts) {
     this.#ports = ports;
-    const { promiseTable, peers, runtime } = ports;
+    const { peers, runtime } = ports;
     peers.handleStream(execMethod, (_from, bytes, stream) => {
       void serveSession(ports.clock, stream, async () => {
         const { promise, container, request } = decodeAs(execHeaderSchema, bytes);
-        return runtime.exec(requireRunOf(promiseTable, promise, container), request);
+        return this.#openLocal(promise, container, (id) => runtime.exec(id, request));
       });
     });
     peers.handleStream(attachMethod, (_from, bytes, stream) => {
       void serveSession(ports.clock, stream, async () => {
         const { promise, container, terminal } = decodeAs(attachHeaderSchema, bytes);
-        return this.#attachLocal(promise, requireRunOf(promiseTable, promise, container), terminal);
+        return this.#openLocal(promise, container, (id) => this.#attachLocal(promise, id, terminal));
       });
     });
   }
@@ -103,13 +104,22 @@ export class Sessions {
     };
   }
 
+  #openLocal(
+    promise: PromiseId,
+    container: string | undefined,
+    open: (id: string) => Promise<ExecSession>,
+  ): Promise<ExecSession> {
+    const { promiseTable } = this.#ports;
+    return awakeSession(promiseTable, promise, () => open(requireRunOf(promiseTable, promise, container)));
+  }
+
   async #open(
     { container, replica: { promise, node, nodeName } }: ChosenContainer,
     local: (id: string) => Promise<ExecSession>,
     remote: { readonly method: string; readonly header: object },
   ): Promise<ExecSession> {
-    const { promiseTable, peers } = this.#ports;
-    if (node === peers.self) return local(requireRunOf(promiseTable, promise, container));
+    const { peers } = this.#ports;
+    if (node === peers.self) return this.#openLocal(promise, container, local);
     const header = { promise, container, ...remote.header };
     return openSession(
       this.#ports.clock,

@@ -40,6 +40,10 @@ import { withPins } from "./spec/pinned-images.ts";
 import { ProblemLeases } from "./leases/problem-leases.ts";
 import { Reloads } from "./instances/config-reloads.ts";
 import type { PromiseTableDriverOptions, PromiseTableDriverPorts } from "./promise-table-ports.ts";
+import type { SleepStepEffect } from "../../core/supervisor/sleep/protocol.ts";
+import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
+import type { ProbeResult } from "../../ports/prober.ts";
+import { SleepSteps } from "./instances/sleep-steps.ts";
 
 export class PromiseTableDriver {
   readonly awards: Awards;
@@ -53,11 +57,13 @@ export class PromiseTableDriver {
   readonly #machine: SupervisorMachine;
   readonly #lane: MachineLane<SupervisorInput, SupervisorEffect>;
   readonly #steps: InstanceSteps;
+  readonly #sleepSteps: SleepSteps;
   readonly #inventory: Inventory;
   readonly #limits: LimitWatch;
   readonly #probes: InstanceProbes;
   readonly #leases: InstanceLeases;
   #unwatch: (() => void) | undefined;
+  #unwatchHolds: (() => void) | undefined;
   readonly #failed = new FailedDeployments();
   readonly #reservations: Reservations;
   #isStopping = false;
@@ -81,6 +87,7 @@ export class PromiseTableDriver {
     this.reloads = new Reloads({
       ...ports,
       entries: () => this.entries(),
+      keepAwake: (promise) => this.keepAwake(promise),
       keep: (promise, copies) => {
         feed({ kind: "reloaded", promise, copies });
         return this.#lane.readDurable(() => undefined);
@@ -92,6 +99,7 @@ export class PromiseTableDriver {
       options.awaitsEdge === true,
     );
     this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets: this.sockets }, options);
+    this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes });
     this.#leases = new InstanceLeases(ports, (promise, requestedAt) =>
       feed({ kind: "leased", promise, requestedAt }),
     );
@@ -119,7 +127,7 @@ export class PromiseTableDriver {
    * Loads the promise table, lists the existing containers and network endpoints, and starts the supervisor.
    */
   async start(): Promise<void> {
-    const { store, runtime, clock } = this.#ports;
+    const { store, runtime, fabric, clock } = this.#ports;
     await this.crashOutput.start();
     await this.outputs.start();
     const stored = await store.scan("promises");
@@ -130,6 +138,9 @@ export class PromiseTableDriver {
     this.#unwatch = runtime.watch((status) => this.#lane.feed({ kind: "container-ended", status }));
     const found = await this.#inventory.first();
     this.#lane.feed({ kind: "start", records, ...found, wallMs: clock.wallMs() });
+    this.#unwatchHolds = fabric.holds?.watch((endpointId) =>
+      this.#lane.feed({ kind: "client-held", endpointId }),
+    );
   }
 
   close(): void {
@@ -139,6 +150,7 @@ export class PromiseTableDriver {
     this.crashOutput.close();
     this.#lane.close();
     this.#unwatch?.();
+    this.#unwatchHolds?.();
     this.#steps.close();
   }
 
@@ -184,10 +196,10 @@ export class PromiseTableDriver {
   }
 
   /** Resolves at the next change to the promise table, or when the signal aborts. */
-  async nextChange(signal: AbortSignal): Promise<void> {
+  async nextChange(signal?: AbortSignal): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#changeWaiters.push(resolve);
-      signal.addEventListener("abort", () => resolve(), { once: true });
+      signal?.addEventListener("abort", () => resolve(), { once: true });
     });
   }
 
@@ -242,6 +254,20 @@ export class PromiseTableDriver {
   /** Records that a client has attached to the container, which allows a one-off to start. */
   attended(promise: PromiseId, containerId: string): void {
     this.#lane.feed({ kind: "attended", promise, containerId });
+  }
+
+  /**
+   * Wakes the replica if it sleeps, and keeps it awake until the returned function is called. Resolves when
+   * the wake has finished or timed out.
+   */
+  async keepAwake(promise: PromiseId): Promise<() => void> {
+    const entry = this.get(promise);
+    if (entry === undefined) return () => {};
+    this.#lane.feed({ kind: "session", promise, isOpen: true });
+    // Other replicas do not wait for a turn, so that `exec` works while the local database is stalled.
+    if (entry.cohort.sleep !== undefined) await this.#lane.processed();
+    while (isAsleepOrWaking(this.get(promise)?.report ?? {})) await this.nextChange();
+    return () => this.#lane.feed({ kind: "session", promise, isOpen: false });
   }
 
   /** Notifies the supervisor that the addresses of this node's replicas have changed. */
@@ -370,6 +396,9 @@ export class PromiseTableDriver {
       case "step":
         void this.#step(effect);
         return;
+      case "sleep-step":
+        void this.#sleepStep(effect);
+        return;
       case "abort":
         this.#steps.abort(effect.promise, effect.container);
         return;
@@ -401,6 +430,7 @@ export class PromiseTableDriver {
     if (event.name === "gave-up") this.#failed.add(event.deployment, event.reason, clock.now());
     if (event.name === "forgotten") {
       this.#leases.forget(event.promise, event.endpointId);
+      this.#sleepSteps.forget(event.endpointId);
       void this.crashOutput.sweep(event.deployment);
     }
     if (event.name === "run-failed") {
@@ -455,9 +485,21 @@ export class PromiseTableDriver {
     }
   }
 
+  async #sleepStep(effect: SleepStepEffect): Promise<void> {
+    const promise = effect.terms.id;
+    try {
+      this.#lane.feed({ kind: "sleep-step-done", promise, ...(await this.#sleepSteps.perform(effect)) });
+    } catch (error) {
+      const { message } = failureOf(error);
+      this.#ports.logger.warn("a step of scale to zero failed", { promise, step: effect.step, message });
+      this.#lane.feed({ kind: "sleep-step-failed", promise, message });
+    }
+  }
+
   async #probe(effect: ProbeEffect): Promise<void> {
     const { promise, container, containerId, purpose } = effect;
-    const result = await this.#probes.probe(effect.action, effect);
+    const probe = (): Promise<ProbeResult> => this.#probes.probe(effect.action, effect);
+    const result = await this.#sleepSteps.withoutCpu(effect.endpointId, probe);
     this.#lane.feed({ kind: "probed", promise, container, containerId, purpose, ...result });
   }
 }

@@ -66,6 +66,7 @@ export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
         promise: event.report.promise,
         phase: event.report.phase,
         restarts: event.report.restarts,
+        ...(event.report.sleep === undefined ? {} : { sleep: event.report.sleep }),
       });
       return;
     case "sweeping":

@@ -8,10 +8,12 @@ import {
   phaseSchema,
   pinSchema,
   reportedProblemsSchema,
+  sleepStatusSchema,
   termsSchema,
 } from "../schemas/domain.ts";
 import { countSchema, millisSchema, promiseIdSchema, textSchema } from "../schemas/scalars.ts";
 import { portsSchema, probeSchema } from "../schemas/template.ts";
+import { protocols } from "../../model/deployment/spec.ts";
 
 const containerEntrySchema = v.object({
   attempt: countSchema,
@@ -21,6 +23,7 @@ const containerEntrySchema = v.object({
   isDone: v.boolean(),
   hasStartedUp: v.boolean(),
   isPortSilent: v.exactOptional(v.boolean()),
+  awaitsWake: v.exactOptional(v.boolean()),
   phase: containerPhaseSchema,
   ready: v.boolean(),
   exitCode: v.exactOptional(v.number()),
@@ -51,6 +54,10 @@ export const promiseTableRecordSchema = v.variant("kind", [
     chosenPorts: v.exactOptional(portsSchema),
     network: v.exactOptional(networkSchema),
     reported: v.exactOptional(v.object({ problems: reportedProblemsSchema, ttlMs: countSchema })),
+    sleep: v.exactOptional(sleepStatusSchema),
+    portsBeforeSleep: v.exactOptional(
+      v.pipe(v.array(v.object({ port: countSchema, protocol: v.picklist(protocols) })), v.maxLength(64)),
+    ),
     sinceMs: millisSchema,
   }),
   v.object({ kind: v.literal("tombstone"), promise: promiseIdSchema, atMs: millisSchema }),

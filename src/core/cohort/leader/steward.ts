@@ -38,6 +38,7 @@ import { HeldUpdateController } from "../versions/held-update-controller.ts";
 import { Autoscaler } from "../load/autoscaler.ts";
 import { OneOffExpiry } from "./one-off-expiry.ts";
 import { UnknownNodes } from "./unknown-nodes.ts";
+import { formatSleep } from "../../../model/deployment/sleep.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
 
@@ -279,6 +280,8 @@ export class Steward {
     if (command.kind === "gone-on") this.#pendingCalls.inquire(command.node);
     const isMoved = placeText(before.spec.place) !== placeText(step.state.spec.place);
     if ((command.kind === "voters-changed" || isMoved) && this.#isSettled) this.#inquireAll(step);
+    // An inquiry also delivers the sleep policy.
+    if (formatSleep(before.spec.sleep) !== formatSleep(step.state.spec.sleep)) this.#inquireAll(step);
   }
 
   /** Handles a proposal that Raft dropped. `command` is undefined for a voter change. */

@@ -96,6 +96,7 @@ export class Autoscaler {
     const reserved = reservedCpuOf(template);
     const counted = [...state.promises.values()].filter((one) => isRunning(one) || this.#isMeasured(one));
     const percents = counted.flatMap((promise) => {
+      if (promise.sleep === "asleep") return [0];
       const seen = this.#ready.get(promise.id);
       const isWarm = seen?.restarts === promise.restarts && now >= seen.since + steps * pastStepMs;
       const millis = isWarm ? usedBy(state, promise, responses.get(promise.node) ?? []) : undefined;

@@ -16,6 +16,8 @@ import type { ObservedContainer } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
 import { isSidecar, noRun, type Part } from "./part.ts";
 import { crashDelayMs, describeExit, shouldRestart } from "./restart-policy.ts";
+import { formatDuration } from "../../../format/duration.ts";
+import { isStoppedForSleep } from "../sleep/state.ts";
 
 /** Records a container's exit. `status` is undefined if the container does not exist any more. */
 export function containerEnded(
@@ -32,9 +34,22 @@ export function containerEnded(
   part.state = { kind: "ended", attempt: state.attempt, exitCode, ranMs, isSettled: false, remains };
   part.probes = [];
   updateContainerEntry(instance, part, { ready: false, hasStartedUp: false });
+  if (isStoppedForSleep(instance, part)) return noteSlowStop(instance, part);
   const cause = part.ending?.cause ?? describeExit(status);
   setExit(instance, part, { exitCode, oomKilled: status?.oomKilled === true, cause });
   if (instance.entry.desired === "running") setPartMessage(instance, part, cause);
+}
+
+/** Warns about a container that needed SIGKILL for a sleep, because a wake waits for the stop to finish. */
+function noteSlowStop(instance: Instance, part: Part): void {
+  const { desired, terms } = instance.entry;
+  if (desired === "released" || part.ending?.sent !== "kill" || terms.template.stopTimeoutMs === 0) return;
+  const timeout = formatDuration(terms.template.stopTimeoutMs);
+  setPartMessage(
+    instance,
+    part,
+    `was killed ${timeout} after its stop signal, and clients wait during a stop: handle the signal, or set init: true`,
+  );
 }
 
 export function remainsOf(status: ObservedContainer | undefined): "doubtful" | "logs" {
@@ -55,7 +70,8 @@ export function abandonUnkillable(instance: Instance, part: Part, now: Instant):
 
 /**
  * Applies the restart policy to an exit, once no runtime operation is in flight for the container. Returns
- * the cause of the exit on the first call, and undefined afterwards.
+ * the cause of the exit on the first call, and undefined afterwards. The policy does not apply to a stop for
+ * a sleep.
  */
 export function applyRestartPolicy(
   instance: Instance,
@@ -66,8 +82,13 @@ export function applyRestartPolicy(
   const { state } = part;
   if (state.kind !== "ended" || state.isSettled || state.remains === "doubtful") return undefined;
   if (part.inFlight !== undefined || instance.entry.desired === "released") return undefined;
+  const isForSleep = isStoppedForSleep(instance, part);
   part.state = state.remains === "nothing" ? noRun : { ...state, isSettled: true };
-  if (state.ranMs >= options.backoffResetMs) part.crashes = 0;
+  if (isForSleep || state.ranMs >= options.backoffResetMs) part.crashes = 0;
+  if (isForSleep) {
+    part.ending = undefined;
+    return undefined;
+  }
   const entry = entryOf(instance, part);
   const cause = entry.message ?? "ended";
   // A container that exited without ever running is a failed start, which is retried under every restart

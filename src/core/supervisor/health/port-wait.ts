@@ -41,7 +41,8 @@ function formatPorts(ports: readonly number[]): string {
  */
 export function beginPortWait(instance: Instance, part: Part, now: Instant): boolean {
   const ports = awaitedPorts(instance, part);
-  if (ports.length === 0) return false;
+  // A replica that may sleep has its own wait for ports (sleep/listening.ts).
+  if (ports.length === 0 || instance.sleep !== undefined) return false;
   const probe = probeAfter(0, ports, awaitedPeriodMs);
   part.probes.push({ purpose: "port", probe, nextAt: now, isInFlight: false, successes: 0, failures: 0 });
   updateStatus(instance, part, ports);

@@ -11,6 +11,7 @@ import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "..
 import type { SupervisorInput, ProbePurpose } from "../protocol.ts";
 import type { Part, ProbeRun } from "../containers/part.ts";
 import { beginPortWait, portProbed } from "./port-wait.ts";
+import { blocksContainers, wakePollMs } from "../sleep/state.ts";
 
 type Probed = Extract<SupervisorInput, { readonly kind: "probed" }>;
 
@@ -68,7 +69,7 @@ function probeRuns(instance: Instance, part: Part, now: Instant): ProbeRun[] {
       {
         purpose,
         probe,
-        nextAt: now + probe.initialDelayMs,
+        nextAt: now + (delaysWake(instance, purpose) ? 0 : probe.initialDelayMs),
         isInFlight: false,
         successes: 0,
         failures: 0,
@@ -77,9 +78,18 @@ function probeRuns(instance: Instance, part: Part, now: Instant): ProbeRun[] {
   });
 }
 
-/** Returns the probes that should currently run. A container that is being stopped is not probed. */
+/**
+ * Returns true if clients are waiting for this probe. The probe then runs at once and often, and the sleep
+ * policy's `waitMs` takes the place of its failure threshold.
+ */
+function delaysWake({ sleep }: Instance, purpose: ProbePurpose): boolean {
+  return sleep?.stage === "waking" && purpose !== "liveness";
+}
+
+/** Returns the probes that should currently run. A stopping or sleeping container is not probed. */
 export function activeProbes(instance: Instance, part: Part): readonly ProbeRun[] {
   if (part.probes.length === 0 || part.state.kind !== "running" || part.ending !== undefined) return [];
+  if (instance.sleep?.stage === "asleep" || blocksContainers(instance)) return [];
   const { hasStartedUp } = entryOf(instance, part);
   return part.probes.filter(({ purpose }) => (purpose === "startup") !== hasStartedUp);
 }
@@ -114,6 +124,10 @@ export function probed(instance: Instance, part: Part, result: Probed, now: Inst
   run.isInFlight = false;
   if (part.state.kind !== "running" || part.ending !== undefined) return;
   run.successes = result.isHealthy ? run.successes + 1 : 0;
+  if (delaysWake(instance, run.purpose) && run.successes < run.probe.successThreshold) {
+    run.nextAt = now + wakePollMs(part, now);
+    return;
+  }
   run.failures = result.isHealthy ? 0 : run.failures + 1;
   if (run.purpose === "port") portProbed(instance, part, run, now);
   else if (run.successes >= run.probe.successThreshold) succeeded(instance, part, run.purpose);

@@ -10,6 +10,8 @@ import type { Instant } from "../../machine.ts";
 import type { PromiseEntry, ContainerEntry, ObservedEndpoint } from "../protocol.ts";
 import type { Lease } from "./lease.ts";
 import { isSidecar, partsOf, type Lane, type Part, type StepInFlight } from "../containers/part.ts";
+import type { Sleep } from "../sleep/state.ts";
+import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";
 
 export interface Instance {
   /** The deadline of a job attempt's time limit. Set once a container runs. */
@@ -32,6 +34,10 @@ export interface Instance {
   networkFailures: number;
   /** The lease that allows the instance to run. Undefined if the instance needs no lease. */
   lease: Lease | undefined;
+  /** Undefined if the replica never sleeps. */
+  sleep: Sleep | undefined;
+  /** The number of open sessions, such as `exec` and `cp`. */
+  sessions: number;
   /**
    * True if the instance is about to stop. Such an instance is reported as not ready, regardless of its
    * probes.
@@ -88,6 +94,8 @@ export function createInstance(entry: PromiseEntry, reported = ""): Instance {
     retryAt: undefined,
     networkFailures: 0,
     lease: undefined,
+    sleep: undefined,
+    sessions: 0,
     isWithdrawn: false,
     needsVisit: true,
     isQueued: false,
@@ -260,6 +268,7 @@ export function phaseOf(instance: Instance): InstancePhase {
   const { entry, parts } = instance;
   if (entry.desired === "released") return isGone(instance) ? "stopped" : "stopping";
   if (isCompleted(instance)) return "completed";
+  if (isAsleepOrWaking(entry)) return "running";
   const isWaiting = ({ retryAt, state }: Part): boolean => retryAt !== undefined && state.kind !== "running";
   if (instance.retryAt !== undefined || parts.some(isWaiting)) return "backoff";
   const isUp = (part: Part): boolean =>

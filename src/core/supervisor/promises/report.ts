@@ -17,13 +17,17 @@ import {
 import type { PromiseEntry, PromiseEntryView, ContainerEntry, HeldContainer } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
 import { partPhaseOf } from "../containers/part.ts";
+import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";
+import { timeoutReason } from "../sleep/listening.ts";
+import { awaitsPorts, updateSleepStatus } from "../sleep/stages.ts";
 
 export function reportOf(entry: PromiseEntry): InstanceReport {
-  const { chosenPorts, network, containers, phase, ready, reported, sinceMs } = entry;
+  const { chosenPorts, network, containers, phase, ready, reported, sinceMs, sleep } = entry;
   const isStopping = phase === "stopping";
   // Omit the exit code while the replica is stopping. The final status report includes the exit code.
   const exitCode = isStopping ? undefined : entry.exitCode;
-  const message = entry.message ?? containerMessageOf(entry);
+  const message =
+    entry.message ?? containerMessageOf(entry) ?? (sleep === "timed-out" ? timeoutReason(entry) : undefined);
   const imageDigest = containers[entry.terms.template.initContainers.length]?.imageDigest;
   return {
     promise: entry.terms.id,
@@ -33,7 +37,7 @@ export function reportOf(entry: PromiseEntry): InstanceReport {
     restarts: containers.reduce((sum, { starts }) => sum + Math.max(0, starts - 1), 0),
     ...omitUndefined({ exitCode, message }),
     sinceMs,
-    ...omitUndefined({ imageDigest, chosenPorts, network }),
+    ...omitUndefined({ imageDigest, chosenPorts, network, sleep }),
     ...(reported === undefined || entry.desired === "released" ? {} : { problems: reported.problems }),
     containers: isStopping || phase === "stopped" ? [] : containerReports(entry),
   };
@@ -48,8 +52,9 @@ function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
   return entry.containers.map((container, index) => ({
     name: names[index] ?? "",
     isInit: index < entry.terms.template.initContainers.length,
-    phase: container.phase,
-    ready: container.ready,
+    ...(isAsleepOrWaking(entry) && !container.isDone
+      ? { phase: "running", ready: true }
+      : { phase: container.phase, ready: container.ready }),
     restarts: Math.max(0, container.starts - 1),
     ...omitUndefined({
       exitCode: container.exitCode,
@@ -147,6 +152,7 @@ export function updateReport(
   wallMs: number,
   options: SupervisorOptions,
 ): void {
+  updateSleepStatus(instance, now);
   const phase = phaseOf(instance);
   if (phase !== instance.entry.phase) updateEntry(instance, { phase, sinceMs: wallMs });
   for (const part of instance.parts) {
@@ -154,7 +160,10 @@ export function updateReport(
     const partPhase = partPhaseOf(part, entry, phase);
     if (partPhase !== entry.phase) updateContainerEntry(instance, part, { phase: partPhase });
   }
-  const ready = !instance.isWithdrawn && isReady(instance.entry);
+  const ready =
+    !instance.isWithdrawn &&
+    !awaitsPorts(instance) &&
+    (isAsleepOrWaking(instance.entry) || isReady(instance.entry));
   if (ready !== instance.entry.ready) updateEntry(instance, { ready });
   // Usually nothing has changed. Entries are immutable, so an identity check is enough.
   if (instance.entry === instance.reportedEntry) return;

@@ -18,6 +18,7 @@ import type { PromiseEntry, ObservedContainer, ObservedEndpoint, SweepTarget } f
 import type { Part } from "../containers/part.ts";
 import { noteStart } from "./step-transitions.ts";
 import { beginProbing, resumeProbing } from "../health/probes.ts";
+import { adoptSleep } from "../sleep/stages.ts";
 
 export interface Adoption {
   /** In order of admission. */
@@ -51,6 +52,7 @@ export function adoptAll(
         instance.networkNamespace = endpoint.networkNamespace;
         setEndpoint(instance, endpoint);
       }
+      adoptSleep(instance, endpoint?.hasHold === true, now);
       for (const part of instance.parts) {
         const own = newestFirst((containersOf.get(entry.terms.id) ?? []).filter(belongsTo(instance, part)));
         for (const id of adopt(instance, part, own, now)) kept.add(id);

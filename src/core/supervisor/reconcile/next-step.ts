@@ -7,6 +7,7 @@ import { entryOf, isCompleted, type Instance } from "../promises/instance.ts";
 import type { StepName } from "../protocol.ts";
 import { startsBefore, type Lane, type Part } from "../containers/part.ts";
 import { awaitsClient } from "../containers/attach-wait.ts";
+import { blocksContainers, isStoppingForSleep } from "../sleep/state.ts";
 
 export type Move =
   | { readonly kind: "step"; readonly step: StepName }
@@ -39,6 +40,7 @@ export function partMove(
     const isObsolete = isReleased && part.inFlight.step === "ensure-image";
     return isObsolete && !part.isAborting ? { kind: "abort" } : idle;
   }
+  if (blocksContainers(instance)) return idle;
   if (part.retryAt !== undefined && now < part.retryAt) return { kind: "wait", until: part.retryAt };
   if (isReleased) return releaseMove(instance, part, now);
   if (part.state.kind === "running")
@@ -60,7 +62,11 @@ function startMove(
   if (isBlocked) return { kind: "blocked" };
   if (!part.hasImage && state.kind !== "created") return step("ensure-image");
   if (instance.endpoint !== "ready" || instance.inFlight !== undefined) return idle;
-  if (!isTurnOf(instance, part) || !mayStart || awaitsClient(instance, part)) return idle;
+  if (!mayStart || isStoppingForSleep(instance)) return idle;
+  // A sleeping replica's next containers are created in advance, so that a wake only has to start them.
+  if (instance.sleep?.stage === "asleep")
+    return state.kind === "created" || instance.parts.some(mayRun) ? idle : step("create");
+  if (!isTurnOf(instance, part) || awaitsClient(instance, part)) return idle;
   return step(state.kind === "created" ? "start" : "create");
 }
 
@@ -72,7 +78,8 @@ export function isTurnOf(instance: Instance, part: Part): boolean {
   return instance.parts.every((earlier) => {
     if (!startsBefore(earlier, part)) return true;
     if (earlier.isInit) return entryOf(instance, earlier).isDone;
-    return earlier.hasStarted || entryOf(instance, earlier).isDone;
+    const { isDone, awaitsWake } = entryOf(instance, earlier);
+    return (earlier.hasStarted && awaitsWake !== true) || isDone;
   });
 }
 
@@ -108,7 +115,7 @@ function endingMove(instance: Instance, { ending, template, isInit }: Part, now:
  */
 export function networkMove(instance: Instance, now: Instant, isBlocked: boolean): Move {
   const { endpoint, entry, inFlight, parts, retryAt } = instance;
-  if (inFlight !== undefined) return idle;
+  if (inFlight !== undefined || instance.sleep?.inFlight !== undefined) return idle;
   const wants = entry.desired === "released" ? wantsDetach(instance) : wantsAttach(instance);
   if (!wants || (entry.desired === "running" && isBlocked)) return idle;
   if (endpoint === (entry.desired === "released" ? "none" : "ready")) return idle;

@@ -20,6 +20,8 @@ import { networkStepBegun, partStepBegun } from "./step-transitions.ts";
 import { updateReport, takeDueReport } from "../promises/report.ts";
 import { stopSidecars } from "../containers/sidecars.ts";
 import { enforceTimeLimit } from "../containers/time-limit.ts";
+import { advanceStage } from "../sleep/stages.ts";
+import { beginSleepStep, nextSleepStep } from "../sleep/steps.ts";
 
 export interface PassPorts {
   readonly table: PromiseTable;
@@ -87,6 +89,7 @@ export class ReconcilePass {
     wakeAt(instance, enforceTimeLimit(instance, this.#now, table.wallMs(this.#now)));
     const halt = table.haltCauseOf(instance);
     if (halt !== undefined) haltNext(instance, halt, this.#now);
+    this.#sleep(instance, halt !== undefined, effects);
     const blocker = table.blockerOf(instance);
     const pass = {
       isBlocked: blocker !== undefined,
@@ -118,6 +121,14 @@ export class ReconcilePass {
       effects.beforePersist({ kind: "ask-lease", terms, cohort, requestedAt: now });
     noteWaiting(instance, now, this.#options);
     wakeAt(instance, leaseDueAt(instance, now, this.#options));
+  }
+
+  #sleep(instance: Instance, isHalted: boolean, effects: Effects): void {
+    wakeAt(instance, advanceStage(instance, isHalted, this.#now));
+    const next = nextSleepStep(instance, this.#now);
+    if (instance.sleep === undefined || next === undefined) return;
+    if (this.#now < next.at) wakeAt(instance, next.at);
+    else emitStep(instance, beginSleepStep(instance, instance.sleep, next.step), effects);
   }
 
   /** Applies expired timers and pending exits. */
@@ -166,7 +177,8 @@ export class ReconcilePass {
         return;
       case "step": {
         const lane = laneOf(instance, move.step);
-        if (this.#lanes[lane] >= this.#options.stepsMax) {
+        // Clients are waiting for a waking replica, so its steps do not queue behind those of other replicas.
+        if (this.#lanes[lane] >= this.#options.stepsMax && instance.sleep?.stage !== "waking") {
           enqueue(instance, lane);
           return;
         }
@@ -191,10 +203,7 @@ export class ReconcilePass {
       ...(part === undefined ? {} : { container: runOf(instance, part) }),
       ...(inFlight.step === "create" && networkNamespace !== undefined ? { networkNamespace } : {}),
     };
-    // If the entry has no pending changes, an earlier `persist` has already covered it, so the step need not
-    // wait for the current input's `persist`.
-    if (instance.isDirty) effects.afterPersist(effect);
-    else effects.beforePersist(effect);
+    emitStep(instance, effect, effects);
   }
 
   #probe(instance: Instance, part: Part, effects: Effects): void {
@@ -233,6 +242,15 @@ export class ReconcilePass {
     effects.afterPersist({ kind: "report", report, cohort: instance.entry.cohort });
     if (instance.isDirty) effects.event({ name: "phase", report });
   }
+}
+
+/**
+ * Emits a step. If the entry has no pending changes, an earlier `persist` has already covered it, so the step
+ * need not wait for the current input's `persist`.
+ */
+function emitStep(instance: Instance, effect: SupervisorEffect, effects: Effects): void {
+  if (instance.isDirty) effects.afterPersist(effect);
+  else effects.beforePersist(effect);
 }
 
 function runOf(instance: Instance, part: Part): ContainerRun {

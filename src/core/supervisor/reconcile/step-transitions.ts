@@ -165,13 +165,14 @@ function started(instance: Instance, part: Part, now: Instant): void {
   beginProbing(instance, part, now);
 }
 
-/** Records that an attempt has started. Each attempt is counted once. */
+/** Records that an attempt has started. Each attempt is counted once, and a wake is not counted. */
 export function noteStart(instance: Instance, part: Part, attempt: number): void {
-  const { startedAttempt, starts } = entryOf(instance, part);
+  const { startedAttempt, starts, awaitsWake } = entryOf(instance, part);
   part.stepFailures = 0;
   part.hasStarted = true;
   if (attempt <= startedAttempt) return;
-  updateContainerEntry(instance, part, { startedAttempt: attempt, starts: starts + 1 });
+  const counted = awaitsWake === true ? { awaitsWake: false } : { starts: starts + 1 };
+  updateContainerEntry(instance, part, { startedAttempt: attempt, ...counted });
 }
 
 /**

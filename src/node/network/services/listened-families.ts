@@ -57,6 +57,7 @@ export class ListenedFamilies {
     const watched = new Map<PromiseId, Watched>();
     for (const { terms, report } of this.#ports.promiseTable.entries()) {
       if (report.phase !== "running" || !report.ready || report.network === undefined) continue;
+      if (report.sleep !== undefined) continue;
       const known = this.#watched.get(terms.id) ?? {
         endpoint: endpointIdOf(terms),
         ports: portsOf(terms.template),

@@ -58,6 +58,7 @@ export interface ReloadsPorts {
   readonly seal: FileSeal;
   readonly logger: Logger;
   readonly entries: () => readonly PromiseEntryView[];
+  readonly keepAwake: (promise: PromiseId) => Promise<() => void>;
   /** Stores the config versions in the promise table, and resolves once they are durable. */
   readonly keep: (promise: PromiseId, copies: readonly ConfigCopy[]) => Promise<void>;
 }
@@ -165,7 +166,7 @@ export class Reloads {
    * the signal is repeated once later.
    */
   async #reloadContainer(view: PromiseEntryView, id: string, container: ContainerTemplate): Promise<boolean> {
-    const { runtime, clock, logger } = this.#ports;
+    const { runtime, clock, logger, keepAwake } = this.#ports;
     const { copies, runs } = this.#replicaOf(view.terms.id);
     const run = runs.get(container.name)?.id === id ? runs.get(container.name) : undefined;
     const { startedAt = -Infinity, taken = [], signals = new Set<string>() } = run ?? {};
@@ -186,6 +187,8 @@ export class Reloads {
       ? isProbed || now >= startedAt + unprobedStartMs
       : now >= (next.signalledAt ?? now) + unreadyMsMax;
     if (!isUp && next.signalledAt !== undefined) return false;
+    // A frozen process would handle the signal only at its next wake, while it already serves a request.
+    if (view.cohort.sleep?.mode === "freeze") void keepAwake(view.terms.id).then((release) => release());
     for (const signal of next.signals) {
       await runtime.signal(id, signalNumberOf(signal) ?? Number(signal));
       logger.info("reloaded", { promise: view.terms.id, container: container.name, signal });

@@ -1,0 +1,166 @@
+/** The transitions between the stages of a replica that may sleep, and the status that each stage reports. */
+import { sleepDefaults, type SleepPolicy, type SleepStatus } from "../../../model/deployment/sleep.ts";
+import type { Instant } from "../../machine.ts";
+import { haltNext } from "../containers/halt.ts";
+import type { Part } from "../containers/part.ts";
+import {
+  entryOf,
+  isCompleted,
+  updateContainerEntry,
+  updateEntry,
+  type Instance,
+} from "../promises/instance.ts";
+import { expectedPorts, isListening, serverPorts } from "./listening.ts";
+import type { ListeningPort } from "./protocol.ts";
+import { activeParts, createSleep, isStoppingForSleep, type Sleep, type SleepStage } from "./state.ts";
+
+/** A faster wake is not reported, because a report's disk write would delay the waiting clients. */
+const wakingReportDelayMs = 1_000;
+
+function enter(sleep: Sleep, stage: SleepStage, now: Instant): void {
+  sleep.stage = stage;
+  sleep.since = now;
+  sleep.cpu = undefined;
+  if (stage !== "asleep") sleep.usedAt = now;
+}
+
+/**
+ * Restores the sleep state after an agent restart. The promise table may lag behind the kernel, because a
+ * wake is stored only when it is over. The hold and the freezer are therefore treated as unknown.
+ */
+export function adoptSleep(instance: Instance, hasHold: boolean, now: Instant): void {
+  const { cohort, ready, sleep: status } = instance.entry;
+  if (!hasHold && cohort.sleep === undefined && status === undefined) return;
+  const stage = status ?? (ready ? "awake" : "starting");
+  instance.sleep = { ...createSleep(stage, now), hold: hasHold ? "unknown" : "none", freezer: "unknown" };
+}
+
+/** Records a use of the replica at `usedAt`, and wakes the replica if it is asleep. */
+export function noteUse(sleep: Sleep, usedAt: Instant, now: Instant): void {
+  sleep.usedAt = Math.max(sleep.usedAt, usedAt);
+  if (sleep.stage === "asleep") enter(sleep, "waking", now);
+}
+
+/** Returns true if the replica was unused for the policy's `idleMs` before `at`, and is healthy. */
+export function isIdle(instance: Instance, sleep: Sleep, at: Instant): boolean {
+  const { cohort, ready } = instance.entry;
+  const isUnused = instance.sessions === 0 && at - sleep.usedAt >= (cohort.sleep?.idleMs ?? Infinity);
+  return sleep.stage === "awake" && ready && isUnused;
+}
+
+/** Puts an idle replica to sleep. The caller has closed the hold. */
+export function fallAsleep(
+  instance: Instance,
+  sleep: Sleep,
+  ports: readonly ListeningPort[],
+  now: Instant,
+): void {
+  enter(sleep, "asleep", now);
+  sleep.listening = { at: now, ports };
+  updateEntry(instance, { portsBeforeSleep: serverPorts(instance.entry, ports) });
+  // The stop signals wait for this write. Otherwise a restarted agent would count the exits as crashes.
+  instance.isDirty = true;
+  if (instance.entry.cohort.sleep?.mode !== "stop") return;
+  for (const part of activeParts(instance)) updateContainerEntry(instance, part, { awaitsWake: true });
+}
+
+/** Derives the stage from the replica's state. Returns the time at which the stage or its status changes. */
+export function advanceStage(instance: Instance, isHalted: boolean, now: Instant): Instant | undefined {
+  const { cohort, desired, ready } = instance.entry;
+  if (cohort.sleep !== undefined) instance.sleep ??= createSleep(ready ? "awake" : "starting", now);
+  const { sleep } = instance;
+  if (sleep === undefined) return undefined;
+  // A wake does not interrupt the stop, because a container may already have received its stop signal.
+  if (isStoppingForSleep(instance)) haltNext(instance, "stopped while idle", now);
+  const isRunning = activeParts(instance).every(isUp);
+  if (!isRunning) sleep.listening = undefined;
+  if (instance.endpoint !== "ready") sleep.hold = "none";
+  if (
+    desired === "released" ||
+    isHalted ||
+    isCompleted(instance) ||
+    (!isRunning && instance.endpoint !== "ready")
+  ) {
+    sleep.stage = "starting";
+    sleep.since = undefined;
+    return undefined;
+  }
+  sleep.since ??= now;
+  if (sleep.stage === "asleep" && !mayStayAsleep(instance, cohort.sleep)) enter(sleep, "waking", now);
+  if (sleep.stage === "awake" && !isRunning) enter(sleep, "starting", now);
+  if (sleep.stage === "awake" || sleep.stage === "asleep") return undefined;
+  return advanceStart(instance, sleep, sleep.since, now);
+}
+
+function advanceStart(instance: Instance, sleep: Sleep, since: Instant, now: Instant): Instant | undefined {
+  const { entry } = instance;
+  const timeoutAt = since + (entry.cohort.sleep ?? sleepDefaults).waitMs;
+  const isOverdue = sleep.stage === "timed-out" || now >= timeoutAt;
+  const ports = sleep.listening?.ports ?? [];
+  if (areContainersReady(instance) && sleep.freezer === "thawed" && isListening(entry, ports, isOverdue))
+    enter(sleep, "awake", now);
+  else if (isOverdue) sleep.stage = "timed-out";
+  else return now < since + wakingReportDelayMs ? since + wakingReportDelayMs : timeoutAt;
+  return undefined;
+}
+
+function isUp({ state, ending }: Part): boolean {
+  return state.kind === "running" && ending === undefined;
+}
+
+export function areContainersReady(instance: Instance): boolean {
+  return activeParts(instance).every((part) => isUp(part) && entryOf(instance, part).ready);
+}
+
+/**
+ * Returns true if the containers are as the policy's mode leaves them. Any other state, as after a crash, a
+ * requested restart or a change of the policy, is resolved by a wake.
+ */
+function mayStayAsleep(instance: Instance, policy: SleepPolicy | undefined): boolean {
+  if (policy === undefined || instance.endpoint !== "ready") return false;
+  if (policy.mode === "freeze") return areContainersReady(instance);
+  return activeParts(instance).every(
+    (part) => entryOf(instance, part).awaitsWake === true && part.retryAt === undefined,
+  );
+}
+
+/** Returns true if the replica is not ready, even if its containers are, because it does not listen yet. */
+export function awaitsPorts({ sleep, entry }: Instance): boolean {
+  if (sleep?.since === undefined || entry.cohort.sleep === undefined) return false;
+  return sleep.stage === "timed-out" || (sleep.stage === "starting" && expectedPorts(entry).length > 0);
+}
+
+/** Sets the sleep status for the next report, and drops the sleep state once a removed policy is undone. */
+export function updateSleepStatus(instance: Instance, now: Instant): void {
+  const { sleep } = instance;
+  if (sleep === undefined) return;
+  const isClean = sleep.hold === "none" && sleep.freezer === "thawed" && sleep.inFlight === undefined;
+  const isUndone =
+    instance.entry.cohort.sleep === undefined &&
+    isClean &&
+    sleep.stage !== "waking" &&
+    !isStoppingForSleep(instance);
+  if (isUndone) instance.sleep = undefined;
+  const { sleep: before, ...entry } = instance.entry;
+  const status = isUndone ? undefined : statusOf(sleep, before, now);
+  if (status !== before) instance.entry = status === undefined ? entry : { ...entry, sleep: status };
+}
+
+function statusOf(
+  { stage, since, inFlight }: Sleep,
+  before: SleepStatus | undefined,
+  now: Instant,
+): SleepStatus | undefined {
+  switch (stage) {
+    case "starting":
+      return undefined;
+    case "awake":
+      // The clients are let through first, and the report's disk write follows.
+      return inFlight === "open-hold" && before !== "timed-out" ? before : undefined;
+    case "waking":
+      return before === "asleep" && now < (since ?? now) + wakingReportDelayMs ? before : stage;
+    case "asleep":
+    case "timed-out":
+      return stage;
+  }
+}

@@ -1,0 +1,78 @@
+/**
+ * The supervisor's in-memory state of a replica that may sleep, and the predicates with which the rest of the
+ * supervisor respects that state. See "Sleep" in docs/internals/protocols/supervisor.md.
+ */
+import type { Instant } from "../../machine.ts";
+import type { Part } from "../containers/part.ts";
+import { entryOf, type Instance } from "../promises/instance.ts";
+import type { ListeningPort, SleepStepName } from "./protocol.ts";
+
+/**
+ * - `starting`: the containers start for a reason other than a wake, such as a new promise or a crash.
+ * - `asleep`: the hold is closed, and the containers are frozen or stopped, or about to be.
+ * - `timed-out`: `starting` or `waking` has lasted longer than the policy's `waitMs`.
+ */
+export type SleepStage = "starting" | "awake" | "asleep" | "waking" | "timed-out";
+
+export interface Sleep {
+  stage: SleepStage;
+  /** The time at which the stage began. Undefined while the replica is halted or has no network. */
+  since: Instant | undefined;
+  hold: "none" | "open" | "closed" | "unknown";
+  freezer: "thawed" | "frozen" | "reclaimed" | "unknown";
+  inFlight: SleepStepName | undefined;
+  /** The last failed step, until the same step succeeds. Other steps do not wait for `retryAt`. */
+  failure: { readonly step: SleepStepName; readonly count: number; readonly retryAt: Instant } | undefined;
+  /** The last time at which the replica is known to have been in use. */
+  usedAt: Instant;
+  cpu: { readonly at: Instant; readonly micros: number } | undefined;
+  /** The last list of the replica's listening ports. Undefined if a container has stopped since. */
+  listening: { readonly at: Instant; readonly ports: readonly ListeningPort[] } | undefined;
+}
+
+export function createSleep(stage: SleepStage, now: Instant): Sleep {
+  return {
+    stage,
+    since: now,
+    hold: "none",
+    freezer: "thawed",
+    inFlight: undefined,
+    failure: undefined,
+    usedAt: now,
+    cpu: undefined,
+    listening: undefined,
+  };
+}
+
+/** Returns the containers that run while the replica is awake. */
+export function activeParts(instance: Instance): readonly Part[] {
+  return instance.parts.filter((part) => !part.isInit && !entryOf(instance, part).isDone);
+}
+
+/** Returns true if the container's current run is being stopped, or was stopped, for a sleep. */
+export function isStoppedForSleep(instance: Instance, part: Part): boolean {
+  const { awaitsWake, startedAttempt } = entryOf(instance, part);
+  return awaitsWake === true && part.state.kind !== "none" && part.state.attempt === startedAttempt;
+}
+
+/** Returns true until all containers that are being stopped for a sleep have exited. */
+export function isStoppingForSleep(instance: Instance): boolean {
+  return instance.parts.some((part) => part.state.kind === "running" && isStoppedForSleep(instance, part));
+}
+
+/**
+ * Returns true if no step may begin for any container. A frozen container handles neither hooks nor signals,
+ * and a new replica's hold is closed before the replica's containers start.
+ */
+export function blocksContainers({ sleep }: Instance): boolean {
+  return sleep !== undefined && (sleep.freezer !== "thawed" || sleep.inFlight === "close-hold");
+}
+
+/**
+ * Returns the interval at which a starting container is checked while clients wait for it. The interval adds
+ * at most 5 % to the wait.
+ */
+export function wakePollMs({ state }: Part, now: Instant): number {
+  const uptimeMs = state.kind === "running" ? now - state.since : 0;
+  return Math.min(1_000, Math.max(2, Math.round(uptimeMs / 20)));
+}

@@ -1,0 +1,173 @@
+/**
+ * The steps that bring a replica's hold and freezer in line with its sleep stage, and that measure whether
+ * the replica is idle or listening.
+ */
+import type { Instant } from "../../machine.ts";
+import { failureDelayMs } from "../containers/restart-policy.ts";
+import type { SupervisorOptions } from "../options.ts";
+import { entryOf, runIdOf, setPartMessage, type Instance } from "../promises/instance.ts";
+import type { SleepInput, SleepStepEffect, SleepStepName, SleepStepResult } from "./protocol.ts";
+import { areContainersReady, fallAsleep, isIdle, noteUse } from "./stages.ts";
+import { activeParts, wakePollMs, type Sleep } from "./state.ts";
+
+/** A replica that uses at least this share of one core is not idle. */
+const busyCpuShare = 0.01;
+const cpuPeriodMsMin = 500;
+const cpuPeriodMsMax = 10_000;
+const failurePrefix = "scale to zero failed: ";
+
+export interface PlannedStep {
+  readonly step: SleepStepName;
+  readonly at: Instant;
+}
+
+/** Returns the step that is due first. A step that waits for a retry does not delay the other steps. */
+export function nextSleepStep(instance: Instance, now: Instant): PlannedStep | undefined {
+  const { sleep } = instance;
+  if (sleep === undefined || sleep.inFlight !== undefined) return undefined;
+  const { failure } = sleep;
+  return neededSteps(instance, sleep, now)
+    .map(({ step, at }) => ({ step, at: Math.max(now, at, step === failure?.step ? failure.retryAt : at) }))
+    .toArray()
+    .sort((a, b) => a.at - b.at)[0];
+}
+
+/** Yields the steps that the current state needs, the most urgent first. */
+function* neededSteps(instance: Instance, sleep: Sleep, now: Instant): Generator<PlannedStep> {
+  const { stage, since, hold, freezer, cpu, listening } = sleep;
+  const policy = instance.entry.cohort.sleep;
+  if (stage !== "asleep" && freezer !== "thawed") yield { step: "thaw", at: now };
+  if (since === undefined || instance.endpoint !== "ready") return;
+  const holdStep = holdStepOf(sleep, policy !== undefined);
+  if (holdStep !== undefined) yield { step: holdStep, at: now };
+  if (stage === "asleep") {
+    if (policy?.mode === "freeze" && hold === "closed") {
+      // A probe in flight would time out in a frozen container.
+      const isProbed = instance.parts.some(({ probes }) => probes.some(({ isInFlight }) => isInFlight));
+      if (freezer === "frozen") yield { step: "reclaim", at: since + policy.idleMs };
+      else if (freezer !== "reclaimed" && !isProbed) yield { step: "freeze", at: now };
+    }
+    if (policy?.mode === "stop" && freezer !== "thawed") yield { step: "thaw", at: now };
+  } else if (stage === "awake") {
+    if (policy === undefined || hold !== "open") return;
+    // A replica that cannot be frozen stays awake until the retry is due.
+    const retryAt = sleep.failure?.retryAt ?? now;
+    if (cpu !== undefined && isIdle(instance, sleep, cpu.at))
+      yield { step: "close-hold-if-idle", at: retryAt };
+    const periodMs = Math.min(cpuPeriodMsMax, Math.max(cpuPeriodMsMin, policy.idleMs / 4));
+    yield { step: "read-cpu", at: cpu === undefined ? now : cpu.at + periodMs };
+  } else if (areContainersReady(instance)) {
+    const lastAt = listening?.at ?? -Infinity;
+    yield {
+      step: "list-ports",
+      at: lastAt + Math.min(...activeParts(instance).map((part) => wakePollMs(part, lastAt))),
+    };
+  }
+}
+
+function holdStepOf({ stage, hold }: Sleep, hasPolicy: boolean): SleepStepName | undefined {
+  if (stage === "waking") return undefined;
+  if (!hasPolicy) return hold === "none" ? undefined : "remove-hold";
+  if (stage === "asleep") return hold === "closed" ? undefined : "close-hold-if-idle";
+  // An open hold stays open while a container restarts, because other containers may be serving clients.
+  if (stage === "starting" && hold !== "unknown") return hold === "none" ? "close-hold" : undefined;
+  return hold === "open" ? undefined : "open-hold";
+}
+
+/** Records that a step is in flight, and returns its effect. */
+export function beginSleepStep(instance: Instance, sleep: Sleep, step: SleepStepName): SleepStepEffect {
+  sleep.inFlight = step;
+  if (step === "freeze") sleep.freezer = "unknown";
+  if (step === "close-hold" || step === "close-hold-if-idle") sleep.hold = "unknown";
+  const { terms, cohort } = instance.entry;
+  const running = instance.parts.filter(({ state }) => state.kind === "running");
+  return {
+    kind: "sleep-step",
+    step,
+    terms,
+    endpointId: instance.endpointId,
+    containerIds: running.map((part) => runIdOf(instance, part)),
+    idleMs: cohort.sleep?.idleMs ?? 0,
+  };
+}
+
+export function applySleepInput(
+  instance: Instance | undefined,
+  input: SleepInput,
+  now: Instant,
+  options: SupervisorOptions,
+): void {
+  if (instance === undefined) return;
+  if (input.kind === "session") instance.sessions += input.isOpen ? 1 : -1;
+  const { sleep } = instance;
+  if (sleep === undefined) return;
+  instance.needsVisit = true;
+  if (input.kind === "session" || input.kind === "client-held") {
+    // The fabric closes a hold whose state it has lost.
+    if (input.kind === "client-held" && sleep.hold === "open") sleep.hold = "unknown";
+    return noteUse(sleep, now, now);
+  }
+  const step = sleep.inFlight;
+  if (step === undefined) return;
+  sleep.inFlight = undefined;
+  if (input.kind === "sleep-step-done") return stepDone(instance, sleep, step, input, now);
+  const count = (sleep.failure?.count ?? 0) + 1;
+  sleep.failure = { step, count, retryAt: now + failureDelayMs(count, false, options) };
+  noteUse(sleep, now, now);
+  // The stop of a released replica must go on. SIGKILL and `remove` also work on a frozen container.
+  if (step === "thaw" && instance.entry.desired === "released") sleep.freezer = "thawed";
+  else setFailureMessage(instance, `${failurePrefix}${input.message}`);
+}
+
+function stepDone(
+  instance: Instance,
+  sleep: Sleep,
+  step: SleepStepName,
+  result: SleepStepResult,
+  now: Instant,
+): void {
+  const { cpuMicros = 0, usedMsAgo, ports = [] } = result;
+  if (sleep.failure?.step === step) sleep.failure = undefined;
+  if (sleep.failure === undefined || step === "remove-hold") setFailureMessage(instance, undefined);
+  switch (step) {
+    case "open-hold":
+      sleep.hold = "open";
+      return;
+    case "close-hold":
+      sleep.hold = "closed";
+      return;
+    case "close-hold-if-idle":
+      if (usedMsAgo !== undefined) return noteUse(sleep, now - usedMsAgo, now);
+      sleep.hold = "closed";
+      if (isIdle(instance, sleep, now)) fallAsleep(instance, sleep, ports, now);
+      return;
+    case "remove-hold":
+      sleep.hold = "none";
+      return;
+    case "freeze":
+      sleep.freezer = "frozen";
+      return;
+    case "thaw":
+      sleep.freezer = "thawed";
+      return;
+    case "reclaim":
+      sleep.freezer = "reclaimed";
+      return;
+    case "read-cpu": {
+      const { cpu } = sleep;
+      if (cpu !== undefined && cpuMicros - cpu.micros >= busyCpuShare * 1_000 * (now - cpu.at))
+        sleep.usedAt = now;
+      sleep.cpu = { at: now, micros: cpuMicros };
+      return;
+    }
+    case "list-ports":
+      sleep.listening = { at: now, ports };
+  }
+}
+
+/** Sets or clears the message about a failed step, unless the first container has another message. */
+function setFailureMessage(instance: Instance, message: string | undefined): void {
+  const [part] = activeParts(instance);
+  if (part !== undefined && entryOf(instance, part).message?.startsWith(failurePrefix) !== false)
+    setPartMessage(instance, part, message);
+}

@@ -1,0 +1,157 @@
+/** Executes the supervisor's steps for replicas that may sleep, through the fabric's holds and the runtime. */
+import type {
+  ListeningPort,
+  SleepStepEffect,
+  SleepStepResult,
+} from "../../../core/supervisor/sleep/protocol.ts";
+import { portsOf } from "../../../model/deployment/template.ts";
+import { scrapePlaceOf } from "../../../model/usage/scrape-target.ts";
+import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
+import type { Fabric } from "../../../ports/fabric.ts";
+import type { Holds, HoldSpec } from "../../../ports/holds.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { InstanceProbes } from "./probes.ts";
+
+export interface SleepStepsPorts {
+  readonly runtime: Pick<ContainerRuntime, "freeze" | "thaw" | "reclaim" | "cpuMicros">;
+  readonly fabric: Pick<Fabric, "holds" | "listeners">;
+  readonly probes: Pick<InstanceProbes, "probe">;
+  readonly logger: Logger;
+}
+
+/** The CPU time that one replica has used while probes were running. */
+interface ProbeCost {
+  /** The containers of the last `read-cpu`. */
+  containerIds: readonly string[];
+  micros: number;
+  /** The number of probes in flight, and the replica's CPU time when the first of them began. */
+  running: number;
+  startMicros: Promise<number>;
+}
+
+const connectTimeoutMs = 1_000;
+const connectedPortsMax = 8;
+
+export class SleepSteps {
+  readonly #ports: SleepStepsPorts;
+  /** By endpoint ID. */
+  readonly #probeCosts = new Map<string, ProbeCost>();
+
+  constructor(ports: SleepStepsPorts) {
+    this.#ports = ports;
+  }
+
+  forget(endpointId: string): void {
+    this.#probeCosts.delete(endpointId);
+  }
+
+  /** Executes one step. Rejects with the adapter's error. */
+  async perform(effect: SleepStepEffect): Promise<SleepStepResult> {
+    const { runtime, fabric, logger } = this.#ports;
+    const { step, endpointId, containerIds } = effect;
+    switch (step) {
+      case "open-hold":
+        await this.#holds().open(holdOf(effect));
+        return {};
+      case "close-hold":
+        await this.#holds().close(holdOf(effect));
+        return {};
+      case "close-hold-if-idle":
+        return this.#closeIfIdle(effect);
+      case "remove-hold":
+        this.forget(endpointId);
+        await fabric.holds?.remove(endpointId);
+        return {};
+      case "freeze":
+      case "thaw":
+        for (const id of containerIds) await runtime[step](id);
+        return {};
+      case "reclaim":
+        for (const id of containerIds)
+          runtime.reclaim(id).catch((error: unknown) => {
+            logger.warn("failed to reclaim the memory of a frozen container", { id, error: String(error) });
+          });
+        return {};
+      case "read-cpu":
+        return this.#readCpu(effect);
+      case "list-ports":
+        return { ports: await this.#listeningPorts(effect) };
+    }
+  }
+
+  /**
+   * Runs `probe`, and leaves the CPU time that the containers use meanwhile out of `read-cpu`. A health check
+   * runs in the container's cgroup, and would otherwise keep the replica awake.
+   */
+  async withoutCpu<T>(endpointId: string, probe: () => Promise<T>): Promise<T> {
+    const cost = this.#probeCosts.get(endpointId);
+    if (cost === undefined) return probe();
+    const { containerIds } = cost;
+    if (cost.running++ === 0) cost.startMicros = this.#cpuMicros(containerIds);
+    const startMicros = await cost.startMicros;
+    const result = await probe();
+    const endMicros = await this.#cpuMicros(containerIds);
+    if (--cost.running === 0) cost.micros += Math.max(0, endMicros - startMicros);
+    return result;
+  }
+
+  async #readCpu({ endpointId, containerIds }: SleepStepEffect): Promise<SleepStepResult> {
+    const cost = this.#probeCosts.get(endpointId) ?? {
+      containerIds,
+      micros: 0,
+      running: 0,
+      startMicros: Promise.resolve(0),
+    };
+    cost.containerIds = containerIds;
+    this.#probeCosts.set(endpointId, cost);
+    const { micros, running, startMicros } = cost;
+    return { cpuMicros: (await (running > 0 ? startMicros : this.#cpuMicros(containerIds))) - micros };
+  }
+
+  async #cpuMicros(containerIds: readonly string[]): Promise<number> {
+    let micros = 0;
+    for (const id of containerIds) micros += await this.#ports.runtime.cpuMicros(id).catch(() => 0);
+    return micros;
+  }
+
+  #holds(): Holds {
+    const { holds } = this.#ports.fabric;
+    if (holds === undefined)
+      throw new Error("a machine with a CNI network cannot hold clients, so the replica stays awake");
+    return holds;
+  }
+
+  async #closeIfIdle(effect: SleepStepEffect): Promise<SleepStepResult> {
+    const { endpointId, idleMs } = effect;
+    const holds = this.#holds();
+    // The first check keeps the hold open for a connection that is in use. The second check finds a client
+    // that passed just before the hold closed.
+    const before = await holds.idleMs(endpointId, idleMs);
+    if (before < idleMs) return { usedMsAgo: before };
+    const ports = await this.#listeningPorts(effect);
+    await holds.close(holdOf(effect));
+    const after = await holds.idleMs(endpointId, idleMs);
+    return after < idleMs ? { usedMsAgo: after } : { ports };
+  }
+
+  async #listeningPorts({ terms, endpointId }: SleepStepEffect): Promise<readonly ListeningPort[]> {
+    const { fabric, probes } = this.#ports;
+    const listeners = await fabric.listeners(endpointId);
+    const distinct = new Map(
+      listeners.map(({ port, protocol }) => [`${port}/${protocol}`, { port, protocol }]),
+    );
+    if (distinct.size > 0) return [...distinct.values()];
+    // The sockets of a runtime with its own network stack, such as gVisor, show only by accepting connections.
+    const target = { endpointId, containerId: "", timeoutMs: connectTimeoutMs };
+    const declared = portsOf(terms.template).filter(({ protocol }) => protocol === "tcp");
+    const open: ListeningPort[] = [];
+    for (const { container: port, protocol } of declared.slice(0, connectedPortsMax))
+      if ((await probes.probe({ kind: "tcp", port }, target)).isHealthy) open.push({ port, protocol });
+    return open;
+  }
+}
+
+function holdOf({ endpointId: id, terms }: SleepStepEffect): HoldSpec {
+  const metrics = scrapePlaceOf(terms.template);
+  return metrics?.ok === true ? { id, metricsPort: metrics.value.port } : { id };
+}
