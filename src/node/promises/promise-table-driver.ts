@@ -40,7 +40,6 @@ import { withPins } from "./spec/pinned-images.ts";
 import { ProblemLeases } from "./leases/problem-leases.ts";
 import { Reloads } from "./instances/config-reloads.ts";
 import type { PromiseTableDriverOptions, PromiseTableDriverPorts } from "./promise-table-ports.ts";
-import type { SleepStepEffect } from "../../core/supervisor/sleep/protocol.ts";
 import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
 import type { ProbeResult } from "../../ports/prober.ts";
 import { SleepSteps } from "./instances/sleep-steps.ts";
@@ -99,7 +98,7 @@ export class PromiseTableDriver {
       options.awaitsEdge === true,
     );
     this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets: this.sockets }, options);
-    this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes });
+    this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes, feed });
     this.#leases = new InstanceLeases(ports, (promise, requestedAt) =>
       feed({ kind: "leased", promise, requestedAt }),
     );
@@ -397,7 +396,7 @@ export class PromiseTableDriver {
         void this.#step(effect);
         return;
       case "sleep-step":
-        void this.#sleepStep(effect);
+        void this.#sleepSteps.run(effect);
         return;
       case "abort":
         this.#steps.abort(effect.promise, effect.container);
@@ -482,17 +481,6 @@ export class PromiseTableDriver {
       this.#lane.feed({ kind: "step-done", ...target, ...result });
     } catch (error) {
       this.#lane.feed({ kind: "step-failed", ...target, error: failureOf(error) });
-    }
-  }
-
-  async #sleepStep(effect: SleepStepEffect): Promise<void> {
-    const promise = effect.terms.id;
-    try {
-      this.#lane.feed({ kind: "sleep-step-done", promise, ...(await this.#sleepSteps.perform(effect)) });
-    } catch (error) {
-      const { message } = failureOf(error);
-      this.#ports.logger.warn("a step of scale to zero failed", { promise, step: effect.step, message });
-      this.#lane.feed({ kind: "sleep-step-failed", promise, message });
     }
   }
 

@@ -1,6 +1,7 @@
 /** Executes the supervisor's steps for replicas that may sleep, through the fabric's holds and the runtime. */
 import type {
   ListeningPort,
+  SleepInput,
   SleepStepEffect,
   SleepStepResult,
 } from "../../../core/supervisor/sleep/protocol.ts";
@@ -11,12 +12,14 @@ import type { Fabric } from "../../../ports/fabric.ts";
 import type { Holds, HoldSpec } from "../../../ports/holds.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { InstanceProbes } from "./probes.ts";
+import { failureOf } from "./steps.ts";
 
 export interface SleepStepsPorts {
   readonly runtime: Pick<ContainerRuntime, "freeze" | "thaw" | "reclaim" | "cpuMicros">;
   readonly fabric: Pick<Fabric, "holds" | "listeners">;
   readonly probes: Pick<InstanceProbes, "probe">;
   readonly logger: Logger;
+  readonly feed: (input: SleepInput) => void;
 }
 
 /** The CPU time that one replica has used while probes were running. */
@@ -45,8 +48,20 @@ export class SleepSteps {
     this.#probeCosts.delete(endpointId);
   }
 
-  /** Executes one step. Rejects with the adapter's error. */
-  async perform(effect: SleepStepEffect): Promise<SleepStepResult> {
+  /** Executes one step, and feeds its result to the supervisor. */
+  async run(effect: SleepStepEffect): Promise<void> {
+    const { feed, logger } = this.#ports;
+    const promise = effect.terms.id;
+    try {
+      feed({ kind: "sleep-step-done", promise, ...(await this.#perform(effect)) });
+    } catch (error) {
+      const { message } = failureOf(error);
+      logger.warn("a step of scale to zero failed", { promise, step: effect.step, message });
+      feed({ kind: "sleep-step-failed", promise, message });
+    }
+  }
+
+  async #perform(effect: SleepStepEffect): Promise<SleepStepResult> {
     const { runtime, fabric, logger } = this.#ports;
     const { step, endpointId, containerIds } = effect;
     switch (step) {
