@@ -5,8 +5,10 @@
  * - N2: after convergence, every node reaches all others and has its own address block. Each service on a
  *   node has exactly the deployment's ready replicas and its allow list. A service with a published port or
  *   an alias exists on every node. All nodes agree on the open namespaces and the private deployments.
+ *   Clients wait only for a deployment that may sleep.
  */
 import { callersOf } from "../../src/model/deployment/programs.ts";
+import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isRunning, type CohortState } from "../../src/core/cohort/state.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
@@ -115,6 +117,7 @@ interface Wanted {
   readonly replicas: readonly string[];
   readonly allow: string;
   readonly isForAll: boolean;
+  readonly clientsWait: boolean;
 }
 
 function servedBy(world: World, state: CohortState | undefined): readonly (readonly [string, Wanted])[] {
@@ -129,7 +132,8 @@ function servedBy(world: World, state: CohortState | undefined): readonly (reado
   );
   const isForAll = isPublished || isPrivate || aliases.length > 0 || state.spec.programs !== undefined;
   const allow = callersOf(state.spec)?.join() ?? "";
-  return [[state.deployment, { replicas: replicas.toSorted(), allow, isForAll }]];
+  const { clientsWait = false } = endpointsOf(state);
+  return [[state.deployment, { replicas: replicas.toSorted(), allow, isForAll, clientsWait }]];
 }
 
 function servicesDifference(
@@ -146,6 +150,10 @@ function servicesDifference(
     if (allow !== deployment.allow)
       return `${name} allows [${allow}] to reach ${service.name}, expected [${deployment.allow}]`;
     if (is !== should) return `${name} routes ${service.name} to [${is}], expected [${should}]`;
+    const { clientsWait = false } = service;
+    const mayHaveExpired = service.replicas.length === 0 && !clientsWait;
+    if (clientsWait !== deployment.clientsWait && !mayHaveExpired)
+      return `${name} has clientsWait ${clientsWait} for ${service.name}, expected ${deployment.clientsWait}`;
   }
   for (const [deployment, { isForAll }] of wanted)
     if (isForAll && !routes.services.has(deployment)) return `${name} has no route to ${deployment}`;

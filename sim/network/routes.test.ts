@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { deploymentLabel, replicaLabel } from "../../src/core/supervisor/containers/container-ids.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import type { Programs } from "../../src/model/deployment/programs.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import type { Route } from "../../src/model/watch/route.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
@@ -85,9 +86,14 @@ async function routedFleet(seed: number, shape: Shape) {
     return proxy;
   };
   let requests = 0;
-  const declare = async (replicas: number, version: number, programs: Programs | null = named) => {
+  const declare = async (
+    replicas: number,
+    version: number,
+    programs: Programs | null = named,
+    more: Partial<DeploymentSpec> = {},
+  ) => {
     const template = singleContainer({ image: "web", env: { V: `${version}` } }, { stopTimeoutMs: 1_000 });
-    const spec = { ...key, replicas, template, ...(programs === null ? {} : { programs }) };
+    const spec = { ...key, replicas, template, ...more, ...(programs === null ? {} : { programs }) };
     const { deployments } = defined(world.node(1).agent, "an agent");
     const options = { requestId: `r${++requests}`, createOnly: false };
     expect((await world.settle(deployments.declare(spec, options), 10_000))?.ok).toBe(true);
@@ -305,3 +311,48 @@ test.each([
       { nodes: 7, recoverAfterMs: 600_000 },
     ),
 );
+
+const sleep = { mode: "stop", idleMs: 600_000, waitMs: 20_000 } as const;
+
+/** Returns `clientsWait` of the node's only service, and of the proxy's route. */
+function waitsOn({ routes }: SimulatedNode, { route }: Proxy): readonly boolean[] {
+  return [[...routes.services.values()][0], route].map((one) => one?.clientsWait === true);
+}
+
+test("clients wait for waitMs after the last replica is lost, even without a leader", async () =>
+  inFleet(
+    1,
+    async ({ world, lead, declare }) => {
+      const proxies = world.live.map((node) => ({ node, proxy: lead(node, 20) }));
+      await declare(1, 1, named, { sleep });
+      await world.run(30_000);
+      const { node, proxy } = defined(
+        proxies.find((one) => one.proxy.route?.replicas[0]?.node !== one.node.name),
+        "a node without the replica",
+      );
+      for (const other of world.live) if (other !== node) world.powerOff(other);
+      expect(await world.until(() => proxy.route?.replicas.length === 0, 30_000)).toBe(true);
+      await world.run(sleep.waitMs - 1_000);
+      expect(waitsOn(node, proxy)).toEqual([true, true]);
+      await world.run(2_000);
+      expect(waitsOn(node, proxy)).toEqual([false, false]);
+      expect(proxy.route?.waitMs).toBe(sleep.waitMs);
+    },
+    { recoverAfterMs: 600_000 },
+  ));
+
+test("clients wait only while the deployment may sleep and is not stopped", async () =>
+  inFleet(1, async ({ world, lead, declare }) => {
+    const proxy = lead(world.node(2), 20);
+    for (const [replicas, more, expected] of [
+      [1, {}, false],
+      [1, { sleep }, true],
+      [0, { sleep }, false],
+      [1, { sleep }, true],
+      [1, {}, false],
+    ] as const) {
+      await declare(replicas, 1, named, more);
+      await world.run(3_000);
+      expect(waitsOn(world.node(2), proxy)).toEqual([expected, expected]);
+    }
+  }));

@@ -75,8 +75,14 @@ export interface OverlayService {
   readonly name: string;
   /** The service address, as computed by `serviceAddress`. */
   readonly ipv6: string;
-  /** The backends. If the list is empty, connections are refused immediately. */
+  /** The backends. If the list is empty, connections are refused immediately, unless `clientsWait` is set. */
   readonly replicas: readonly OverlayReplica[];
+  /**
+   * Makes clients wait for a backend. While there is none, SYNs and UDP datagrams are dropped, so that clients
+   * retransmit them. Unanswered connection attempts are detached from a removed backend before `setService`
+   * resolves, so that stopping the backend does not reset them.
+   */
+  readonly clientsWait?: true;
   /**
    * The host ports that forward to the service. Excludes node-chosen ports, which belong to individual
    * replicas.

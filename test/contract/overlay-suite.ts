@@ -11,6 +11,8 @@ export interface OverlayHarness {
   reopen(): Promise<Overlay>;
   /** Returns the service IPv4 addresses that are currently routed for replicas. */
   routedAddresses(): Promise<readonly string[]>;
+  /** Returns the service IPv4 addresses whose clients wait when there is no replica. */
+  waitingAddresses(): Promise<readonly string[]>;
   /** Removes everything that the test created. */
   dispose(): Promise<void>;
 }
@@ -63,6 +65,26 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       expect(await next.setService(serviceOf("a"))).toEqual(kept);
       await next.settled();
       expect(await harness.routedAddresses()).toEqual([kept.ipv4]);
+    });
+
+    test("clientsWait lasts until it is cleared, or its service is removed or stale", async () => {
+      const { overlay } = harness;
+      const waiting = (digit: string): OverlayService => ({
+        ...serviceOf(digit),
+        replicas: [],
+        clientsWait: true,
+      });
+      const kept = await overlay.setService(waiting("a"));
+      const stale = await overlay.setService(waiting("b"));
+      for (const digit of ["c", "d"]) await overlay.setService(waiting(digit));
+      await overlay.setService(serviceOf("c"));
+      await overlay.removeService(serviceOf("d").deployment);
+      const next = await harness.reopen();
+      await next.join(place);
+      expect(await harness.waitingAddresses()).toEqual([kept.ipv4, stale.ipv4].toSorted());
+      await next.setService(waiting("a"));
+      await next.settled();
+      expect(await harness.waitingAddresses()).toEqual([kept.ipv4]);
     });
 
     test("leaving removes all routes, including those of an earlier agent run", async () => {

@@ -12,6 +12,12 @@ if (canRun("overlay contract: host", networkPrograms))
     const close = async (): Promise<void> => {
       await last.fabric.close();
     };
+    const addressesIn = async (kind: "map" | "set", name: string): Promise<readonly string[]> => {
+      if (!existsSync(join(statePath, "fabric"))) return [];
+      const object = [kind, "inet", `muster-${key}-services`, name];
+      const text = await run("nsenter", `--net=${join(statePath, "fabric")}`, "nft", "list", ...object);
+      return text.match(/\d+\.\d+\.\d+\.\d+/g)?.toSorted() ?? [];
+    };
     return {
       overlay: last.overlay,
       reopen: async () => {
@@ -19,12 +25,8 @@ if (canRun("overlay contract: host", networkPrograms))
         last = openNetwork(rig.options);
         return last.overlay;
       },
-      routedAddresses: async () => {
-        if (!existsSync(join(statePath, "fabric"))) return [];
-        const map = ["inet", `muster-${key}-services`, "service_count4"];
-        const text = await run("nsenter", `--net=${join(statePath, "fabric")}`, "nft", "list", "map", ...map);
-        return [...text.matchAll(/(\d+\.\d+\.\d+\.\d+) :/g)].map(([, address = ""]) => address).toSorted();
-      },
+      routedAddresses: () => addressesIn("map", "service_count4"),
+      waitingAddresses: () => addressesIn("set", "service_waiting4"),
       dispose: async () => {
         await last.overlay.leave();
         await close();

@@ -7,6 +7,8 @@ runOverlaySuite("memory", async () => {
     overlay: new MemoryOverlay({ routes }),
     reopen: async () => new MemoryOverlay({ routes }),
     routedAddresses: async () => [...routes.services.values()].map(({ ipv4 }) => ipv4).toSorted(),
+    waitingAddresses: async () =>
+      [...routes.services.values()].flatMap(({ ipv4, clientsWait }) => (clientsWait ? ipv4 : [])).toSorted(),
     dispose: async () => {},
   };
 });

@@ -53,6 +53,86 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     expect(await responders()).toEqual(["a", "a", "a", "a", "a"]);
   });
 
+  /**
+   * Starts connections by service address and published port, over IPv4 and IPv6. Resolves once each client
+   * has retransmitted its SYN `retransmissions` times. The returned function waits for the responders' names.
+   */
+  async function connectAll(
+    namespace: string,
+    ipv4: string,
+    retransmissions = 1,
+  ): Promise<() => Promise<readonly string[]>> {
+    const answers = [
+      ...[ipv4, service.ipv6].map((host) => rig.caller(namespace).request(`open ${host} 80`)),
+      ...machineAddresses.map((host) => rig.caller(rig.neighbour).request(`open ${host} 8080`)),
+    ];
+    for (const clients of [namespace, rig.neighbour])
+      await waitFor("the clients retransmit their SYNs", async () => {
+        const sockets = await rig.in(clients, "ss", "-Htni", "state", "syn-sent");
+        const counts = [...sockets.matchAll(/ retrans:\d+\/(\d+)/g)];
+        return counts.filter(([, count]) => Number(count) >= retransmissions).length === 2;
+      });
+    return async () => (await Promise.all(answers)).flatMap(namesOf).map((name) => name.split(" ")[0] ?? "");
+  }
+
+  /** Makes a replica ignore SYNs, like a replica that is waking. Returns a function that undoes this. */
+  async function ignoreSyns(namespace: string): Promise<() => Promise<string>> {
+    await rig.in(
+      namespace,
+      "nft",
+      "table inet slow { chain input { type filter hook input priority 0; tcp dport 80 drop; }; }",
+    );
+    return () => rig.in(namespace, "nft", "delete table inet slow");
+  }
+
+  const waiting = { ...service, ports: publishedAt(8080), clientsWait: true } as const;
+
+  test("with clientsWait, clients of an empty service reach its next replica, also across an agent restart", async () => {
+    const a = await rig.addReplica("a", 0);
+    const { ipv4 } = await balancer.setService(waiting);
+    const next = await rig.open();
+    const responders = await connectAll(a.namespace, ipv4);
+    expect(await rig.caller(a.namespace).request(`briefly udp ${ipv4} 80 1`)).toEqual({ silence: 1 });
+    await next.setService({ ...waiting, replicas: [a] });
+    expect(await responders()).toEqual(repeat("a", 4));
+  });
+
+  test("waiting clients are refused once clientsWait is cleared", async () => {
+    const a = await rig.addReplica("a", 0);
+    const { ipv4 } = await balancer.setService(waiting);
+    const responders = await connectAll(a.namespace, ipv4);
+    await balancer.setService({ ...service, ports: waiting.ports });
+    expect(await responders()).toEqual(repeat("ECONNREFUSED", 4));
+  });
+
+  test("with clientsWait, an unanswered SYN moves to the next replica as soon as its replica is removed", async () => {
+    const a = await rig.addReplica("a", 0);
+    const b = await rig.addReplica("b", 1);
+    const respond = await ignoreSyns(a.namespace);
+    // The clock does not advance, so no scheduled conntrack scan runs.
+    const next = await rig.open(new VirtualClock());
+    const { ipv4 } = await next.setService({ ...waiting, replicas: [a] });
+    const responders = await connectAll(b.namespace, ipv4);
+    await next.setService(waiting);
+    await respond();
+    await next.setService({ ...waiting, replicas: [b] });
+    expect(await responders()).toEqual(repeat("b", 4));
+  });
+
+  test("conntrack cleanup keeps an unanswered SYN whose replica is still listed", async () => {
+    const a = await rig.addReplica("a", 0);
+    const b = await rig.addReplica("b", 1);
+    const c = await rig.addReplica("c", 2);
+    const respond = await ignoreSyns(a.namespace);
+    const { ipv4 } = await balancer.setService({ ...waiting, replicas: [a] });
+    const responders = await connectAll(b.namespace, ipv4, 3);
+    // Removing c runs a scan. A client that lost its conntrack entry could then reach b.
+    await balancer.setService({ ...waiting, replicas: [a, b, c] });
+    await balancer.setService({ ...waiting, replicas: [a, b] });
+    await respond();
+    expect(await responders()).toEqual(repeat("a", 4));
+  });
+
   test("a UDP flow stops when a published port moves to another address, even if the sender never pauses", async () => {
     const a = await rig.addReplica("a", 0);
     const ports = publishedAt(8080);

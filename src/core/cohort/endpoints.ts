@@ -39,6 +39,7 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     ...portsClaimedField(state),
     ...reachOf(spec),
     ...forPrograms(state),
+    ...waitOf(state),
     ...(status === "active" && replicas.length === 0 ? progressOf(state) : {}),
     version: listedVersion(state),
     replicas: replicas.sort((a, b) => a.replica - b.replica),
@@ -126,6 +127,17 @@ function hasFailed({ phase, exitCode }: ContainerReport): boolean {
 
 function hasStarted({ phase, restarts, exitCode }: PromiseRecord): boolean {
   return phase === "running" || phase === "completed" || restarts > 0 || exitCode !== undefined;
+}
+
+function waitOf({
+  spec,
+  status,
+  promises,
+}: CohortState): Pick<DeploymentEndpoints, "waitMs" | "clientsWait"> {
+  if (spec.sleep === undefined || status !== "active") return {};
+  const { waitMs } = spec.sleep;
+  const hasTimedOut = [...promises.values()].some((one) => isServing(one) && one.sleep === "timed-out");
+  return isStopped(spec) || hasTimedOut ? { waitMs } : { waitMs, clientsWait: true };
 }
 
 function forPrograms(

@@ -67,6 +67,13 @@ export interface DeploymentEndpoints extends Reach {
    * only if the deployment has `programs`.
    */
   readonly draining?: readonly ReplicaEndpoint[];
+  /** The sleep policy's `waitMs`. Set only if the deployment may sleep. */
+  readonly waitMs?: number;
+  /**
+   * Whether clients wait, for up to `waitMs`, when no replica is ready. Absent if the deployment is stopped,
+   * or if a replica has failed to wake in time.
+   */
+  readonly clientsWait?: true;
   /** The ready replicas, sorted by replica number. */
   readonly replicas: readonly ReplicaEndpoint[];
 }

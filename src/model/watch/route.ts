@@ -35,6 +35,16 @@ export interface Route {
    * never sets this field.
    */
   readonly hasApi?: true;
+  /**
+   * Set if the replicas may sleep. A connection attempt wakes a replica, and may take this long. Health checks
+   * and idle connections would keep the replica awake.
+   */
+  readonly waitMs?: number;
+  /**
+   * Whether requests should wait for a replica when `replicas` is empty. The node clears this field once
+   * `replicas` has been empty for `waitMs`.
+   */
+  readonly clientsWait?: true;
   /** Ready replicas, which get new connections. */
   readonly replicas: readonly RouteReplica[];
   /**

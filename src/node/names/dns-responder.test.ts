@@ -195,6 +195,11 @@ test("a deployment without ready replicas still resolves", async () => {
   expect(await resolveRecords("0.db", "A")).toBe("no such name");
 });
 
+test("a service whose clients wait for a replica keeps the address families of its former replicas", async () => {
+  const waiting = { ...web, replicas: [], formerReplicas: replicas(1, { families: ["ipv4"] }) };
+  expect(await resolveRecords("web", "ANY", { of: [waiting] })).toEqual(serviceOfWeb);
+});
+
 test("SRV queries return the port and the target", async () => {
   const target = { priority: 0, weight: 0, port: 5432, target: "db.shop.muster.internal" };
   for (const name of ["_5432._tcp.db", "_postgresql._tcp.db", "_5432._tcp.db.shop.muster.internal"])

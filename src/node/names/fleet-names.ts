@@ -242,13 +242,13 @@ function recordsOf(
 }
 
 function partsOf(
-  { service, replicas }: NamedDeployment,
+  { service, replicas, formerReplicas }: NamedDeployment,
   { part }: NameCandidate,
 ): readonly { readonly part: NameCandidate["part"]; readonly target: Target }[] {
   // For the service address, return only the address families that all replicas listen on. A connection may
   // go to any replica, so connections of another family would fail intermittently.
   const families = addressFamilies.filter((family) =>
-    replicas.every((one) => familiesOf(one).includes(family)),
+    (formerReplicas ?? replicas).every((one) => familiesOf(one).includes(family)),
   );
   if (part === "service")
     return [{ part, target: { ...service, families: families.length === 0 ? addressFamilies : families } }];

@@ -24,6 +24,11 @@ export interface NamedDeployment {
   readonly ports: readonly PortSpec[];
   /** The ready replicas. */
   readonly replicas: readonly NamedReplica[];
+  /**
+   * The last known replicas, while clients wait for a new one. The new replica probably listens on the same
+   * address families.
+   */
+  readonly formerReplicas?: readonly NamedReplica[];
 }
 
 export interface NameDirectory {

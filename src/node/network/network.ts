@@ -28,6 +28,7 @@ import type {
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
+import { ClientWaits } from "../endpoints/client-waits.ts";
 import type { Followed, Following } from "../endpoints/endpoints.ts";
 import { NameService } from "../names/name-service.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
@@ -42,7 +43,7 @@ import { OpenNamespaces } from "./services/open-namespaces.ts";
 import { OverlayMembership, type OverlayMembershipPorts } from "./peers/overlay-membership.ts";
 import { OwnReplicas } from "./local-replicas.ts";
 import { ReconcileLoop } from "./reconcile-loop.ts";
-import { PeerTable } from "./peers/peer-table.ts";
+import { networkFingerprint, PeerTable } from "./peers/peer-table.ts";
 import { PortTable, type PublishedPort } from "./services/port-table.ts";
 import { ServiceTable } from "./services/service-table.ts";
 import { HostNetworkMonitor, type HostNetworkMonitorPorts } from "./blocks/host-network-monitor.ts";
@@ -107,6 +108,7 @@ export class Network {
   readonly #peers: PeerTable;
   readonly #blocks: KnownBlocks;
   readonly #published = new PortTable();
+  readonly #clientWaits: ClientWaits;
   readonly #services: ServiceTable;
   readonly #resolved: ResolvedDeployments;
   readonly #reach: KnownReach;
@@ -168,9 +170,17 @@ export class Network {
       changed: () => this.fleetChanged(),
     });
     this.#peers = new PeerTable({ hosts: this.#hosts, learned: (blocks) => this.#blocks.write(blocks) }, id);
+    this.#clientWaits = new ClientWaits({
+      clock,
+      expired: (deployment) => {
+        this.#services.mark([deployment]);
+        void this.#passes.changed();
+      },
+    });
     this.#services = new ServiceTable(
       {
         overlay,
+        clientWaits: this.#clientWaits,
         published: this.#published,
         isReached: (node) => node === id || this.#peers.has(node),
         isCutOff: (node) => this.#unresponsive.has(node) || ports.membership.isCutOff(node),
@@ -244,6 +254,7 @@ export class Network {
     this.#blocks.close();
     this.#reach.close();
     this.#resolved.close();
+    this.#clientWaits.close();
     await this.#passes.close();
   }
 
@@ -256,16 +267,8 @@ export class Network {
   fleetEvent(event: MembershipEvent): void {
     if (event.kind === "member-given-up") this.#seen.delete(event.id);
     if ("member" in event) {
-      const { id, name, addresses, meta } = event.member;
-      const facts = JSON.stringify([
-        name,
-        addresses,
-        meta.block,
-        meta.farBlock,
-        meta.networks,
-        meta.wireguard,
-        meta.condition,
-      ]);
+      const { id } = event.member;
+      const facts = networkFingerprint(event.member);
       // Ignore updates that change only other fields, such as free capacity, which changes constantly.
       if (event.kind === "member-updated" && this.#seen.get(id) === facts) return;
       this.#seen.set(id, facts);

@@ -9,6 +9,7 @@ import { RouteFeed, type VersionedRoute } from "../../core/watch/route-feed.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { ackTimeoutMs, type RouteReplica } from "../../model/watch/route.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -17,6 +18,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { idOfName } from "../../wire/encoding/digest.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
+import { ClientWaits } from "../endpoints/client-waits.ts";
 import type { Followed, Following } from "../endpoints/endpoints.ts";
 import { missingDirectoryNodes } from "../requests/deployments/look-up.ts";
 import { Notifier } from "./notifier.ts";
@@ -53,6 +55,7 @@ interface Reader {
   readonly program: DeploymentName;
   readonly feed: RouteFeed;
   readonly notifier: Notifier;
+  readonly clientWaits: ClientWaits;
   /** Names of the deployments whose routes the client has. */
   readonly names: Map<DeploymentId, DeploymentName>;
   /**
@@ -88,7 +91,7 @@ export class Routes {
   }
 
   open({ program, have, signal }: RoutesQuery): AsyncIterable<readonly WatchLine[]> {
-    const { following } = this.#ports;
+    const { clock, following } = this.#ports;
     do this.#lastStream = (this.#lastStream + 1) % streamsMax;
     while (this.#readers.has(this.#lastStream));
     const stream = this.#lastStream;
@@ -99,6 +102,7 @@ export class Routes {
       left.abort();
       signal.removeEventListener("abort", leave);
       this.#readers.delete(stream);
+      reader.clientWaits.close();
       for (const deployment of reader.subscribed) following.unfollow(deployment);
       for (const { end } of reader.waits) end();
     };
@@ -106,6 +110,7 @@ export class Routes {
       ...{ program, names, leave, subscribed: new Set(names.keys()), awaited: new Set(), waits: new Set() },
       feed: new RouteFeed(have, stream * numbersPerStream + 1),
       notifier: new Notifier(left.signal),
+      clientWaits: new ClientWaits({ clock, expired: () => this.#updateAllRoutes([reader]) }),
     };
     this.#readers.set(stream, reader);
     for (const deployment of reader.subscribed) following.follow(deployment);
@@ -177,9 +182,11 @@ export class Routes {
     reader.awaited.delete(deployment);
     const name = endpoints === undefined ? reader.names.get(deployment) : deploymentName(endpoints);
     if (name === undefined) return undefined;
-    const route = endpoints && this.#routeOf(endpoints, reader.program, machines);
-    if (route === undefined) reader.names.delete(deployment);
-    else reader.names.set(deployment, name);
+    const route = endpoints && this.#routeOf(endpoints, reader, machines);
+    if (route === undefined) {
+      reader.names.delete(deployment);
+      reader.clientWaits.remove(deployment);
+    } else reader.names.set(deployment, name);
     reader.feed.set(name, route);
     reader.notifier.notify();
     return name;
@@ -187,10 +194,10 @@ export class Routes {
 
   #routeOf(
     endpoints: DeploymentEndpoints,
-    program: DeploymentName,
+    { program, clientWaits }: Reader,
     machines: Machines,
   ): VersionedRoute | undefined {
-    const { deployment, programs, ports, hasApi, replicas, draining = [] } = endpoints;
+    const { deployment, programs, ports, hasApi, waitMs, replicas, draining = [] } = endpoints;
     const settings = programs?.[program];
     if (settings === undefined) return undefined;
     const shown = ({ replica, node, network, instance = "" }: ReplicaEndpoint): readonly RouteReplica[] => {
@@ -199,11 +206,15 @@ export class Routes {
       const ipv6 = replicaAddress(this.#ports.fleetPrefix, deployment, replica);
       return [{ replica, instance, node: machine?.name ?? node, ...network, ipv6 }];
     };
+    const ready = replicas.flatMap(shown);
+    const clientsWait = clientWaits.update(endpoints, ready.length);
     const is = {
       settings,
       ports,
       ...(hasApi && { hasApi }),
-      replicas: replicas.flatMap(shown),
+      ...omitUndefined({ waitMs }),
+      ...(clientsWait && { clientsWait }),
+      replicas: ready,
       draining: draining.flatMap(shown),
     };
     return { version: digestOf(is), is };

@@ -38,6 +38,8 @@ function watchLineOf(is: {
     settings: jsonSchema,
     ports: v.array(is.port),
     hasApi: v.exactOptional(yes),
+    waitMs: v.exactOptional(v.number()),
+    clientsWait: v.exactOptional(yes),
     replicas,
     draining: replicas,
   });

@@ -53,6 +53,8 @@ const pieceSchema = v.object({
     ...reachEntries,
     programs: v.exactOptional(programsSchema),
     hasApi: v.exactOptional(v.literal(true)),
+    waitMs: v.exactOptional(millisSchema),
+    clientsWait: v.exactOptional(v.literal(true)),
     draining: v.exactOptional(replicasSchema),
     progress: v.exactOptional(enumWithFallbackSchema(progresses, "started")),
     version: v.exactOptional(listedVersionSchema),

@@ -169,13 +169,18 @@ export class FollowedNames implements NameDirectory {
     }
     const known = this.#known.get(deployment);
     if (known?.service === service && known.endpoints === endpoints) return known.named;
-    const named = namedOf(endpoints, service);
+    const named = namedOf(endpoints, service, known?.named);
     this.#known.set(deployment, { endpoints, service, named });
     return named;
   }
 }
 
-function namedOf(endpoints: DeploymentEndpoints, service: SyncedService): NamedDeployment {
+function namedOf(
+  endpoints: DeploymentEndpoints,
+  service: SyncedService,
+  before: NamedDeployment | undefined,
+): NamedDeployment {
+  const isWaiting = service.clientsWait === true && service.replicas.length === 0;
   const { namespace, name, ports } = endpoints;
   const families = new Map(endpoints.replicas.map(({ replica, network }) => [replica, network?.families]));
   return {
@@ -183,6 +188,7 @@ function namedOf(endpoints: DeploymentEndpoints, service: SyncedService): NamedD
     name,
     service: { ipv4: service.ipv4, ipv6: service.ipv6 },
     ports,
+    ...(isWaiting && before && { formerReplicas: before.formerReplicas ?? before.replicas }),
     replicas: service.replicas.map(({ replica, ipv4, ipv6 }) => {
       const known = families.get(replica);
       return { replica, ipv4, ipv6, ...omitUndefined({ families: known }) };

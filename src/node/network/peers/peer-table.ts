@@ -144,3 +144,9 @@ function isSame(a: OverlayPeer | undefined, b: OverlayPeer): boolean {
   if (a.key !== b.key) return false;
   return a.otherAddresses?.join() === b.otherAddresses?.join();
 }
+
+/** Returns a text that changes whenever one of the member's network-related fields changes. */
+export function networkFingerprint({ name, addresses, meta }: MemberRecord): string {
+  const { block, farBlock, networks, wireguard, condition } = meta;
+  return JSON.stringify([name, addresses, block, farBlock, networks, wireguard, condition]);
+}

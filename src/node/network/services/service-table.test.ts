@@ -36,6 +36,7 @@ function table() {
         },
         removeService: async (id) => void removed.push(id),
       },
+      clientWaits: { update: () => false, remove: () => {} },
       published: { portsOf: ({ ports }) => ports },
       isReached: (node) => reached.has(node),
       isCutOff: (node) => cutOff.has(node),

@@ -8,11 +8,13 @@ import type { DeploymentEndpoints, ReplicaEndpoint } from "../../../model/networ
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Overlay, OverlayReplica, OverlayService, ServicePlace } from "../../../ports/overlay.ts";
+import type { ClientWaits } from "../../endpoints/client-waits.ts";
 import { blockOf } from "../blocks/address-blocks.ts";
 import type { PortTable } from "./port-table.ts";
 
 export interface ServiceTablePorts {
   readonly overlay: Pick<Overlay, "setService" | "removeService">;
+  readonly clientWaits: Pick<ClientWaits, "update" | "remove">;
   readonly published: Pick<PortTable, "portsOf">;
   /** Returns whether a node, including this one, is part of the overlay and is not dead. */
   readonly isReached: (node: NodeId) => boolean;
@@ -111,6 +113,7 @@ export class ServiceTable {
   async #syncOne(deployment: DeploymentId): Promise<void> {
     const { overlay } = this.#ports;
     const endpoints = this.#known.get(deployment);
+    if (endpoints === undefined) this.#ports.clientWaits.remove(deployment);
     const before = this.#synced.get(deployment);
     const service = endpoints && this.#serviceOf(endpoints);
     if (service === undefined || lacksAddresses(endpoints, service)) {
@@ -127,11 +130,14 @@ export class ServiceTable {
     const { deployment, namespace, name, replicas, allow, draining = [] } = endpoints;
     this.#outsideBlock.delete(deployment);
     const ports = this.#ports.published.portsOf(endpoints);
+    const backends = this.#withinReach(replicas.flatMap((one) => this.#replicaOf(deployment, one) ?? []));
+    const clientsWait = this.#ports.clientWaits.update(endpoints, backends.length);
     return {
       deployment,
       name: `${namespace}/${name}`,
       ipv6: serviceAddress(this.#fleetPrefix, deployment),
-      replicas: this.#withinReach(replicas.flatMap((replica) => this.#replicaOf(deployment, replica) ?? [])),
+      replicas: backends,
+      ...(clientsWait && { clientsWait }),
       ports,
       ...(this.#ports.isEverywhere(deployment) && areOnAllMachines(ports) ? { prefersOwn: true } : {}),
       ...omitUndefined({ allow }),

@@ -20,7 +20,14 @@ import { ManagedTable, type NetfilterAccess } from "./managed-table.ts";
 import { PublishedPorts, type HostNetfilterAccess } from "./published-ports.ts";
 import { ServiceAddresses } from "./service-addresses.ts";
 import { ServiceConnections } from "./conntrack-cleanup.ts";
-import { hexPair, nearestChanges, replicaChanges, slotsIn, strayElements } from "./service-elements.ts";
+import {
+  hexPair,
+  nearestChanges,
+  replicaChanges,
+  slotsIn,
+  strayElements,
+  waitingChanges,
+} from "./service-elements.ts";
 import { fabricSets, fabricTable, machineTable, conntrackTimeoutRules } from "./service-tables.ts";
 import { arrangeSlots, replicasFor } from "./slots.ts";
 
@@ -73,7 +80,7 @@ export class Balancer {
     this.#options = options;
     this.#fabric = new ManagedTable(ports.fabric, {
       table: options.table,
-      sets: [...fabricSets.count, ...fabricSets.slot, ...fabricSets.nearest, ...fabricSets.self],
+      sets: Object.values(fabricSets).flat(),
     });
     this.#ports = new PublishedPorts(ports.machine, options.table);
     this.#connections = new ServiceConnections({
@@ -106,7 +113,7 @@ export class Balancer {
 
   async setService(service: OverlayService): Promise<ServicePlace> {
     const { node } = defined(this.#place, "the balancer, which must be joined before a service is set");
-    const { deployment, name } = service;
+    const { deployment, name, clientsWait = false } = service;
     const ipv4 = this.#addresses.of(deployment, (id) => this.#services.has(id));
     const addresses = { ipv4, ipv6: service.ipv6 };
     const before = this.#slotsOf(addresses);
@@ -120,19 +127,25 @@ export class Balancer {
     const changes = [
       ...replicaChanges((set) => this.#fabric.of(set), addresses, slots),
       ...nearestChanges(addresses, nearest),
+      ...waitingChanges(addresses, clientsWait),
     ];
     await this.#fabric.change(`update the backends of ${name}`, changes);
     await this.#ports.set(addresses, service);
     const replicas = new Set(service.replicas.flatMap(hexPair));
     for (const address of hexPair(addresses)) this.#backends.set(address, replicas);
-    if (before.flat().some((replica) => !replicas.has(replica))) this.#connections.scanSoon();
+    const removed = new Set(before.flat()).difference(replicas);
+    if (removed.size === 0) return { ipv4 };
+    // The node of a sleeping replica may be holding SYNs, which the replica's stop would reset.
+    if (clientsWait) await this.#connections.abandon(removed);
+    else this.#connections.scanSoon();
     return { ipv4 };
   }
 
   async removeService(deployment: DeploymentId): Promise<void> {
     const service = this.#services.get(deployment);
     if (service === undefined) return;
-    await this.setService({ ...service, replicas: [], ports: [] });
+    const { name, ipv6 } = service;
+    await this.setService({ deployment, name, ipv6, replicas: [], ports: [] });
     this.#services.delete(deployment);
     const ipv4 = this.#addresses.of(deployment, () => true);
     for (const address of hexPair({ ...service, ipv4 })) this.#backends.delete(address);

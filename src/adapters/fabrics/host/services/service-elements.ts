@@ -81,6 +81,15 @@ export function nearestChanges(
   }));
 }
 
+/** Returns the element changes that decide whether clients wait when the service has no replica. */
+export function waitingChanges(service: AddressPair, clientsWait: boolean): readonly ElementChange[] {
+  return ([0, 1] as const).map((version) => ({
+    set: fabricSets.waiting[version],
+    key: hexPair(service)[version],
+    value: clientsWait ? "" : undefined,
+  }));
+}
+
 /**
  * Returns deletions for the fabric table's elements that belong to no service. `slots` maps both addresses of
  * each service to its number of backend slots.
@@ -98,6 +107,7 @@ export function strayElements(
     sweep(fabricSets.count[version], (key) => (slots.get(key) ?? 0) > 0);
     sweep(fabricSets.nearest[version], (key) => (slots.get(key) ?? 0) > 0);
     sweep(fabricSets.slot[version], (key) => parseMark(key.slice(-8)) < (slots.get(key.slice(0, -8)) ?? 0));
+    sweep(fabricSets.waiting[version], (key) => slots.has(key));
     sweep(fabricSets.self[version], (key) => own.has(key.slice(0, key.length / 2)));
   }
   return strays;

@@ -30,6 +30,8 @@ export const fabricSets = {
   nearest: ["service_nearest4", "service_nearest6"],
   /** Each local replica paired with itself. Hairpin connections work only with SNAT. */
   self: ["service_self4", "service_self6"],
+  /** The service addresses whose clients wait, instead of being refused, when there is no replica. */
+  waiting: ["service_waiting4", "service_waiting6"],
 } as const;
 
 export const machineSets = {
@@ -101,9 +103,17 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
       `map ${fabricSets.nearest[1]} { type ipv6_addr : ipv6_addr; }`,
       `set ${fabricSets.self[0]} { type ipv4_addr . ipv4_addr; }`,
       `set ${fabricSets.self[1]} { type ipv6_addr . ipv6_addr; }`,
+      `set ${fabricSets.waiting[0]} { type ipv4_addr; }`,
+      `set ${fabricSets.waiting[1]} { type ipv6_addr; }`,
     ],
     chains: [
       ...chains,
+      {
+        name: "service_wait",
+        // A dropped packet leaves no conntrack entry, so its retransmission selects a replica again. Other TCP
+        // segments belong to connections whose replica is gone, and still get a reset.
+        rules: ["tcp flags & (syn | ack) == syn drop", "meta l4proto udp drop"],
+      },
       {
         name: "service_refuse",
         // A connecting client acts on an ICMPv6 error only after a second or more, but on a TCP reset
@@ -138,7 +148,12 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
         name: "service_forward",
         hook: "filter hook forward priority -10",
         // A packet that still has a service address here found no replica.
-        rules: [acceptEstablished, ...services.map((service) => `${service} goto service_refuse`)],
+        rules: [
+          acceptEstablished,
+          `ip daddr @${fabricSets.waiting[0]} jump service_wait`,
+          `ip6 daddr @${fabricSets.waiting[1]} jump service_wait`,
+          ...services.map((service) => `${service} goto service_refuse`),
+        ],
       },
       {
         name: "service_outbound",
