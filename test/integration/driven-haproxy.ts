@@ -1,5 +1,6 @@
 /** A real HAProxy with the ingress controller's driver, for tests that declare sites and then send requests. */
 import type { Json } from "../../src/model/deployment/programs.ts";
+import type { Route } from "../../src/model/watch/route.ts";
 import { Driver } from "../../src/addons/ingress/haproxy/driver.ts";
 import { proxySettingsOf } from "../../src/addons/ingress/haproxy/settings.ts";
 import { listeningOf } from "../../src/addons/ingress/listening.ts";
@@ -28,13 +29,14 @@ export class DrivenHaproxy extends RealHaproxy {
     sites: Json,
     replicas: readonly number[] = [1],
     parameters: Values = {},
+    waiting: Pick<Route, "waitMs" | "clientsWait"> = {},
   ): Promise<DesiredState> {
     const listening = listeningOf({
       "http-port": `${this.http}`,
       "https-port": `${this.https}`,
       ...parameters,
     });
-    const route = routeOf(sites, 80, replicas);
+    const route = { ...routeOf(sites, 80, replicas), ...waiting };
     const { claims, invalid } = claimsOf("shop/web", route, listening);
     if (invalid.length > 0) throw new Error(JSON.stringify(invalid));
     const wanted = desiredStateOf({

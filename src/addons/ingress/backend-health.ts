@@ -16,7 +16,8 @@ export interface SiteHealth {
 
 /**
  * Returns the health of each backend's replicas. `workerBackends` maps each desired backend to its name in
- * the running HAProxy worker process. A replica that HAProxy does not have yet is `unchecked`.
+ * the running HAProxy worker process. A replica that HAProxy does not have yet is `unchecked`. A replica that
+ * may sleep has no health check, and counts as `up`.
  */
 export function healthOf(
   backends: readonly Backend[],
@@ -26,10 +27,11 @@ export function healthOf(
   const checks = new Map(servers.map(({ backend, name, check }) => [`${backend}/${name}`, check]));
   return backends.map((backend) => ({
     backend,
-    replicas: backend.servers.map(({ name, replica }) => ({
-      ...replica,
-      ...(checks.get(`${workerBackends.get(backend.name)}/${name}`) ?? { state: "unchecked" }),
-    })),
+    replicas: backend.servers.map(({ name, replica }) => {
+      const path = `${workerBackends.get(backend.name)}/${name}`;
+      const state = backend.maySleep && checks.has(path) ? "up" : "unchecked";
+      return { ...replica, state, ...checks.get(path) };
+    }),
   }));
 }
 

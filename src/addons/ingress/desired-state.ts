@@ -18,12 +18,13 @@ import {
 import { addedBytesOf } from "./haproxy/buffers.ts";
 import { backendRules, fixedBackends, flagKey, baseConfigOf, plainRules } from "./haproxy/configuration.ts";
 import type { ErrorPages } from "./haproxy/error-pages.ts";
-import { serverOptions, type Server } from "./haproxy/servers.ts";
+import { serverOptions, type BackendServers } from "./haproxy/servers.ts";
 import { proxySettingsOf, type ProxySettings } from "./haproxy/settings.ts";
+import { waitingRules } from "./haproxy/waiting.ts";
 import type { Listening } from "./listening.ts";
 import { has, placeOf, wildcardOver, type Claim, type Owners } from "../../model/ingress/owners.ts";
 
-export interface Backend extends Claim {
+export interface Backend extends Claim, BackendServers {
   /** The key of the backend's entry in HAProxy's routing map. */
   readonly key: string;
   /**
@@ -42,7 +43,6 @@ export interface Backend extends Claim {
    * spare backends that every configuration predefines.
    */
   readonly isPlain: boolean;
-  readonly servers: readonly Server[];
 }
 
 export interface Entry {
@@ -177,7 +177,9 @@ function keyOf(host: string, place: string): string {
 
 function backendOf({ deployment, site }: Claim, route: Route | undefined): Backend {
   const key = keyOf(site.host, placeOf(site));
-  const rules = backendRules(site, digest(key));
+  const waitMs = site.kind === "redirect" ? undefined : route?.waitMs;
+  const maySleep = waitMs !== undefined;
+  const rules = [...backendRules(site, digest(key)), ...(maySleep ? waitingRules(site, waitMs) : [])];
   const group = digest(key, deployment, site.kind, accessRestrictionsOf(site));
   const servers = (route?.replicas ?? []).flatMap(({ replica, node, instance, ipv4, ipv6, families }) => {
     if (site.kind !== "web" && site.kind !== "tls") return [];
@@ -186,8 +188,8 @@ function backendOf({ deployment, site }: Claim, route: Route | undefined): Backe
     const isSix = isIP(ipv4) === 0 || (families?.includes("ipv6") === true && !families.includes("ipv4"));
     if (isSix && isIP(ipv6) === 0) return [];
     const address = `${isSix ? `[${ipv6}]` : ipv4}:${site.port}`;
-    const options = `${address} ${serverOptions(site)}`.trim();
-    const name = `${digest(deployment)}_${instance}_${digest(options).slice(0, 8)}`;
+    const options = `${address} ${serverOptions(site, maySleep)}`.trim();
+    const name = `${digest(deployment)}_${instance}_${digest(options, maySleep).slice(0, 8)}`;
     return { name, options, replica: { replica, node, address } };
   });
   const isPlain = rules.join("\n") === plainRules.join("\n");
@@ -200,6 +202,8 @@ function backendOf({ deployment, site }: Claim, route: Route | undefined): Backe
     rules,
     isPlain,
     servers,
+    maySleep,
+    clientsWait: route?.clientsWait === true,
   };
 }
 

@@ -17,6 +17,8 @@ function siteWith(...states: readonly BackendStatus["state"][]): SiteHealth[] {
       rules: [],
       isPlain: true,
       servers: [],
+      maySleep: false,
+      clientsWait: false,
     },
     replicas: states.map((state, replica) => ({
       replica,

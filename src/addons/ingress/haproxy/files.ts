@@ -3,7 +3,7 @@ import type { Backend, Certificate, Entry, DesiredState } from "../desired-state
 import { fileNames, fixedBackends } from "./configuration.ts";
 import { pageFile } from "./error-pages.ts";
 import { checkingRule, backendPlaceholder } from "./passwords.ts";
-import { withBackup } from "./servers.ts";
+import { configuredServers } from "./servers.ts";
 import { section } from "./syntax.ts";
 
 export function valueOf({ to, mark }: Entry, backendFor: (backend: Backend) => string): string {
@@ -55,14 +55,15 @@ export function filesOf(
   ]);
 }
 
-function backendText({ name, rules, servers, site, deployment, key }: Backend): string {
+function backendText(backend: Backend): string {
+  const { name, rules, site, deployment, key } = backend;
   const users = "users" in site ? site.users.map((user) => `user ${user.name} password '${user.hash}'`) : [];
   return [
     `# ${key} of ${deployment}\n`,
     users.length > 0 ? section(`userlist ${name}`, users) : "",
     section(`backend ${name}`, [
       ...rules.map((rule) => (rule.startsWith(checkingRule) ? rule.replace(backendPlaceholder, name) : rule)),
-      ...servers.flatMap(withBackup).map((server) => `server ${server.name} ${server.options}`),
+      ...configuredServers(backend).map((server) => `server ${server.name} ${server.options}`),
     ]),
   ].join("");
 }

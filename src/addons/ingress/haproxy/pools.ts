@@ -41,6 +41,9 @@ export const closeSilently = "option http-pretend-keepalive";
  */
 export const idlePoolOptions = "pool-max-conn -1 pool-purge-delay 5s";
 
+/** Pool settings for a replica that may sleep. An idle connection would keep the replica awake. */
+export const noIdlePoolOptions = "pool-max-conn 0";
+
 /**
  * The keyword that names a pool depends on the HAProxy version. Before 3.0 the keyword is `sni`, even without
  * TLS.

@@ -4,12 +4,15 @@
  * Each replica gets two servers. The first has a health check, and is skipped while the check fails. The
  * second is a backup without a check, which HAProxy uses only while the checks of all replicas fail. Failed
  * checks therefore never leave a site without a server.
+ *
+ * A replica that may sleep gets one server without a check, because a check would wake the replica.
  */
 import { parseHost } from "../../../model/ingress/site-values.ts";
 import type { TlsSite, WebSite } from "../../../model/ingress/site.ts";
 import type { BackendStatus } from "../../../model/ingress/status.ts";
-import { idlePoolOptions, poolOptions } from "./pools.ts";
+import { idlePoolOptions, noIdlePoolOptions, poolOptions } from "./pools.ts";
 import { when } from "./syntax.ts";
+import { placeholderServer } from "./waiting.ts";
 
 export interface Server {
   /**
@@ -20,6 +23,17 @@ export interface Server {
   /** The address and protocol options. */
   readonly options: string;
   readonly replica: Pick<BackendStatus, "replica" | "node" | "address">;
+}
+
+export interface BackendServers {
+  readonly servers: readonly Server[];
+  readonly maySleep: boolean;
+  /** Whether requests wait for a replica when `servers` is empty. */
+  readonly clientsWait: boolean;
+}
+
+interface ConfiguredServer extends Omit<Server, "replica"> {
+  readonly isChecked: boolean;
 }
 
 /**
@@ -47,11 +61,19 @@ export const connectingOptions: readonly string[] = [
   "option allbackups",
 ];
 
-/** Returns the two servers of a replica. */
-export function withBackup({
-  name,
-  options,
-}: Server): readonly (Omit<Server, "replica"> & { readonly isChecked: boolean })[] {
+/** Returns all servers of a backend, including the backups. */
+export function configuredServers({
+  servers,
+  maySleep,
+  clientsWait,
+}: BackendServers): readonly ConfiguredServer[] {
+  if (!maySleep) return servers.flatMap(withBackup);
+  const unchecked = servers.map(({ name, options }) => ({ name, options, isChecked: false }));
+  return clientsWait ? [...unchecked, placeholderServer] : unchecked;
+}
+
+/** Returns the two servers of a replica that never sleeps. */
+export function withBackup({ name, options }: Server): readonly ConfiguredServer[] {
   return [
     { name, options: `${options} ${checkOptions}`, isChecked: true },
     { name: `${name}_backup`, options: `${options} backup`, isChecked: false },
@@ -65,9 +87,9 @@ export function withBackup({
  * For a server that is added at run time, the health check inherits neither TLS nor the PROXY protocol from
  * the server, so both are set explicitly.
  */
-export function serverOptions(site: WebSite | TlsSite): string {
+export function serverOptions(site: WebSite | TlsSite, maySleep: boolean): string {
   return [
-    ...(site.kind === "web" ? [idlePoolOptions, protocolOptions(site)] : []),
+    ...(site.kind === "web" ? [maySleep ? noIdlePoolOptions : idlePoolOptions, protocolOptions(site)] : []),
     ...when(
       site.proxyProtocol !== undefined,
       site.proxyProtocol === "v1" ? "send-proxy" : "send-proxy-v2",

@@ -7,7 +7,8 @@ import { fixedBackends, spares } from "./configuration.ts";
 import { closedFor, valueOf } from "./files.ts";
 import type { ServerState, Worker } from "./master.ts";
 import { optionsFor } from "./pools.ts";
-import { withBackup } from "./servers.ts";
+import { configuredServers } from "./servers.ts";
+import { placeholderServer } from "./waiting.ts";
 
 export interface Command {
   readonly text: string;
@@ -72,8 +73,8 @@ export function stepsFor(
     entries.size === worker.entries.size && [...entries].every(([key, to]) => worker.entries.get(key) === to);
 
   const unwanted = new Map(worker.servers.map((server) => [`${server.backend}/${server.name}`, server]));
-  const adding = [...workerBackends].flatMap(([{ servers, site }, workerBackend]): Command[] => {
-    const enabling = servers.flatMap(withBackup).flatMap((server) => {
+  const adding = [...workerBackends].flatMap(([backend, workerBackend]): Command[] => {
+    const enabling = configuredServers(backend).flatMap((server) => {
       const path = `${workerBackend}/${server.name}`;
       const existing = unwanted.get(path);
       unwanted.delete(path);
@@ -81,7 +82,7 @@ export function stepsFor(
         ? []
         : { ...server, path, isNew: !existing };
     });
-    const isSticky = site.kind === "web" && site.sticky;
+    const isSticky = backend.site.kind === "web" && backend.site.sticky;
     return [
       ...enabling
         .filter(({ isNew }) => isNew)
@@ -120,6 +121,11 @@ function assignBackends(
     ...worker.servers.map(({ backend }) => backend),
   ]);
   const free = spares.filter((name) => !used.has(name));
+  // A site does not move to a spare from a backend in which requests may be waiting. The old backend would
+  // lose its servers, and the requests would fail.
+  const withPlaceholder = new Set(
+    worker.servers.filter(({ name }) => name === placeholderServer.name).map(({ backend }) => backend),
+  );
   const workerBackends = new Map<Backend, string>();
   const taken = new Set<string>();
   for (const backend of wanted.backends) {
@@ -131,7 +137,7 @@ function assignBackends(
       currentBackend.startsWith(`${poolGroup}-`) || (isSpare && isOpen) ? currentBackend : undefined;
     const workerBackend = worker.backends.has(name)
       ? name
-      : isPlain && !isSpare
+      : isPlain && !isSpare && !withPlaceholder.has(standIn ?? "")
         ? (free.shift() ?? standIn)
         : standIn;
     if (workerBackend === undefined) continue;

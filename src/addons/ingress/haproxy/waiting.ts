@@ -1,0 +1,33 @@
+/**
+ * HAProxy settings that make requests wait for a deployment that may sleep.
+ *
+ * HAProxy selects a server only when a connection attempt begins. A request therefore waits through many
+ * short attempts instead of one long attempt, and moves to a new replica as soon as there is one. The request
+ * is not sent before an attempt succeeds, so the retries are safe for every method.
+ */
+import type { Site } from "../../../model/ingress/site.ts";
+import { when } from "./syntax.ts";
+
+/** The timeout of an attempt. HAProxy pauses equally long after a refused attempt. */
+const attemptMs = 1_000;
+
+/** Returns the additional rules of a site's backend. */
+export function waitingRules(site: Site, waitMs: number): readonly string[] {
+  return [
+    // The timeout includes the TLS handshake, so an HTTPS replica keeps the longer default.
+    ...when(site.kind !== "web" || site.protocol !== "https", `timeout connect ${attemptMs}`),
+    `retries ${Math.ceil(waitMs / attemptMs)}`,
+    // With `empty-response`, a request that crashes the replica would be sent again on every retry.
+    "retry-on conn-failure",
+  ];
+}
+
+/**
+ * A backup server that refuses every connection, because the port is closed in the proxy's network namespace.
+ * HAProxy fails a request immediately if its backend has no server. With this server, HAProxy retries.
+ */
+export const placeholderServer = {
+  name: "placeholder",
+  options: "127.0.0.1:1 backup",
+  isChecked: false,
+} as const;
