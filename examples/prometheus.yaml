@@ -176,10 +176,12 @@ files:
               annotations:
                 summary: "{{ $labels.namespace }}/{{ $labels.deployment }} is in a crash loop: muster logs {{ $labels.namespace }}/{{ $labels.deployment }} --previous"
             - alert: MusterMemoryNearLimit
+              # A sleeping deployment is excluded, because the memory of a frozen replica cannot grow.
               expr: |
                 max by (namespace, deployment, container) (
                   avg_over_time(muster_container_memory_bytes[5m]) / muster_container_memory_limit_bytes
                 ) > 0.9
+                  unless on (namespace, deployment) (muster_deployment_sleeping_replicas > 0) == muster_deployment_running_replicas
               for: 5m
               labels: { severity: warning }
               annotations:

@@ -35,6 +35,7 @@ const problem = (kind: string, needs: string, instance = "n1"): string =>
   web("deployment_troubles", instance, `,kind="${kind}",needs="${needs}"`);
 const container = (name: string): string => web(`container_${name}`, "n1", ',replica="0",container="main"');
 const [well, running] = [web("deployment_well"), web("deployment_running_replicas")];
+const sleeping = web("deployment_sleeping_replicas");
 const reported = web("deployment_reported_problem", "n1", ',id="mail"');
 const hasLeader = (instance: string): string =>
   `muster_value_store_has_leader{namespace="shop",store="web",instance="${instance}"}`;
@@ -225,6 +226,24 @@ const stories: Readonly<Record<string, Timeline>> = {
       [problem("restarted", "attention")]: "stale 1 ".repeat(41).trim(),
     },
     fires: { CrashLoop: [3, minutes] },
+  },
+  "a replica stops for sleep and wakes repeatedly, so its usage and its target come and go": {
+    series: {
+      [running]: always(1),
+      [sleeping]: "0x3 1x7 ".repeat(7).trim(),
+      [container("memory_bytes")]: "50x3 stale _x7 ".repeat(7).trim(),
+      [container("memory_limit_bytes")]: "100x3 stale _x7 ".repeat(7).trim(),
+      'up{job="replicas",instance="web"}': "1x3 0 stale _x6 ".repeat(7).trim(),
+    },
+    fires: {},
+  },
+  "all replicas are frozen near their memory limit": {
+    series: { [sleeping]: always(2), [container("memory_bytes")]: always(96) },
+    fires: {},
+  },
+  "one replica sleeps, and the other is near its memory limit": {
+    series: { [sleeping]: always(1), [container("memory_bytes")]: always(96) },
+    fires: { MemoryNearLimit: [5, minutes] },
   },
   "memory stays near the limit, with a dip": {
     series: { [container("memory_bytes")]: "96x39 80 96x80" },

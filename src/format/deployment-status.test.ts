@@ -236,3 +236,18 @@ test("without a leader, a lost replica is described in a sentence", () => {
     "no leader responds; last known: replica 0 on n2 is lost (n2 is dead)",
   );
 });
+
+test("a deployment whose replicas are asleep or waking is healthy", () => {
+  const [asleep, waking] = [replica({ sleep: "asleep" }), replica({ sleep: "waking" })];
+  expect(output({ replicas: [asleep] })).toBe("asleep [nothing]");
+  expect(output({ desired: 2, replicas: [asleep, waking] })).toBe("waking [nothing]");
+  expect(output({ desired: 2, replicas: [asleep, replica()] })).toBe("1 asleep, ok [nothing]");
+});
+
+test.each([
+  ["running", "nothing is listening on port 80", "not ready"],
+  ["backoff", "exited with 1", "backoff, not ready"],
+] as const)("a timed-out replica in the phase %s needs attention at once", (phase, message, start) => {
+  const replicas = [replica({ phase, message, ready: false, sleep: "timed-out", sinceMs: nowMs })];
+  expect(output({ replicas })).toBe(`${start} within scale.wait: ${message} (replica 0 on n2) [attention]`);
+});

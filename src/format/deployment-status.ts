@@ -17,6 +17,7 @@ import { formatAge } from "./duration.ts";
 import { listed } from "./connectivity.ts";
 import { formatJobStatus, formatActiveRun } from "./job-status.ts";
 import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
+import { formatHealthy } from "./sleep-status.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
@@ -102,7 +103,7 @@ export function formatWaitFailure(key: Key, symptom: Symptom): string {
 
 /** Formats the one-line status. The line ends with `ok` only if nothing is wrong. */
 export function formatStatus(
-  view: Key & Pick<DeploymentView, "desired" | "running" | "job">,
+  view: Key & Pick<DeploymentView, "desired" | "running" | "job" | "replicas">,
   problems: readonly DeploymentProblem[],
   nowMs = Date.now(),
   format = formatSymptom,
@@ -117,7 +118,7 @@ export function formatStatus(
       [...formatBriefProblems(view, problems, format), ...formatJobStatus(view.job, nowMs)].join("; ") ||
       "no run yet"
     );
-  const state = view.desired > 0 && view.running === 0 ? "completed" : "ok";
+  const state = view.desired > 0 && view.running === 0 ? "completed" : formatHealthy(view.replicas);
   return [
     ...(problems.every(isAboutVersions) ? [state] : []),
     ...formatBriefProblems(view, problems, format),
@@ -276,10 +277,17 @@ function formatVolumes({ volumes = [] }: { readonly volumes?: readonly string[] 
 
 function formatReplicaProblem(
   word: string,
-  { message, container, replica, nodeName }: Omit<Extract<Symptom, { readonly restarts: number }>, "kind">,
+  {
+    message,
+    container,
+    replica,
+    nodeName,
+    isTimedOut,
+  }: Omit<Extract<Symptom, { readonly restarts: number }>, "kind">,
 ): string {
   const which = `${container === undefined ? "" : `${container} of `}replica ${replica} on ${nodeName}`;
-  return `${word}${message === undefined ? "" : `: ${formatReason(message)}`} (${which})`;
+  const timeout = `${word === "not ready" ? "" : ", not ready"} within scale.wait`;
+  return `${word}${isTimedOut === true ? timeout : ""}${message === undefined ? "" : `: ${formatReason(message)}`} (${which})`;
 }
 
 export function formatHelp(key: Key, help: SuggestedFix): string {

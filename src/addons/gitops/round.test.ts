@@ -84,6 +84,15 @@ test("a commit is applied once, drift is reverted, and only managed deployments 
   );
 });
 
+test("a sleep policy is drift only after a user has changed it", async () => {
+  await push({ "web.yaml": service("web", "scale: { min: 0 }") });
+  await look();
+  expect(await look()).toMatchObject({ outcome: "applied", putBack: [] });
+  await byHand("apply -f -", service("web", "scale: { min: 0, sleep: freeze }"));
+  await look();
+  expect((await view("web")).spec.sleep?.mode).toBe("stop");
+});
+
 test("a replica count within the autoscaling range is not drift", async () => {
   const web = (min: number) =>
     service("web", `resources: { cpu: 100m }, scale: { min: ${min}, max: 4, cpu: 60% }`);

@@ -73,7 +73,7 @@ function formatStats({ containers, unreachable }: Rates): string {
       `${one.name}/${one.replica}`,
       one.container,
       one.node,
-      formatShare(one.cpuMillis),
+      one.sleep ?? formatShare(one.cpuMillis),
       formatBytes(one.memoryBytes),
       one.memoryLimitBytes === 0 ? "" : formatBytes(one.memoryLimitBytes),
       `${one.pids}`,

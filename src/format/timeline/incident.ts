@@ -12,7 +12,8 @@ export interface Incident {
   readonly key: string;
   readonly deployment: DeploymentName;
   /** The category from which the headline was built. */
-  readonly kind: "death" | "failure" | "exit" | "change" | "move" | "no-place" | "return" | "lead" | "other";
+  readonly kind:
+    "death" | "failure" | "exit" | "change" | "move" | "no-place" | "return" | "lead" | "sleep" | "other";
   /** For example `n2 died: 1 replica moved to n1`. A repeated incident gets a suffix such as `, 12 times`. */
   readonly headline: string;
   /**

@@ -1,22 +1,22 @@
 /** Turns a deployment's history into incidents: the timeline that the CLI and both dashboards show. */
-import type { HistoryEvent } from "../../model/cohort/event.ts";
+import { isSleepEvent, type HistoryEvent } from "../../model/cohort/event.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { isDeath } from "./causes.ts";
 import type { Incident, NodeNames } from "./incident.ts";
 import { headlineOf } from "./headline.ts";
 import { lanesOf, elapsedMsOf } from "./lanes.ts";
 import { groupEvents } from "./event-groups.ts";
-import { stepsOf, withTimes } from "./steps.ts";
+import { formatStep, stepsOf, withTimes } from "./steps.ts";
 
 /**
  * Returns the incidents, oldest first. `history` is one deployment's events in log order. The oldest events
- * may be missing.
+ * may be missing. Sleeps and wakes are routine: they belong to no incident, and only the latest has an entry.
  */
 export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames): readonly Incident[] {
   const lost = new Set(history.filter(isDeath).flatMap(({ promise }) => promise ?? []));
   const incidents: Incident[] = [];
   const keys = new Set<string>();
-  for (const group of groupEvents(history)) {
+  for (const group of groupEvents(history.filter((event) => !isSleepEvent(event)))) {
     const { atMs, first, moments } = group;
     const lanes = lanesOf(moments, names);
     const { kind, isBad, words, times = 1 } = headlineOf(group, { lanes, names, lost });
@@ -42,5 +42,28 @@ export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames):
       lanes,
     });
   }
+  const sleep = history.findLast(isSleepEvent);
+  if (sleep !== undefined)
+    incidents.splice(
+      incidents.findLastIndex(({ atMs }) => atMs <= sleep.atMs) + 1,
+      0,
+      sleepEntry(sleep, names),
+    );
   return incidents.map((one) => ({ ...one, headline: withTimes(one.headline, one.times) }));
+}
+
+function sleepEntry(event: HistoryEvent, names: NodeNames): Incident {
+  const { deployment, atMs } = event;
+  return {
+    key: "sleep",
+    deployment,
+    kind: "sleep",
+    headline: sanitize(formatStep(event, names)),
+    isBad: false,
+    times: 1,
+    atMs,
+    spanMs: 0,
+    steps: [{ afterMs: 0, kind: event.kind, words: sanitize(event.cause) }],
+    lanes: [],
+  };
 }

@@ -72,6 +72,10 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
       return `${replica} is ready on ${node}`;
     case "unready":
       return `${replica} is not ready on ${node}${why}`;
+    case "asleep":
+      return `${replica} fell asleep on ${node}`;
+    case "awake":
+      return `${replica} woke on ${node}`;
     case "limited":
       return `${replica} hit a limit on ${node}${why}`;
     case "backoff":

@@ -18,6 +18,8 @@ export const historyKinds = [
   "running",
   "ready",
   "unready",
+  "asleep",
+  "awake",
   "limited",
   "backoff",
   "completed",
@@ -79,4 +81,9 @@ export interface HistoryEvent {
 /** Returns a `by` field to spread into a request or event, or no field if the name is undefined. */
 export function byField(by: string | undefined): { readonly by?: string } {
   return by === undefined ? {} : { by };
+}
+
+/** Returns whether the event records a sleep or a wake. Such an event does not change a replica's health. */
+export function isSleepEvent({ kind }: Pick<HistoryEvent, "kind">): boolean {
+  return kind === "asleep" || kind === "awake";
 }

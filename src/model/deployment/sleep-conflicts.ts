@@ -1,7 +1,7 @@
 /** The fields of a spec that cannot be combined with a sleep policy. */
 import { scrapePlaceOf } from "../usage/scrape-target.ts";
 import { scrapePort } from "./sleep.ts";
-import type { DeploymentSpec } from "./spec.ts";
+import type { DeploymentSpec, ReplicaTemplate } from "./spec.ts";
 
 export interface SleepConflict {
   /** The path of the conflicting field in the spec. */
@@ -48,4 +48,11 @@ export function sleepConflicts({
           "use another port",
         );
   return conflicts;
+}
+
+/** Returns the spec after a rollback to `template`. The sleep policy is removed if that template cannot sleep. */
+export function withFormerTemplate(spec: DeploymentSpec, template: ReplicaTemplate): DeploymentSpec {
+  const restored = { ...spec, template };
+  const { sleep: _sleep, ...withoutSleep } = restored;
+  return sleepConflicts(restored).length === 0 ? restored : withoutSleep;
 }

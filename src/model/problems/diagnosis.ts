@@ -8,12 +8,12 @@ import type { DeploymentName } from "../ids.ts";
 import { openRunOf, type OpenRun } from "../jobs/open-run.ts";
 import { problemsOfRuns, type RunSymptom } from "../jobs/job-problems.ts";
 import { limitHitsOverMs, type LimitCounts } from "./limit-hits.ts";
-import type { NetworkView, NodeNetworkView } from "../network/network-views.ts";
+import type { NetworkView } from "../network/network-views.ts";
 import type { Obstacle } from "../scheduling/unschedulable.ts";
 import { cycleThrough } from "../deployment/start-order.ts";
-import { absentPlaces, placeOf } from "../network/host-port.ts";
+import { networkProblems } from "./network-diagnosis.ts";
 import { outlineOf, type Outline } from "./template-outline.ts";
-import { anyPort, deploymentName, type PortSpec } from "../deployment/spec.ts";
+import { deploymentName } from "../deployment/spec.ts";
 import { requestedRestartCause, isPlannedEnd, isReadyOrDone, moveCause } from "../cohort/promise.ts";
 import { problemsOfReports, type ReportedSymptom } from "./reported-problems.ts";
 import { portsOf } from "../deployment/template.ts";
@@ -47,6 +47,8 @@ interface OfReplica {
   readonly container?: string;
   /** The node's human-readable message. */
   readonly message?: string;
+  /** The replica did not become ready within `scale.wait`, so its clients get errors. */
+  readonly isTimedOut?: true;
 }
 
 interface OfPort {
@@ -317,7 +319,7 @@ function ofReplica(
   const deployment = deploymentName(view);
   // Use the absolute value, so that a clock that is hours ahead does not keep a past problem alive for hours.
   const agoMs = Math.abs(nowMs - replica.sinceMs);
-  const need = agoMs < transitionGraceMs ? "time" : "attention";
+  const need = agoMs < transitionGraceMs && replica.sleep !== "timed-out" ? "time" : "attention";
   const isAwaited = view.obstacles?.some((one) => one.kind === "data-away" && one.nodeName === nodeName);
   if (phase === "broken" && isAwaited === true) return undefined;
   if (phase === "broken")
@@ -429,6 +431,7 @@ function about(replica: ReplicaView, container?: ContainerView): OfReplica {
     restarts,
     ...named(replica, container),
     ...omitUndefined({ message }),
+    ...(replica.sleep === "timed-out" ? { isTimedOut: true } : {}),
   };
 }
 
@@ -447,66 +450,4 @@ export function pullsOf({ images }: Outline, replica: ReplicaView): readonly str
   return [
     ...new Set(images.filter(({ container }) => isHere.get(container) === false).map(({ image }) => image)),
   ];
-}
-
-function networkProblems(
-  { namespace, name, ports, outline, replicas }: Diagnosed,
-  { nodes }: NetworkView,
-): readonly DeploymentProblem[] {
-  const networkHint = { kind: "look-at-network" } as const;
-  const taken = nodes.flatMap(({ nodeName, heldPorts }) =>
-    heldPorts
-      .filter((one) => one.namespace === namespace && one.name === name)
-      .map(({ namespace: _namespace, name: _name, ...port }) =>
-        problem({ kind: "port-taken", nodeName, ...port }, "person", networkHint),
-      ),
-  );
-  const nowhere = absentPlaces(ports.map(placeOf), nodes).map(({ port, protocol, address }) =>
-    problem({ kind: "port-nowhere", port, protocol, address }, "attention", networkHint),
-  );
-  const holders = new Map(
-    replicas.filter(({ ready }) => ready).map(({ node, nodeName }) => [node, nodeName]),
-  );
-  const cut = [...holders].flatMap(([holder, nodeName]) => {
-    const from = nodes.filter(({ silent = [] }) => silent.some(({ node }) => node === holder));
-    const symptom = { kind: "cut-off", nodeName, from: from.map((one) => one.nodeName) } as const;
-    return from.length === 0 ? [] : problem(symptom, "attention", networkHint);
-  });
-  const hosts = new Set(replicas.filter(({ phase }) => phase === "running").map(({ nodeName }) => nodeName));
-  return [...cut, ...taken, ...nowhere, ...firewallProblems(ports, outline, nodes, hosts)];
-}
-
-/**
- * Reports firewalls that block the deployment's traffic. `hosts` are the names of the nodes that run the
- * deployment's replicas.
- */
-export function firewallProblems(
-  ports: readonly PortSpec[],
-  { networkMode }: Pick<Outline, "networkMode">,
-  nodes: readonly NodeNetworkView[],
-  hosts: ReadonlySet<string>,
-): readonly DeploymentProblem[] {
-  return nodes.flatMap(({ nodeName, firewall = [], addresses = [] }) => {
-    const isHost = hosts.has(nodeName);
-    // With host networking, traffic reaches a local replica without being forwarded, so the firewall's
-    // forward chains do not affect that traffic.
-    const isRequested =
-      !(isHost && networkMode === "host") &&
-      ports.some(
-        ({ published, local, address }) =>
-          published !== undefined &&
-          local !== true &&
-          (published !== anyPort || isHost) &&
-          (address === undefined || addresses.includes(address)),
-      );
-    const stoppingIn = firewall.filter(({ stopsIn }) => stopsIn && isRequested);
-    const stoppingOut = firewall.filter(({ stopsOut }) => stopsOut && isHost && networkMode === undefined);
-    const chains = [...new Set([...stoppingIn, ...stoppingOut].map(({ chain }) => chain))];
-    if (chains.length === 0) return [];
-    const stops = { stopsIn: stoppingIn.length > 0, stopsOut: stoppingOut.length > 0 };
-    return problem({ kind: "firewall", nodeName, chains, ...stops }, "attention", {
-      kind: "run-doctor",
-      nodeName,
-    });
-  });
 }

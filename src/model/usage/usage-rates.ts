@@ -1,7 +1,8 @@
 /** Computes usage rates from two readings of the counters. Performs no I/O. */
 import type { ContainerCounters, ContainerUsageView, NodeUsageView, UsageView } from "./usage.ts";
 
-export interface ContainerRate extends Omit<ContainerCounters, "cpuMicros"> {
+export interface ContainerRate
+  extends Omit<ContainerCounters, "cpuMicros">, Pick<ContainerUsageView, "sleep"> {
   readonly namespace: string;
   readonly name: string;
   readonly replica: number;
@@ -47,7 +48,7 @@ function nodeRate(node: NodeUsageView, first: NodeUsageView | undefined): NodeRa
     cpuCount: machine.cpuCount,
     memoryBytes: machine.memoryBytes,
     memoryTotalBytes: machine.memoryTotalBytes,
-    containers: node.containers.length,
+    containers: node.containers.filter(({ sleep }) => sleep === undefined).length,
   };
 }
 

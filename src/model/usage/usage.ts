@@ -1,5 +1,7 @@
 /** Resource usage of nodes and containers, as counters and gauges. Rates are computed from two readings. */
 import type { NodeId } from "../ids.ts";
+import type { SleepStatus } from "../deployment/sleep.ts";
+import type { OpenEnum } from "../open-enum.ts";
 
 export interface MachineUsage {
   /** Non-idle CPU time of all cores since boot. */
@@ -34,6 +36,8 @@ export interface ContainerUsageView extends ContainerCounters {
   readonly container: string;
   /** Identifies one run of the container. The counters restart when the id changes. */
   readonly id: string;
+  /** Set while the replica is asleep or waking. A container that is stopped for sleep has only zero counters. */
+  readonly sleep?: OpenEnum<SleepStatus>;
 }
 
 export interface NodeUsageView {

@@ -40,7 +40,7 @@ import { previousLogs } from "./previous-logs.ts";
 import { OutputSweep } from "./output-sweep.ts";
 import { RunLogs, type RunLogsPorts } from "./run-logs.ts";
 import { Sessions } from "./sessions.ts";
-import { gatherUsage, ownUsage, type UsagePorts } from "./usage.ts";
+import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts } from "./usage.ts";
 
 export interface ContainersPorts
   extends CopiesPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts {
@@ -77,7 +77,7 @@ export class Containers implements ContainersApi {
     this.#logs = new LogStreams(ports);
     this.#runLogs = new RunLogs(ports, this.#logs);
     this.outputSweep = new OutputSweep(ports);
-    this.past = new PastUsage(ports, () => this.#ownUsage());
+    this.past = new PastUsage(ports, () => ownUsage(ports, node));
     ports.peers.handle(methods.restart, (_from, { promise, container }) => ({
       isHeld: ports.promiseTable.restart(promise, container, requestedRestartCause),
     }));
@@ -240,7 +240,10 @@ export class Containers implements ContainersApi {
     return this.past.gather(query, within);
   }
 
-  #ownUsage(): Promise<NodeUsageView> {
-    return ownUsage(this.#ports, this.#node);
+  async #ownUsage(): Promise<NodeUsageView> {
+    return withSleepingContainers(
+      await ownUsage(this.#ports, this.#node),
+      this.#ports.promiseTable.entries(),
+    );
   }
 }

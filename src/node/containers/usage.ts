@@ -3,11 +3,18 @@ import {
   containerLabel,
   deploymentLabel,
   replicaLabel,
+  endpointIdOf,
 } from "../../core/supervisor/containers/container-ids.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import { mainContainerName } from "../../model/deployment/template.ts";
-import type { ContainerUsageView, MachineUsage, NodeUsageView, UsageView } from "../../model/usage/usage.ts";
+import type {
+  ContainerCounters,
+  ContainerUsageView,
+  MachineUsage,
+  NodeUsageView,
+  UsageView,
+} from "../../model/usage/usage.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime, ContainerUsage } from "../../ports/container-runtime.ts";
 import { methods } from "../../wire/rpc/methods.ts";
@@ -15,6 +22,8 @@ import { jsonAs } from "../../wire/encoding/codec.ts";
 import { nodeUsageViewSchema } from "../../wire/views/usage.ts";
 import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
+import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
+import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
 
 export interface UsagePorts {
   readonly runtime: ContainerRuntime;
@@ -35,6 +44,45 @@ export async function ownUsage(
     machine: machineUsage(),
     containers: containers.toSorted(byPlace),
   };
+}
+
+const noUsage: ContainerCounters = {
+  cpuMicros: 0,
+  memoryBytes: 0,
+  memoryLimitBytes: 0,
+  pids: 0,
+  readBytes: 0,
+  writtenBytes: 0,
+  receivedBytes: 0,
+  sentBytes: 0,
+};
+
+/** Marks the containers of sleeping replicas, and adds the stopped containers, which the runtime does not list. */
+export function withSleepingContainers(
+  usage: NodeUsageView,
+  entries: readonly PromiseEntryView[],
+): NodeUsageView {
+  const byId = new Map(usage.containers.map((one) => [one.id, one]));
+  for (const { terms, report } of entries) {
+    if (report.sleep === undefined || !isAsleepOrWaking(report)) continue;
+    const { namespace, name, replica } = terms;
+    const idStart = `${endpointIdOf(terms)}-`;
+    for (const { name: container } of report.containers.filter(({ phase }) => phase === "running")) {
+      const listed = usage.containers.find(
+        (one) => one.container === container && one.id.startsWith(idStart),
+      );
+      const view = listed ?? {
+        namespace,
+        name,
+        replica,
+        container,
+        id: `${idStart}${container}-asleep`,
+        ...noUsage,
+      };
+      byId.set(view.id, { ...view, sleep: report.sleep });
+    }
+  }
+  return { ...usage, containers: [...byId.values()].toSorted(byPlace) };
 }
 
 /** Returns undefined for a container that belongs to no deployment. */

@@ -11,6 +11,7 @@ import type { MetricFamily } from "../../model/usage/metric.ts";
 import { withProblems, type DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
 
 interface Cohort {
   readonly state: CohortState | undefined;
@@ -62,6 +63,11 @@ export function deploymentMetrics(
       "muster_deployment_running_replicas",
       "Replicas that are running and ready.",
       ({ running }) => running,
+    ),
+    gauge(
+      "muster_deployment_sleeping_replicas",
+      "Replicas that are asleep or waking. These replicas also count as running.",
+      ({ replicas }) => replicas.filter(isAsleepOrWaking).length,
     ),
     gauge(
       "muster_deployment_tolerated_losses",

@@ -4,6 +4,7 @@ import type { MemberRecord } from "../../model/fleet/member.ts";
 import { scrapePlaceOf, type TargetGroup } from "../../model/usage/scrape-target.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { fleetZone } from "../names/name-candidates.ts";
+import { isAsleepOrWaking, scrapePort } from "../../model/deployment/sleep.ts";
 
 /** The node that serves the discovery request, and its metrics address. */
 interface Self {
@@ -58,15 +59,18 @@ function scrapeAddress(listen: string, member: MemberRecord, isSelf: boolean): s
 
 /**
  * Returns a target for each replica. A crashed replica stays listed, so that its scrapes fail. A replica that
- * is starting or stopping is omitted.
+ * is starting, stopping, asleep or waking is omitted.
  */
 export function replicaTargets(
-  { namespace, name, spec: { template }, replicas }: DeploymentView,
+  { namespace, name, spec: { template, sleep }, replicas }: DeploymentView,
   members: ReadonlyMap<NodeId, MemberRecord>,
 ): readonly TargetGroup[] {
   const place = scrapePlaceOf(template);
   if (place?.ok !== true) return [];
-  return replicas.flatMap(({ replica, node, nodeName, phase, ipv4, address }) => {
+  // A scrape of the metrics port itself would keep the replica awake.
+  const port = sleep === undefined ? place.value.port : scrapePort;
+  const awake = replicas.filter((one) => !isAsleepOrWaking(one));
+  return awake.flatMap(({ replica, node, nodeName, phase, ipv4, address }) => {
     if (phase !== "running" && phase !== "backoff") return [];
     const member = members.get(node);
     const host = template.networkMode === "host" ? member && hostsOf(member)[0] : (ipv4 ?? `[${address}]`);
@@ -79,10 +83,10 @@ export function replicaTargets(
       __meta_muster_replica: `${replica}`,
       // The address to scrape if the deployment has an `allow` list. Such a deployment admits a client only
       // after the client has resolved the deployment's name.
-      __meta_muster_address_by_name: `${replica}.${name}.${namespace}.${fleetZone}:${place.value.port}`,
+      __meta_muster_address_by_name: `${replica}.${name}.${namespace}.${fleetZone}:${port}`,
       ...placeLabels(nodeName, member),
     };
-    return { targets: [`${host}:${place.value.port}`], labels };
+    return { targets: [`${host}:${port}`], labels };
   });
 }
 

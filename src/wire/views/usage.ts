@@ -3,6 +3,7 @@ import * as v from "valibot";
 import type { NodeUsageView } from "../../model/usage/usage.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
 import { peerViewRules, type ViewRules } from "./deployments.ts";
+import { sleepStatuses } from "../../model/deployment/sleep.ts";
 
 const text = v.string();
 const number = v.number();
@@ -25,6 +26,7 @@ export function nodeUsageViewOf(is: ViewRules): Checked<NodeUsageView> {
         replica: is.count,
         container: text,
         id: text,
+        sleep: v.exactOptional(is.word(sleepStatuses)),
         cpuMicros: number,
         memoryBytes: is.count,
         memoryLimitBytes: is.count,

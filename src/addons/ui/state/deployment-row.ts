@@ -30,6 +30,7 @@ import { formatPublishedPorts } from "../../../format/published-ports.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
 import type { DashboardState } from "./dashboard-state.ts";
 import { formatReason } from "../../../format/event-cause.ts";
+import { phaseWithSleep, sleepStateOf } from "../../../format/sleep-status.ts";
 
 /** Resource usage. Undefined means unknown. */
 export interface ResourceUsage {
@@ -53,6 +54,8 @@ export interface DeploymentRow extends ResourceUsage {
   readonly needs: Need | undefined;
   /** Running and desired replicas, such as `2/3`, or `job` between the runs of a job. */
   readonly runs: string;
+  /** Set if the deployment has replicas, and its leader confirms that none of them is awake. */
+  readonly sleep: "asleep" | "waking" | undefined;
   readonly job: JobRow | undefined;
   /** The STATUS column of `muster ps`, in simpler wording. */
   readonly status: string;
@@ -107,8 +110,8 @@ export interface ReplicaRow extends ResourceUsage {
   readonly node: NodeId;
   readonly nodeName: string;
   /** The status symbol to draw for the replica. */
-  readonly mark: "runs" | "starts" | "fails" | "ends";
-  /** The phase, such as `running`, `not ready`, `restarting` or `lost`. */
+  readonly mark: "runs" | "sleeps" | "starts" | "fails" | "ends";
+  /** The phase, such as `running`, `asleep`, `not ready`, `restarting` or `lost`. */
   readonly phase: string;
   /**
    * The state of the replica's promise, as in `muster promises`: `kept` (ready or stopping), `late` (not
@@ -175,9 +178,15 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     needsAttention: need !== undefined && need !== "time",
     needs: need,
     runs: formatRuns(is),
+    sleep: isUnsure ? undefined : sleepStateOf(is?.replicas ?? []),
     job: is?.job === undefined ? undefined : jobRow(is.job, context.nowMs),
     status: sanitize(
-      formatStatus(is ?? { ...key, desired: 0, running: 0 }, problems, context.nowMs, formatPlainSymptom),
+      formatStatus(
+        is ?? { ...key, desired: 0, running: 0, replicas: [] },
+        problems,
+        context.nowMs,
+        formatPlainSymptom,
+      ),
     ),
     problems: details(problems, formatPlainSymptom).map(({ problem, what }) => ({
       ...(problem.kind === "reported" ? { id: problem.id } : {}),
@@ -277,8 +286,8 @@ function replicaRow(
     promise,
     node,
     nodeName: sanitize(nodeName),
-    mark: isLost || hasFailed ? "fails" : ready ? "runs" : isEnding ? "ends" : "starts",
-    phase: isLost ? "lost" : formatPhase(view, hasFailed),
+    mark: isLost || hasFailed ? "fails" : ready ? readyMark(view) : isEnding ? "ends" : "starts",
+    phase: isLost ? "lost" : phaseWithSleep(formatPhase(view, hasFailed), view),
     assessment: isLost ? "broken" : ready || isEnding ? "kept" : "late",
     age: formatAge(nowMs - view.sinceMs),
     restarts,
@@ -289,6 +298,15 @@ function replicaRow(
       state,
     ),
   };
+}
+
+function readyMark({ sleep }: ReplicaView): ReplicaRow["mark"] {
+  return sleep === "asleep" ? "sleeps" : sleep === "waking" ? "starts" : "runs";
+}
+
+/** Returns whether a shell can be opened in the replica. A shell wakes a sleeping replica. */
+export function canOpenShell({ phase }: ReplicaRow): boolean {
+  return ["running", "not ready", "asleep", "waking"].includes(phase);
 }
 
 function formatPhase({ phase, ready }: ReplicaView, hasFailed: boolean): string {

@@ -99,6 +99,8 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
   const machines = nodes.map((node, at) => nodeRow(node, at, rows, state, nowMs));
   const promises = rows.flatMap(({ replicas }) => replicas);
   const running = promises.filter(({ mark }) => mark === "runs");
+  const asleep = promises.filter(({ mark }) => mark === "sleeps").length;
+  const asleepText = asleep === 0 ? "" : `, and ${asleep} ${asleep === 1 ? "is" : "are"} asleep`;
   const hosts = new Set(running.map(({ node }) => node)).size;
   const away = machines.filter(({ isUnresponsive }) => isUnresponsive).map(({ name }) => name);
   const unresponsiveText =
@@ -110,8 +112,8 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
     headline: isSynced ? headlineOf(rows, unresponsiveText) : "Connecting to the fleet…",
     runningText:
       running.length === 0
-        ? `No replicas run on ${counted(machines.length, "node")}`
-        : `${counted(running.length, "replica")} ${running.length === 1 ? "runs" : "run"} on ${counted(hosts, "node")}`,
+        ? `No replicas run on ${counted(machines.length, "node")}${asleepText}`
+        : `${counted(running.length, "replica")} ${running.length === 1 ? "runs" : "run"} on ${counted(hosts, "node")}${asleepText}`,
     unresponsiveText,
     rows,
     attentionCount: rows.filter(({ needsAttention }) => needsAttention).length,

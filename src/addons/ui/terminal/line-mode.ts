@@ -139,7 +139,7 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
     is === undefined
       ? []
       : is.job === undefined
-        ? [`${is.running} of ${is.desired} running${where}`]
+        ? [`${is.running} of ${is.desired} ${row.sleep ?? "running"}${where}`]
         : [...jobFacts(is.job, where), ...(job?.schedule === undefined ? [] : [`schedule ${job.schedule}`])];
   if (!needsAttention) {
     const text = `${label}: ${[...runs, leaderText].join("; ")}.`;

@@ -2,7 +2,7 @@
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 import type { Incident } from "../../../format/timeline/incident.ts";
-import type { DeploymentRow, ReplicaRow } from "../state/deployment-row.ts";
+import { canOpenShell, type DeploymentRow, type ReplicaRow } from "../state/deployment-row.ts";
 import type { FleetViewModel } from "../state/view-model.ts";
 import { patternOf } from "./logs/log.ts";
 import type { PagerState } from "./logs/pager.ts";
@@ -138,7 +138,7 @@ export function selectedRow(state: State): DeploymentRow | undefined {
 
 /** Returns the replicas in which a shell can be opened. */
 export function enterable({ replicas }: DeploymentRow): readonly ReplicaRow[] {
-  return replicas.filter(({ phase }) => phase === "running" || phase === "not ready");
+  return replicas.filter(canOpenShell);
 }
 
 export function selectedReplica(state: State, row: DeploymentRow): ReplicaRow | undefined {

@@ -28,7 +28,7 @@ export function App() {
   const announcement =
     route === undefined
       ? fleetAnnouncement(live)
-      : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? `${row.runs} running`}${row.needsAttention ? ", needs attention" : ""}`}`;
+      : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? row.sleep ?? `${row.runs} running`}${row.needsAttention ? ", needs attention" : ""}`}`;
   return (
     <Changes mayChange={live?.onlooker.mayChange === true} rows={live?.viewModel.rows ?? []}>
       <header>

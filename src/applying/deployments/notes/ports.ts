@@ -6,7 +6,7 @@ import { absentPlaces, placeOf, type HostPort } from "../../../model/network/hos
 import type { NetworkView } from "../../../model/network/network-views.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
-import { firewallProblems } from "../../../model/problems/diagnosis.ts";
+import { firewallProblems } from "../../../model/problems/network-diagnosis.ts";
 import { fleetNetworkView, isPublished } from "../../../client/queries/diagnosis-context.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Note } from "../../note.ts";

@@ -20,13 +20,14 @@ import { problemFacts } from "../../../format/deployment-status.ts";
 import { formatDueTime, formatRunResult } from "../../../format/job-status.ts";
 import { waitsFor } from "../../../format/replica-status.ts";
 import { formatFacts, formatTable } from "../../terminal/table.ts";
-import { formatAge } from "../../../format/duration.ts";
+import { formatAge, formatDuration } from "../../../format/duration.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
 import { formatImages, mainContainer, portsOf, requestOf } from "../../../model/deployment/template.ts";
 import { reservedCpuOf, formatScale } from "../../../model/deployment/autoscaling.ts";
 import { kindOf, formatDeclinedCopies } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 import { formatReason } from "../../../format/event-cause.ts";
+import { phaseWithSleep, sleepStateOf } from "../../../format/sleep-status.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -63,10 +64,14 @@ export function registerInspect(program: Program, context: CliContext): void {
 
 function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   const { template } = view.spec;
+  const sleep = sleepStateOf(view.replicas);
   const facts: [string, string][] = [
     ["name", `${view.namespace}/${view.name}`],
     ["id", view.id],
-    ["status", `${view.status}, ${view.running} of ${view.desired} running`],
+    [
+      "status",
+      `${view.status}, ${view.running} of ${view.desired} running${sleep === undefined ? "" : `, ${sleep}`}`,
+    ],
     ["image", formatImages(template)],
     ["template", view.templateHash],
     ["reserved", formatReservation(requestOf(template))],
@@ -90,7 +95,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   for (const port of portsOf(template))
     facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
   const { allow, aliases, application, after, update, place, guarantee } = view.spec;
-  if (view.scale !== undefined) facts.push(["scale", formatScale(view.scale)], ["load", formatLoad(view)]);
+  facts.push(...scaleFacts(view));
   if (aliases !== undefined) facts.push(["aliases", aliases.join(", ")]);
   if (allow !== undefined) facts.push(["allow", allow.join(", ")]);
   if (view.spec.private === true) facts.push(["private", "true"]);
@@ -113,7 +118,20 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   return `${formatFacts(facts)}\n${formatReplicas(view)}${formatContainers(view)}`;
 }
 
-function formatLoad({ scale, spec, desired }: DeploymentView): string {
+function scaleFacts(view: DeploymentView): readonly [string, string][] {
+  const { scale, sleep } = view.spec;
+  const load: [string, string][] = scale === undefined ? [] : [["load", formatLoad(view)]];
+  if (sleep === undefined) return scale === undefined ? [] : [["scale", formatScale(scale)], ...load];
+  const [idle, wait] = [formatDuration(sleep.idleMs), formatDuration(sleep.waitMs)];
+  return [
+    ["scale", scale === undefined ? "0 to 1 replicas" : formatScale({ ...scale, min: 0 })],
+    ["sleep", `${sleep.mode} after ${idle} idle; clients wait up to ${wait}`],
+    ...load,
+  ];
+}
+
+function formatLoad({ scale, spec, desired, replicas }: DeploymentView): string {
+  if (sleepStateOf(replicas) === "asleep") return "none: the deployment is asleep";
   if (desired === 0) return "none: the deployment is stopped";
   if (reservedCpuOf(spec.template) === 0)
     return "unknown: this version reserves no CPU, so the replica count does not change";
@@ -162,7 +180,7 @@ function formatReplicas(view: DiagnosedDeployment): string {
     ],
     view.replicas.map((replica) => [
       `${replica.replica}${replica.templateHash === view.templateHash ? "" : " (old)"}`,
-      formatPhase(view, replica),
+      phaseWithSleep(formatPhase(view, replica), replica),
       replica.nodeName,
       formatAge(nowMs - replica.sinceMs),
       `${replica.restarts}`,
@@ -194,7 +212,7 @@ function formatContainers({ replicas }: DeploymentView): string {
       : replica.containers.map((container) => [
           `${replica.replica}`,
           `${container.name}${container.isInit ? " (init)" : ""}`,
-          container.phase,
+          phaseWithSleep(container.phase, replica),
           container.ready ? "yes" : "no",
           `${container.restarts}`,
           formatLastExit(container),

@@ -6,6 +6,7 @@ import { connect, show, type Program } from "../../root.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { formatAge } from "../../../format/duration.ts";
 import { formatReason } from "../../../format/event-cause.ts";
+import { phaseWithSleep } from "../../../format/sleep-status.ts";
 
 export function registerPromises(program: Program, context: CliContext): void {
   program
@@ -28,7 +29,7 @@ function formatPromises({ promises }: Awaited<ReturnType<MusterClient["promises"
       promise.nodeName,
       `${promise.namespace}/${promise.name}`,
       `${promise.replica}`,
-      promise.phase,
+      phaseWithSleep(promise.phase, promise),
       promise.assessment,
       formatAge(nowMs - promise.sinceMs),
       `${promise.restarts}`,

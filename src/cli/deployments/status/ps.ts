@@ -61,7 +61,7 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
   const hasPorts = ports.some((text) => text !== "");
   const restarts = views.map(({ replicas }) => replicas.reduce((sum, one) => sum + one.restarts, 0));
   const hasRestarts = restarts.some((count) => count > 0);
-  const hasScale = views.some(({ scale }) => scale !== undefined);
+  const hasScale = views.some((view) => scaleCell(view) !== "");
   return formatTable(
     [
       "NAMESPACE",
@@ -105,10 +105,10 @@ function statusCell(view: DiagnosedDeployment): string {
  * Formats the SCALE cell, such as `2-10, cpu 93%/60%`: the replica range, the current load and the target
  * load.
  */
-function scaleCell({ scale }: DeploymentView): string {
-  if (scale === undefined) return "";
+function scaleCell({ scale, spec: { sleep } }: DeploymentView): string {
+  if (scale === undefined) return sleep === undefined ? "" : "0-1";
   const load = scale.loadPercent === undefined ? "?" : `${scale.loadPercent}%`;
-  return `${scale.min}-${scale.max}, cpu ${load}/${scale.cpuPercent}%`;
+  return `${sleep === undefined ? scale.min : 0}-${scale.max}, cpu ${load}/${scale.cpuPercent}%`;
 }
 
 /**

@@ -47,6 +47,12 @@ test("the backup contains the keys from disk and the specs of all namespaces", a
   ]);
 });
 
+test("the backup contains a deployment's sleep policy", async () => {
+  await node.muster("run web --scale-min 0 --scale-sleep freeze");
+  await backup(file);
+  expect(readBackup(readFileSync(file), file, undefined).deployments[0]?.spec.sleep?.mode).toBe("freeze");
+});
+
 test("stores can be restored from the backup, and secret values are encrypted in it", async () => {
   await node.muster("store set shop/web colour blue");
   await node.muster("store set shop/web pass --secret --file -", "hunter2");

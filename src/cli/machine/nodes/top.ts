@@ -62,7 +62,7 @@ function formatTop({ nodes, containers, unreachable }: Rates, linesMax: number):
         one.namespace,
         `${one.name}/${one.replica}`,
         one.node,
-        formatShare(one.cpuMillis),
+        one.sleep ?? formatShare(one.cpuMillis),
         formatBytes(one.memoryBytes),
         `${one.pids}`,
         formatBytes(one.receivedBytes),

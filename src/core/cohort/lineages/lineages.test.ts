@@ -13,6 +13,7 @@ import type { CohortState } from "../state.ts";
 import { specOf } from "../testing/harness.ts";
 import { branchOf, commonVersion } from "../../../model/cohort/ancestry.ts";
 import { recoveredState } from "./recovered-state.ts";
+import { sleepDefaults } from "../../../model/deployment/sleep.ts";
 
 const deployment = "d".repeat(32);
 
@@ -231,6 +232,18 @@ test("suggested commands are stored as data only with `keepsAdvice`, and the tex
     line: { ...line, helps: [{ kind: "scale", deployment: "shop/web", replicas: 3 }] },
     response: { ok: false, error: { ...error, helps: [{ kind: "list-versions", deployment: "shop/web" }] } },
   });
+});
+
+test("a sleep policy from the other lineage is adopted", () => {
+  const left = scaled(state(), 1);
+  const spec = { ...left.spec, sleep: sleepDefaults };
+  const other = after(recovered(left), {
+    kind: "declare",
+    spec,
+    templateHash: left.templateHash,
+    createOnly: false,
+  });
+  expect(met(left, other).spec).toEqual(spec);
 });
 
 test("a deletion is adopted if the spec has not changed since, and reported as a conflict otherwise", () => {

@@ -18,6 +18,7 @@ import { isWaiting } from "../dependencies.ts";
 import { isWantedSlot } from "../slots.ts";
 import { isOccupying, isServing, type PromiseRecord } from "../state.ts";
 import { settlePins } from "../versions/pins.ts";
+import { noteSleep } from "./sleep-events.ts";
 
 type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
 
@@ -130,6 +131,7 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
   if (kind !== undefined && hasChanged)
     note(draft, { kind, cause: report.message ?? causeOf(report, promise) }, promise);
   noteReadiness(draft, promise, report);
+  noteSleep(draft, promise, report);
   noteLimits(draft, promise, report);
   settlePins(draft, promise.id);
 }

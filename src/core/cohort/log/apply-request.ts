@@ -46,6 +46,7 @@ import { workloadOf } from "../../../model/deployment/workload.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 import { isHashTaken, takeCopies, withKeptCopies } from "../versions/config-copies.ts";
 import { undoTarget } from "../versions/undo.ts";
+import { withFormerTemplate } from "../../../model/deployment/sleep-conflicts.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -365,7 +366,7 @@ function undo(
   // keep the hashes distinct.
   if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
-  const response = applySpec(draft, { ...draft.spec, template }, templateHash, {
+  const response = applySpec(draft, withFormerTemplate(draft.spec, template), templateHash, {
     resumes: true,
     description: `back to version ${former.value.version}: `,
   });

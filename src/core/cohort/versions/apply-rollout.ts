@@ -14,6 +14,7 @@ import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import { runOfTemplate } from "../jobs/progress.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "./versions.ts";
 import { templateToReturnTo } from "./config-copies.ts";
+import { withFormerTemplate } from "../../../model/deployment/sleep-conflicts.ts";
 
 type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
 
@@ -31,7 +32,7 @@ export function applyFailed(draft: Draft, { templateHash, cause }: Change<"faile
     return;
   }
   const template = templateToReturnTo(draft, back, `has failed: ${cause}`);
-  changeSpec(draft, { ...spec, template }, back.templateHash, { failure });
+  changeSpec(draft, withFormerTemplate(spec, template), back.templateHash, { failure });
   note(draft, { kind: "failed", cause: `${failed} has failed, ${formatVersion(back)} comes back: ${cause}` });
 }
 

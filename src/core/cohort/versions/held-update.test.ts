@@ -12,6 +12,7 @@ import { endpointsOf } from "../endpoints.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import { Harness, running, specOf } from "../testing/harness.ts";
 import { goneMs } from "./held-update-controller.ts";
+import { sleepDefaults } from "../../../model/deployment/sleep.ts";
 
 const after = { "shop/migrate": "ended" } as const;
 const second: AwaitedVersion = { templateHash: "m2", epoch: 1, index: 7 };
@@ -112,6 +113,20 @@ test("a first start waits for the awaited version or a later one, and reports it
   expect(endpointsOf(stateOf(harness)).version?.failure?.cause).toEndWith("its new version has failed");
   expect(harness.takeEffects("call")).toEqual([]);
   expect(hear(harness, 12, { templateHash: "m3" }).takeEffects("call")).not.toEqual([]);
+});
+
+test("H30: scaling up leaves one replica in a held update that scales from zero to one", () => {
+  const spec = { ...specOf(1, "web:2"), after, sleep: sleepDefaults };
+  const afterVersions = { "shop/migrate": second };
+  const harness = ask(running(), {
+    kind: "declare",
+    spec,
+    templateHash: "web:2",
+    createOnly: false,
+    afterVersions,
+  });
+  ask(harness, { kind: "scale", replicas: 3 });
+  expect(stateOf(harness)).toMatchObject({ spec: { replicas: 3 }, heldUpdate: { spec } });
 });
 
 test("H30: an autoscaling step leaves the update held, and the update keeps the new count", () => {

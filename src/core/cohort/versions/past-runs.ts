@@ -1,5 +1,5 @@
 /** Derives facts about past replica runs from the history. */
-import type { HistoryEvent } from "../../../model/cohort/event.ts";
+import { isSleepEvent, type HistoryEvent } from "../../../model/cohort/event.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 
 /** A replica that exits sooner than this has not shown that it works. */
@@ -13,7 +13,7 @@ export function slotsThatRan(history: readonly HistoryEvent[], atMs: number): Re
     if (run?.replica !== undefined && endMs - run.atMs >= runMsMin) ran.add(run.replica);
   };
   for (const event of history) {
-    if (event.promise === undefined) continue;
+    if (event.promise === undefined || isSleepEvent(event)) continue;
     end(runs.get(event.promise), event.atMs);
     if (event.kind === "running" || event.kind === "ready") runs.set(event.promise, event);
     else runs.delete(event.promise);

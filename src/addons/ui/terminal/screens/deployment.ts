@@ -39,7 +39,7 @@ export function deploymentInFull(state: State, row: DeploymentRow, columns: numb
     ({ message }) => message !== "" && !row.problems.some(({ what }) => what.includes(message)),
   );
   return [
-    [bold(row.label), span(`  ${row.job?.state ?? `${row.runs} running`}`)],
+    [bold(row.label), span(`  ${row.job?.state ?? row.sleep ?? `${row.runs} running`}`)],
     ...aboutLines(state, row, columns),
     ...facts("images", row.images),
     ...facts("ports", row.ports),

@@ -24,6 +24,7 @@ const marks: Readonly<Record<ReplicaRow["mark"], Span>> = {
   fails: bad("×"),
   starts: span("○"),
   runs: span("●"),
+  sleeps: dim("z"),
   ends: dim("·"),
 };
 
@@ -119,7 +120,9 @@ export function fleetTable(state: State, size: Size): Frame {
   const statusColumns = size.columns - leadWidth - widthOf(heading) - 2;
 
   const restOf = (row: DeploymentRow): Line => {
-    const text = row.needsAttention ? bad(row.status) : dim(row.needs === undefined ? "" : row.status);
+    const text = row.needsAttention
+      ? bad(row.status)
+      : dim(row.needs === undefined ? (row.sleep ?? "") : row.status);
     if (row.needsAttention && !isMatrixPage && (!hasMatrix || statusColumns < statusColumnsMin))
       return [text];
     const where = hasMatrix ? matrix(row.cells, (cell) => cellOf(cell, dots)) : [span(row.on.join(" "))];

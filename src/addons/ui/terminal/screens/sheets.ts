@@ -152,7 +152,7 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
     [
       "The fleet",
       [
-        ["m", "matrix: ● running  ○ starting  × failed  · ending  ◆ needed data"],
+        ["m", "matrix: ● running z asleep ○ starting × failed · ending ◆ needed data"],
         ["", "[ ] the node is a voter  * the node is the leader"],
         ["n  p  e", "nodes, promises, ingress hosts"],
       ],

@@ -106,9 +106,10 @@ export function DeploymentPage({ live, row, route }: Props) {
   );
 }
 
-function formatRunState({ is, job, isUnsure, status }: DeploymentRow): string {
+function formatRunState({ is, job, isUnsure, sleep, status }: DeploymentRow): string {
   if (is === undefined) return "does not respond";
   if (job !== undefined) return job.state;
+  if (sleep !== undefined) return `is ${sleep}`;
   const { running, desired } = is;
   if (desired === 0 && running === 0) return "is stopped";
   if (running === 0 && !isUnsure) return status === "completed" ? "has completed" : "is not running";

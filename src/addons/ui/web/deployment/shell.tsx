@@ -1,7 +1,7 @@
 /** A shell in a replica. */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { StreamEnd } from "../../page-messages.ts";
-import type { DeploymentRow } from "../../state/deployment-row.ts";
+import { canOpenShell, type DeploymentRow } from "../../state/deployment-row.ts";
 import { problemOf } from "../connection.ts";
 import type { Choice } from "../route.ts";
 import { formatProblemSentences } from "../sentences.ts";
@@ -12,7 +12,7 @@ export function Shell({ row, choice: requested }: { readonly row: DeploymentRow;
   const again = useRef<HTMLButtonElement>(null);
   const [turn, setTurn] = useState(0);
   const [ending, setEnding] = useState<StreamEnd>();
-  const running = row.replicas.filter(({ phase }) => phase === "running" || phase === "not ready");
+  const running = row.replicas.filter(canOpenShell);
   // The page picks the replica instead of letting the agent choose, so that the page can show where the shell
   // runs.
   const choice = useMemo(() => ({ ...requested, replica: requested.replica ?? running[0]?.replica }), [turn]);

@@ -84,6 +84,11 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
         <span>
           <i class="dot fails" /> failed
         </span>
+        {rows.some(({ replicas }) => replicas.some(({ mark }) => mark === "sleeps")) && (
+          <span>
+            <i class="dot sleeps" /> asleep
+          </span>
+        )}
         {rows.some(({ cells }) => cells.some(hasOnlyData)) && (
           <span>
             <i class="dot data" /> has the data
@@ -143,7 +148,7 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
             {row.label}
           </a>
           <small class={row.needsAttention ? "bad" : undefined}>
-            {row.runs}
+            {row.sleep ?? row.runs}
             {row.needsAttention && <span class="unseen">, needs attention</span>}
           </small>
         </div>
@@ -192,7 +197,7 @@ function cellModelOf(row: DeploymentRow, { members }: Column, { by }: Layout): C
 
 /** Maximum number of dots in a cell. More replicas are shown as a count. */
 const dotsMax = { few: 6, several: 4, many: 2 } as const;
-const mostSevereFirst: readonly Mark[] = ["fails", "data", "starts", "runs", "ends"];
+const mostSevereFirst: readonly Mark[] = ["fails", "data", "starts", "runs", "sleeps", "ends"];
 
 function Cell({
   seat: { style, marks, words, leader },
