@@ -1,5 +1,7 @@
 /** An in-memory fake of the fabric, for the simulator and tests. */
 import { addressFamilies, type AddressFamily } from "../../model/network/endpoints.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { MemoryClients, MemoryHolds } from "./memory-holds.ts";
 import type { MemoryRoutes } from "./memory-overlay.ts";
 import { portsConflict, placeOf, type HostPort } from "../../model/network/host-port.ts";
 import { anyPort, type PortSpec } from "../../model/deployment/spec.ts";
@@ -17,6 +19,7 @@ interface Attachment {
   endpoint: Endpoint;
   /** Sequence number of the endpoint on its node, used as the host part of its IPv4 address. */
   readonly host: number;
+  readonly clients: MemoryClients;
 }
 
 /**
@@ -31,18 +34,59 @@ export class MemoryNetwork {
   readonly listeners = new Map<string, readonly Listener[]>();
   nextHost = 2;
   nextChosenPort = 20_000;
+  /** The clock of the latest `MemoryFabric`, which timestamps the clients' packets. */
+  clock: Clock | undefined;
+  /** Notifies the latest agent that a hold has queued a packet. */
+  onHeld: (() => void) | undefined;
+
+  /**
+   * Opens a client's connection, and returns a function that closes it. `onDelivered` is called at once, or
+   * when the endpoint's closed hold opens. A connection to a missing or detached endpoint is never delivered.
+   */
+  connect(endpointId: string, onDelivered: () => void): () => void {
+    const clients = this.attachments.get(endpointId)?.clients;
+    if (clients === undefined) return () => {};
+    const notePacket = (): void => {
+      if (clients.hold !== undefined) clients.usedAt = this.clock?.now() ?? 0;
+    };
+    const deliver = (): void => {
+      notePacket();
+      onDelivered();
+    };
+    clients.connections += 1;
+    if (clients.hold === "closed") {
+      notePacket();
+      clients.held.add(deliver);
+      this.onHeld?.();
+    } else deliver();
+    let isOpen = true;
+    return () => {
+      if (!isOpen) return;
+      isOpen = false;
+      clients.connections -= 1;
+      if (!clients.held.delete(deliver)) notePacket();
+    };
+  }
 
   /** Simulates a power failure, which removes all interfaces. */
   losePower(): void {
     this.attachments.clear();
+    this.onHeld = undefined;
   }
 }
 
 export class MemoryFabric implements Fabric {
+  readonly holds: MemoryHolds;
   readonly #network: MemoryNetwork;
   readonly #routes: Pick<MemoryRoutes, "place">;
 
-  constructor(ports: { readonly network: MemoryNetwork; readonly routes?: Pick<MemoryRoutes, "place"> }) {
+  constructor(ports: {
+    readonly network: MemoryNetwork;
+    readonly routes?: Pick<MemoryRoutes, "place">;
+    readonly clock?: Clock;
+  }) {
+    ports.network.clock = ports.clock;
+    this.holds = new MemoryHolds(ports.network, ports.clock);
     this.#network = ports.network;
     this.#routes = ports.routes ?? { place: undefined };
   }
@@ -50,7 +94,7 @@ export class MemoryFabric implements Fabric {
   async attach(spec: EndpointSpec): Promise<Endpoint> {
     const { attachments } = this.#network;
     const known = attachments.get(spec.id);
-    if (known !== undefined) return this.#placed(known);
+    if (known !== undefined) return this.#endpointOf(known);
     this.#refuseTakenAddress(spec.ipv6);
     const chosenPorts: PortSpec[] = [];
     for (const port of spec.ports) {
@@ -65,9 +109,19 @@ export class MemoryFabric implements Fabric {
       ipv4: `10.210.${(host >> 8) & 255}.${host & 255}`,
       chosenPorts,
     };
-    const made = { spec: { ...spec, ports: [...spec.ports, ...chosenPorts] }, endpoint, host };
+    const made = {
+      spec: { ...spec, ports: [...spec.ports, ...chosenPorts] },
+      endpoint,
+      host,
+      clients: new MemoryClients(),
+    };
     attachments.set(spec.id, made);
     return this.#placed(made);
+  }
+
+  #endpointOf(attachment: Attachment): Endpoint {
+    const endpoint = this.#placed(attachment);
+    return attachment.clients.hold === undefined ? endpoint : { ...endpoint, hasHold: true };
   }
 
   /**
@@ -88,7 +142,7 @@ export class MemoryFabric implements Fabric {
   }
 
   async list(): Promise<readonly Endpoint[]> {
-    return [...this.#network.attachments.values()].map((one) => this.#placed(one));
+    return [...this.#network.attachments.values()].map((one) => this.#endpointOf(one));
   }
 
   async portHolder(place: HostPort): Promise<string | undefined> {
@@ -103,7 +157,9 @@ export class MemoryFabric implements Fabric {
     return this.#network.attachments.has(id) ? addressFamilies : [];
   }
 
-  async close(): Promise<void> {}
+  async close(): Promise<void> {
+    this.holds.stop();
+  }
 
   #holderOf(place: HostPort, isRival: (ipv6: string) => boolean = () => true): string | undefined {
     for (const { spec } of this.#network.attachments.values())
