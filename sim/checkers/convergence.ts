@@ -207,6 +207,8 @@ function containersDifference(
   for (const [promise, { name, record }] of wanted) {
     const at = `${name}/${record.replica} (${promise})`;
     if (record.phase === "running" && !record.ready) return `${at} is not ready: ${record.message}`;
+    // `sleep.ts` checks the containers of sleeping replicas.
+    if (record.sleep === "asleep") continue;
     for (const { name: container, phase } of record.containers)
       if (phase === "running" && !counts.has(`${promise} ${container}`))
         return `${container} of ${at} is reported as running but is not`;

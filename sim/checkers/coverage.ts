@@ -44,6 +44,7 @@ const patterns: Readonly<Record<string, RegExp>> = {
   "repeated partitions": /^part /,
   "packet loss, duplication and reordering": /^weather bad$/,
   "clock skew": /^clock of /,
+  "a sleeping replica": /"sleep":"asleep"/,
   "a container crash": /^crash /,
   "a failed runtime operation": /^runtime failure /,
   "a moved image tag": /^build \d+ of /,

@@ -52,6 +52,8 @@ export interface Profile {
   readonly place?: Readonly<Record<string, Place>>;
   /** Deployments with `guarantee: exclusive`. */
   readonly exclusive?: readonly string[];
+  /** Deployments that are mostly declared with a sleep policy. */
+  readonly sleeping?: readonly string[];
   /** In a quorum loss, one of the failed nodes may return with an older disk. */
   readonly hasOldDisks?: boolean;
   /** The network is partitioned repeatedly (see `PartitionSchedule`). */
@@ -178,6 +180,13 @@ export function partitionedProfile({ nodes, log }: Profile): Profile {
   };
 }
 
+/** Adds a deployment with several containers and probes, and lets every deployment sleep that can. */
+export function withSleep(profile: Profile): Profile {
+  const deployments = [...profile.deployments, "duo"];
+  const sleeping = deployments.filter((name) => name !== "job" && profile.exclusive?.includes(name) !== true);
+  return { ...profile, deployments, sleeping };
+}
+
 const mebibyte = 1024 * 1024;
 
 /** Returns a template whose process exits two seconds after each start. */
@@ -223,7 +232,15 @@ export function templateOf(name: string, version: number): ReplicaTemplate {
         ...replica,
         initContainers: [{ ...container, name: "prepare", image: "job", command: ["0"] }],
         containers: [
-          { ...container, name: "app", probes: { startup: probe, readiness: probe, liveness: probe } },
+          {
+            ...container,
+            name: "app",
+            probes: {
+              startup: { ...probe, periodMs: 500, failureThreshold: 3 },
+              readiness: probe,
+              liveness: probe,
+            },
+          },
           { ...container, name: "proxy", preStop: { kind: "http", port: 80, ...page } },
         ],
       };

@@ -12,13 +12,14 @@ import { InPlaceChecker } from "../checkers/in-place.ts";
 import { NetworkChecker, networkDifference } from "../checkers/network.ts";
 import { QuietChecker } from "../checkers/quiet.ts";
 import { SafetyChecker } from "../checkers/safety.ts";
+import { SleepChecker } from "../checkers/sleep.ts";
 import { WatchChecker } from "../checkers/watch.ts";
 import { WriteLedger } from "../checkers/writes.ts";
 import { farLink, lanLink, World, type Doubles } from "../world/world.ts";
 import { Faults } from "./faults.ts";
 import { MovingTags } from "./moving-tags.ts";
 import { PartitionSchedule } from "./partitions.ts";
-import { partitionedProfile, profileOf, type Profile, type Weights } from "./profile.ts";
+import { partitionedProfile, profileOf, withSleep, type Profile, type Weights } from "./profile.ts";
 import { Users } from "./users.ts";
 
 export interface StormOptions {
@@ -102,7 +103,13 @@ export async function storm(options: StormOptions): Promise<StormResult> {
     ...(testsQuorumLoss || options.profile !== undefined ? {} : extraFaultsOf(options.seed, drawn)),
     weights: { ...drawn.weights, drain, majority },
   };
-  const profile = isPartitioned ? { ...partitionedProfile(drawn), recoverAfterMs } : stormy;
+  const chosen = isPartitioned ? { ...partitionedProfile(drawn), recoverAfterMs } : stormy;
+  // About every fourth fleet has sleeping replicas.
+  const sleeps =
+    [3, 4, 11, 14, 17].includes(options.seed % 19) && (options.profile ?? options.doubles) === undefined;
+  const profile = sleeps ? withSleep(chosen) : chosen;
+  const sleep = sleeps ? new SleepChecker(options.seed) : undefined;
+  const doubles = options.doubles ?? sleep?.doubles;
   const world = new World({
     seed: options.seed,
     nodes: profile.nodes,
@@ -110,7 +117,7 @@ export async function storm(options: StormOptions): Promise<StormResult> {
     runtimeFailures: profile.runtimeFailures,
     log: profile.log,
     ...(profile.recoverAfterMs === undefined ? {} : { recoverAfterMs: profile.recoverAfterMs }),
-    ...(options.doubles === undefined ? {} : { doubles: options.doubles }),
+    ...(doubles === undefined ? {} : { doubles }),
     ...(options.trace === undefined ? {} : { trace: options.trace }),
   });
   world.trace(`profile ${profile.name}`);
@@ -118,7 +125,7 @@ export async function storm(options: StormOptions): Promise<StormResult> {
   if (profile.log.entriesPerSnapshot < 10) world.trace("with frequent snapshots");
   if (profile.exclusive !== undefined) world.trace("with an exclusive deployment");
   try {
-    return await new Storm(world, rng, profile).play(options);
+    return await new Storm(world, rng, profile, sleep).play(options);
   } finally {
     await world.close();
   }
@@ -160,11 +167,13 @@ class Storm {
   readonly #ledger: WriteLedger;
   readonly #exclusive: ExclusiveChecker | undefined;
   #inPlace: InPlaceChecker | undefined;
+  readonly #sleep: SleepChecker | undefined;
   readonly #users: Users;
   readonly #tags: MovingTags;
   readonly #faults: Faults;
 
-  constructor(world: World, rng: Rng, profile: Profile) {
+  constructor(world: World, rng: Rng, profile: Profile, sleep: SleepChecker | undefined) {
+    this.#sleep = sleep;
     this.#world = world;
     this.#rng = rng;
     this.#profile = profile;
@@ -190,6 +199,7 @@ class Storm {
       partitions?.advance(at);
       this.#tags.act();
       watch?.act();
+      this.#sleep?.act(world);
       await this.#act();
       await world.run(stepMs);
       this.#runChecks();
@@ -223,6 +233,7 @@ class Storm {
       ...this.#ledger.violations.filter(isKept),
       ...(this.#exclusive?.violations ?? []),
       ...(this.#inPlace?.violations ?? []),
+      ...(this.#sleep?.violations ?? []),
       ...(watch?.violations ?? []),
       ...world.failures,
     );
@@ -309,6 +320,7 @@ class Storm {
     const after = activity(world);
     if (after !== before) problems.push(`state still changes after convergence:\n${changes(before, after)}`);
     problems.push(...quiet.violations());
+    this.#sleep?.checkIdle(world);
   }
 
   async #act(): Promise<void> {

@@ -8,6 +8,7 @@ import type { WriteLedger } from "../checkers/writes.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { MovingTags } from "./moving-tags.ts";
 import { failingTemplate, isFailing, templateOf, type Profile } from "./profile.ts";
+import { sleepModes } from "../../src/model/deployment/sleep.ts";
 
 /** A running agent must respond within this time, even if only with an error. */
 const responseTimeoutMs = 20_000;
@@ -174,12 +175,18 @@ export class Users {
       version === 2 ? { allow: ["crm/*", "blog/web"], aliases: [`the_${name}`], private: true as const } : {};
     const after = this.#profile.after?.[name];
     const place = this.#profile.place?.[name];
+    // The mode alternates between requests, so that the policy also changes without a new version.
+    const maySleep = !isBad && this.#profile.sleeping?.includes(name) === true;
+    const mode = maySleep ? [...sleepModes, ...sleepModes, undefined][this.#requests % 5] : undefined;
     return agent.deployments.declare(
       {
         ...key,
         replicas,
         template: isBad ? failingTemplate() : templateOf(name, version),
         ...reach,
+        ...(mode === undefined
+          ? {}
+          : { replicas: Math.min(1, replicas), sleep: { mode, idleMs: 1_000, waitMs: 5_000 } }),
         ...(after === undefined ? {} : { after }),
         ...(place === undefined ? {} : { place }),
         ...(this.#profile.exclusive?.includes(name) === true ? { guarantee: "exclusive" } : {}),

@@ -35,6 +35,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { Entropy } from "../../src/ports/entropy.ts";
 import type { Fabric } from "../../src/ports/fabric.ts";
 import type { Overlay } from "../../src/ports/overlay.ts";
+import type { Prober } from "../../src/ports/prober.ts";
 import type { LogFields, Logger } from "../../src/ports/logger.ts";
 import { InviteStore } from "../../src/node/identity/invite-store.ts";
 import { Agent } from "../../src/node/agent.ts";
@@ -68,6 +69,7 @@ export interface Doubles {
   readonly store?: (store: Store, node: SimulatedNode) => Store;
   readonly images?: (images: MemoryImageStore, node: SimulatedNode) => MemoryImageStore;
   readonly fabric?: (fabric: Fabric, node: SimulatedNode) => Fabric;
+  readonly prober?: (prober: Prober, node: SimulatedNode) => Prober;
   readonly overlay?: (overlay: Overlay, node: SimulatedNode) => Overlay;
   /** Accepts port-forwarded connections to containers, instead of the default echo server. */
   readonly connect?: (port: number, node: SimulatedNode) => Promise<ReturnType<typeof echoSession>>;
@@ -283,8 +285,11 @@ export class World {
     const transport = guardedTransport(network, keyring);
     const doubles = this.options.doubles;
     const images = new MemoryImageStore({ registry: this.registry, images: node.images });
-    const fabric = new MemoryFabric({ network: node.network, routes: node.routes });
+    const fabric = new MemoryFabric({ network: node.network, routes: node.routes, clock });
+    const watchHolds = fabric.holds.watch.bind(fabric.holds);
+    fabric.holds.watch = (listener) => watchHolds((id) => life.deliver(() => listener(id)));
     const overlay = mortalOverlay(new MemoryOverlay({ routes: node.routes }), life);
+    const prober = new MemoryProber(() => ({ isHealthy: this.rng.next() >= this.sickness, detail: "asked" }));
     const zone = this.options.zones?.[node.index - 1];
     const mortal = mortalTransport(transport, life, node.traffic);
     const agent = new Agent(
@@ -309,10 +314,7 @@ export class World {
         copier: new MemoryCopier({ volumes: node.volumes, clock }),
         seal: new FileSeal(new Uint8Array(32)),
         keyring,
-        prober: new MemoryProber(() => ({
-          isHealthy: this.rng.next() >= this.sickness,
-          detail: "asked",
-        })),
+        prober: doubles?.prober?.(prober, node) ?? prober,
         clock,
         entropy: this.#entropy(),
         logger: this.#logger(node),

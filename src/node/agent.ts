@@ -20,6 +20,7 @@ import { Modules } from "./modules.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { readableRecords } from "./turn/stored-records.ts";
+import type { InstanceReport } from "../model/cohort/promise.ts";
 
 /**
  * Maximum number of seed members sent to a joining node: enough that some are still alive when it contacts
@@ -175,6 +176,11 @@ export class Agent implements NodeApi {
   /** Returns this node's capacity and the resources that its promises reserve. */
   promiseTableSummary(): PromiseTableSummary {
     return this.#modules.promiseTable.summary();
+  }
+
+  /** Returns the latest status report of each of this node's promises. */
+  reports(): readonly InstanceReport[] {
+    return this.#modules.promiseTable.entries().map(({ report }) => report);
   }
 
   async #down(how: ShutdownOptions): Promise<void> {

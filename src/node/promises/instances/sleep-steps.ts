@@ -39,6 +39,8 @@ export class SleepSteps {
   readonly #ports: SleepStepsPorts;
   /** By endpoint ID. */
   readonly #probeCosts = new Map<string, ProbeCost>();
+  /** The endpoints in which the fabric has seen a socket. */
+  readonly #visible = new Set<string>();
 
   constructor(ports: SleepStepsPorts) {
     this.#ports = ports;
@@ -46,6 +48,7 @@ export class SleepSteps {
 
   forget(endpointId: string): void {
     this.#probeCosts.delete(endpointId);
+    this.#visible.delete(endpointId);
   }
 
   /** Executes one step, and feeds its result to the supervisor. */
@@ -155,7 +158,8 @@ export class SleepSteps {
     const distinct = new Map(
       listeners.map(({ port, protocol }) => [`${port}/${protocol}`, { port, protocol }]),
     );
-    if (distinct.size > 0) return [...distinct.values()];
+    if (distinct.size > 0) this.#visible.add(endpointId);
+    if (this.#visible.has(endpointId)) return [...distinct.values()];
     // The sockets of a runtime with its own network stack, such as gVisor, show only by accepting connections.
     const target = { endpointId, containerId: "", timeoutMs: connectTimeoutMs };
     const declared = portsOf(terms.template).filter(({ protocol }) => protocol === "tcp");

@@ -1,0 +1,318 @@
+/** Scale to zero: one replica that sleeps, with its clients, changes and faults. */
+import { afterEach, describe, expect, test } from "bun:test";
+import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
+import { probeOf } from "../../src/core/supervisor/testing/simulated-terms.ts";
+import { defined } from "../../src/model/assert.ts";
+import { sleepModes, type SleepMode } from "../../src/model/deployment/sleep.ts";
+import type { ContainerTemplate, DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import { logDefaults } from "../../src/node/log-options.ts";
+import { SleepChecker } from "../checkers/sleep.ts";
+import { templateOf } from "../workloads/profile.ts";
+import { lanLink, World, type WorldOptions } from "../world/world.ts";
+
+const key = { namespace: "default", name: "web" };
+let world: World;
+let checker: SleepChecker;
+let requests = 0;
+
+afterEach(async () => {
+  await world.close();
+  expect([...checker.violations, ...world.failures]).toEqual([]);
+});
+
+const agent = () => defined(world.live[0]?.agent, "an agent");
+const holder = () =>
+  defined(
+    world.nodes.find(({ network }) => network.attachments.size > 0),
+    "the replica's node",
+  );
+const connect = () => checker.connect(holder(), [...holder().network.attachments.keys()].join());
+const container = () => defined(holder().machine.all().at(-1), "a container");
+const policyOf = (mode: SleepMode) => ({ mode, idleMs: 2_000, waitMs: 40_000 });
+const server = (more: Partial<ContainerTemplate> = {}) =>
+  singleContainer(
+    { image: "web", ports: [{ container: 80, protocol: "tcp" }], ...more },
+    { stopTimeoutMs: 1_000 },
+  );
+
+async function valueOf<T>(request: Promise<{ ok: true; value: T } | { ok: false }>): Promise<T> {
+  const outcome = await world.settle(request, 10_000);
+  if (outcome?.ok !== true) throw new Error(JSON.stringify(outcome));
+  return outcome.value;
+}
+
+const replica = async () =>
+  defined(
+    (await valueOf(agent().deployments.inspect(key))).replicas.find(({ phase }) => phase !== "broken"),
+    "a replica",
+  );
+const declare = (more: Partial<DeploymentSpec>) =>
+  valueOf(
+    agent().deployments.declare(
+      { ...key, replicas: 1, template: server(), ...more },
+      { requestId: `${++requests}`, createOnly: false },
+    ),
+  );
+
+async function boot(options: (checker: SleepChecker) => Partial<WorldOptions> = () => ({})): Promise<void> {
+  checker = new SleepChecker(1);
+  const { doubles } = checker;
+  world = new World({
+    seed: 1,
+    nodes: 3,
+    link: lanLink,
+    runtimeFailures: 0,
+    log: logDefaults,
+    doubles,
+    ...options(checker),
+  });
+  await world.boot();
+}
+
+async function expectAsleep(): Promise<void> {
+  await world.run(8_000);
+  expect(await replica()).toMatchObject({ sleep: "asleep", phase: "running", ready: true });
+  checker.checkIdle(world);
+}
+
+async function bootAsleep(mode: SleepMode, template = server()): Promise<void> {
+  await boot();
+  await declare({ sleep: policyOf(mode), template });
+  await expectAsleep();
+}
+
+async function expectServed(withinMs: number, client = connect()): Promise<void> {
+  await world.until(() => client.found !== undefined, withinMs, 5);
+  expect(client.found).toBe("listening");
+  client.close();
+}
+
+describe.each([...sleepModes])("with sleep: %s", (mode) => {
+  test("a wake needs no other node", async () => {
+    await bootAsleep(mode);
+    for (const node of world.nodes) if (node !== holder()) world.powerOff(node);
+    await expectServed(150);
+  });
+
+  test("wakes count as no restarts, and run no init containers", async () => {
+    await bootAsleep(mode, { ...templateOf("duo", 0), restart: "on-failure", restartLimit: 0 });
+    for (let round = 0; round < 3; round++) {
+      await expectServed(300);
+      await expectAsleep();
+    }
+    expect(await replica()).toMatchObject({ restarts: 0 });
+    expect(await replica()).not.toHaveProperty("exitCode");
+  });
+
+  test("no client fails when the agent is killed at any moment of a sleep or a wake", async () => {
+    await bootAsleep(mode, templateOf("duo", 0));
+    const node = holder();
+    for (let offsetMs = 0; offsetMs < 200; offsetMs += 7) {
+      const waking = connect();
+      await world.run(offsetMs);
+      world.killAgent(node);
+      await world.startAgent(node);
+      await expectServed(3_000, waking);
+      await world.run(500);
+      await world.until(() => node.agent?.reports()[0]?.sleep === "asleep", 5_000, 1);
+      await world.run(offsetMs);
+      world.killAgent(node);
+      await world.startAgent(node);
+      await world.run(offsetMs % 2 === 0 ? 0 : 1_000);
+    }
+    await expectAsleep();
+    expect(await replica()).toMatchObject({ restarts: 0, node: node.id });
+  });
+
+  test("a restart of the agent does not wake the replica", async () => {
+    await bootAsleep(mode);
+    const states = new Set<string>();
+    world.afterEvent = () => void states.add(`${container().status.phase} ${container().isFrozen}`);
+    world.killAgent(holder());
+    await world.startAgent(holder());
+    await expectAsleep();
+    expect(states.size).toBe(1);
+  });
+
+  test("an open connection, CPU use and a session each keep the replica awake", async () => {
+    await bootAsleep(mode);
+    const client = connect();
+    await world.run(20_000);
+    expect(await replica()).not.toHaveProperty("sleep");
+    client.close();
+    for (let step = 0; step < 100; step++) {
+      container().cpuMicros += 2_000;
+      await world.run(100);
+    }
+    expect(await replica()).not.toHaveProperty("sleep");
+    await expectAsleep();
+    const session = await valueOf(agent().containers.exec(key, {}, { args: ["sh"], env: [] }));
+    await world.run(20_000);
+    expect(await replica()).not.toHaveProperty("sleep");
+    session.kill();
+    await expectAsleep();
+  });
+
+  test("changing or removing the policy replaces no replica", async () => {
+    await bootAsleep(mode);
+    const { promise } = await replica();
+    await declare({ sleep: policyOf(mode === "stop" ? "freeze" : "stop") });
+    await expectAsleep();
+    await declare({});
+    await world.run(8_000);
+    checker.checkIdle(world);
+    await expectServed(0);
+    await declare({ sleep: policyOf(mode) });
+    await expectAsleep();
+    expect(await replica()).toMatchObject({ promise, restarts: 0 });
+  });
+
+  test("a requested restart, an update and a dead machine each end in a sleeping replica", async () => {
+    await bootAsleep(mode);
+    await valueOf(agent().containers.restart(key, 0));
+    await expectAsleep();
+    expect(await replica()).toMatchObject({ restarts: 1 });
+    const old = container();
+    await declare({ sleep: policyOf(mode), template: server({ env: { V: "2" } }) });
+    await world.run(30_000);
+    await expectAsleep();
+    expect(old.signals).toEqual(mode === "freeze" ? [15] : undefined);
+    world.powerOff(holder());
+    await expectAsleep();
+    await expectServed(150);
+    expect(container().spec.env).toContain("V=2");
+  });
+
+  test("a reloaded secret is in place when the next client arrives", async () => {
+    await boot(() => ({ programOf: () => ({ ...waitingProgram, ignoresSignals: true }) }));
+    const set = (content: string) =>
+      valueOf(
+        agent().configs.set({ ...key, kind: "secret" }, { content, again: false }, { requestId: content }),
+      );
+    await set("old");
+    await declare({
+      sleep: policyOf(mode),
+      template: server({ files: [{ path: "/key", mode: 0o400, from: "web", reload: "SIGHUP" }] }),
+    });
+    await world.run(10_000);
+    await set("new");
+    await expectAsleep();
+    await expectServed(200);
+    expect(container().spec.files?.[0]?.content).toBe("new");
+    expect(container().signals).toEqual(mode === "freeze" ? [1] : undefined);
+  });
+});
+
+test("the memory of a frozen replica is reclaimed after another idle time", async () => {
+  await bootAsleep("freeze");
+  await expectServed(100);
+  await world.until(() => container().isFrozen, 5_000);
+  await world.run(1_800);
+  expect(container().isReclaimed).toBe(false);
+  await world.run(400);
+  expect(container().isReclaimed).toBe(true);
+});
+
+test("a slow start is waited for, and a start beyond wait releases the client with a reason", async () => {
+  await bootAsleep("stop");
+  checker.listensAfterMs = 30_000;
+  const patient = connect();
+  await world.run(5_000);
+  expect(await replica()).toMatchObject({ sleep: "waking", ready: true });
+  await expectServed(27_000, patient);
+  await expectAsleep();
+  checker.listensAfterMs = 50_000;
+  const refused = connect();
+  await world.run(41_000);
+  expect(refused.found).toBe("not listening");
+  refused.close();
+  expect(await replica()).toMatchObject({
+    sleep: "timed-out",
+    ready: false,
+    message: "nothing is listening on port 80",
+  });
+  await world.run(10_000);
+  await expectAsleep();
+});
+
+test("a wake waits for the probes, but not for their delays, and their failures kill nothing", async () => {
+  const probe = probeOf({ initialDelayMs: 3_000, periodMs: 10_000, failureThreshold: 1 });
+  await boot();
+  checker.listensAfterMs = 0;
+  await declare({
+    sleep: policyOf("stop"),
+    template: server({ probes: { startup: probe, readiness: probe } }),
+  });
+  await expectAsleep();
+  world.sickness = 1;
+  const client = connect();
+  await world.run(1_000);
+  expect(client.found).toBeUndefined();
+  world.sickness = 0;
+  await expectServed(200, client);
+  expect(await replica()).toMatchObject({ restarts: 0 });
+});
+
+test("the CPU time of a health check does not keep the replica awake", async () => {
+  await boot(() => ({
+    programOf: ([command]) => {
+      if (command !== "check") return waitingProgram;
+      container().cpuMicros += 50_000;
+      return { ...waitingProgram, endsAfterMs: 50 };
+    },
+  }));
+  const readiness = probeOf({ action: { kind: "exec", command: ["check"] }, periodMs: 500 });
+  await declare({ sleep: policyOf("freeze"), template: server({ probes: { readiness } }) });
+  await expectAsleep();
+  const { cpuMicros } = container();
+  await world.run(10_000);
+  expect([cpuMicros > 100_000, container().cpuMicros]).toEqual([true, cpuMicros]);
+});
+
+test("the autoscaler counts sleeping replicas as idle, and keeps one", async () => {
+  await boot();
+  await declare({
+    sleep: policyOf("stop"),
+    template: templateOf("shop", 0),
+    replicas: 3,
+    scale: { min: 1, max: 3, cpuPercent: 50 },
+  });
+  await world.run(330_000);
+  expect(await valueOf(agent().deployments.inspect(key))).toMatchObject({
+    desired: 1,
+    replicas: [{ sleep: "asleep" }],
+  });
+});
+
+test("a replica on a fabric without holds serves, stays awake and says why", async () => {
+  await boot(({ doubles }) => ({
+    doubles: {
+      fabric: (fabric, node) => Object.assign(doubles.fabric?.(fabric, node) ?? fabric, { holds: undefined }),
+    },
+  }));
+  await declare({ sleep: policyOf("stop") });
+  await world.run(20_000);
+  expect(await replica()).toMatchObject({
+    ready: true,
+    message: expect.stringContaining("cannot hold clients"),
+  });
+  await expectServed(0);
+});
+
+test("the checker reports a fabric that overlooks an open connection", async () => {
+  await boot(({ doubles }) => ({
+    doubles: {
+      ...doubles,
+      fabric: (fabric, node) => {
+        defined(fabric.holds, "holds").idleMs = async (_, limitMs) => limitMs;
+        return doubles.fabric?.(fabric, node) ?? fabric;
+      },
+    },
+  }));
+  await declare({ sleep: policyOf("stop") });
+  await expectAsleep();
+  connect();
+  await world.run(5_000);
+  expect(checker.violations.splice(0)).toEqual([expect.stringContaining("Z1")]);
+});
