@@ -1,6 +1,7 @@
 /** Formats the sleep status of replicas and deployments. */
 import { isAsleepOrWaking } from "../model/deployment/sleep.ts";
 import type { ReplicaView } from "../model/views.ts";
+import { formatAge } from "./duration.ts";
 
 type WithSleep = Pick<ReplicaView, "sleep">;
 
@@ -19,4 +20,12 @@ export function sleepStateOf(replicas: readonly WithSleep[]): "asleep" | "waking
 export function formatHealthy(replicas: readonly WithSleep[]): string {
   const asleep = replicas.filter(({ sleep }) => sleep === "asleep").length;
   return sleepStateOf(replicas) ?? (asleep === 0 ? "ok" : `${asleep} asleep, ok`);
+}
+
+/**
+ * Formats how long the replica has been in its phase. The text is empty for a sleeping replica, because
+ * `sinceMs` is not the time at which the replica fell asleep.
+ */
+export function formatPhaseAge(replica: Pick<ReplicaView, "sleep" | "sinceMs">, nowMs: number): string {
+  return isAsleepOrWaking(replica) ? "" : formatAge(nowMs - replica.sinceMs);
 }

@@ -2,7 +2,6 @@
  * The view model of one deployment, shared by both dashboards. All texts are sanitized. `name` and `key` are
  * for API requests, and `label` is for display.
  */
-import { formatAge } from "../../../format/duration.ts";
 import type { NameRow } from "../../../client/ingress/overview.ts";
 import type { IngressProblem } from "../../../client/ingress/problems.ts";
 import {
@@ -30,7 +29,7 @@ import { formatPublishedPorts } from "../../../format/published-ports.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
 import type { DashboardState } from "./dashboard-state.ts";
 import { formatReason } from "../../../format/event-cause.ts";
-import { phaseWithSleep, sleepStateOf } from "../../../format/sleep-status.ts";
+import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
 
 /** Resource usage. Undefined means unknown. */
 export interface ResourceUsage {
@@ -289,7 +288,7 @@ function replicaRow(
     mark: isLost || hasFailed ? "fails" : ready ? readyMark(view) : isEnding ? "ends" : "starts",
     phase: isLost ? "lost" : phaseWithSleep(formatPhase(view, hasFailed), view),
     assessment: isLost ? "broken" : ready || isEnding ? "kept" : "late",
-    age: formatAge(nowMs - view.sinceMs),
+    age: formatPhaseAge(view, nowMs),
     restarts,
     message: sanitize(formatReason(view.message ?? "")),
     containers: view.containers.map(({ name }) => sanitize(name)),

@@ -20,14 +20,14 @@ import { problemFacts } from "../../../format/deployment-status.ts";
 import { formatDueTime, formatRunResult } from "../../../format/job-status.ts";
 import { waitsFor } from "../../../format/replica-status.ts";
 import { formatFacts, formatTable } from "../../terminal/table.ts";
-import { formatAge, formatDuration } from "../../../format/duration.ts";
+import { formatDuration } from "../../../format/duration.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
 import { formatImages, mainContainer, portsOf, requestOf } from "../../../model/deployment/template.ts";
 import { reservedCpuOf, formatScale } from "../../../model/deployment/autoscaling.ts";
 import { kindOf, formatDeclinedCopies } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 import { formatReason } from "../../../format/event-cause.ts";
-import { phaseWithSleep, sleepStateOf } from "../../../format/sleep-status.ts";
+import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -182,7 +182,7 @@ function formatReplicas(view: DiagnosedDeployment): string {
       `${replica.replica}${replica.templateHash === view.templateHash ? "" : " (old)"}`,
       phaseWithSleep(formatPhase(view, replica), replica),
       replica.nodeName,
-      formatAge(nowMs - replica.sinceMs),
+      formatPhaseAge(replica, nowMs),
       `${replica.restarts}`,
       replica.address,
       ...(hasIpv4 ? [replica.ipv4 ?? ""] : []),

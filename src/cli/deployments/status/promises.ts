@@ -4,9 +4,8 @@ import { formatCpu } from "../../../format/cpu.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { connect, show, type Program } from "../../root.ts";
 import { formatTable } from "../../terminal/table.ts";
-import { formatAge } from "../../../format/duration.ts";
 import { formatReason } from "../../../format/event-cause.ts";
-import { phaseWithSleep } from "../../../format/sleep-status.ts";
+import { phaseWithSleep, formatPhaseAge } from "../../../format/sleep-status.ts";
 
 export function registerPromises(program: Program, context: CliContext): void {
   program
@@ -31,7 +30,7 @@ function formatPromises({ promises }: Awaited<ReturnType<MusterClient["promises"
       `${promise.replica}`,
       phaseWithSleep(promise.phase, promise),
       promise.assessment,
-      formatAge(nowMs - promise.sinceMs),
+      formatPhaseAge(promise, nowMs),
       `${promise.restarts}`,
       formatCpu(promise.resources.cpuMillis),
       formatBytes(promise.resources.memoryBytes),
