@@ -12,6 +12,7 @@ import { fabricTable, fabricTableRules } from "./fabric-table.ts";
 import type { FabricVeth } from "./fabric-veth.ts";
 import { restoreSysctls, writeSysctl } from "./kernel/sysctls.ts";
 import type { NetworkCalls } from "./kernel/network-syscalls.ts";
+import { NeighbourMisses, type NeighbourMiss } from "./kernel/neighbour-misses.ts";
 import { NetlinkSocket, netlinkFamily } from "./kernel/netlink.ts";
 import type { NetworkNamespaces } from "./kernel/network-namespace.ts";
 import { runNft } from "./nft-table.ts";
@@ -110,6 +111,10 @@ export class FabricNamespace implements FabricSide {
 
   openNetlink = (family: number): NetlinkSocket =>
     this.within(() => new NetlinkSocket(this.#ports.libc, family));
+
+  watchMisses(listener: (miss: NeighbourMiss) => void): NeighbourMisses {
+    return new NeighbourMisses(this.#ports.libc, (open) => this.within(open), listener);
+  }
 
   /**
    * Resolves when the kernel has finished destroying a removed fabric. Wait for this before creating a new

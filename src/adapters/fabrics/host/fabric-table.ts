@@ -15,9 +15,10 @@ export const fabricTable = "muster";
 export const uplink = "up0";
 /**
  * Addresses on the veth pair between host and fabric. `machine` is the source of the host's packets to
- * replicas, and `fabric` is the source of the fabric's ICMP errors.
+ * replicas, and `fabric` is the source of the fabric's ICMP errors. `loopback` is assigned to no
+ * interface: the holds use it as the SNAT address of the host's loopback clients.
  */
-export const vethIpv4 = { machine: "169.254.1.2", fabric: "169.254.1.3" } as const;
+export const vethIpv4 = { machine: "169.254.1.2", fabric: "169.254.1.3", loopback: "169.254.1.4" } as const;
 /**
  * Conntrack mark for connections whose replies must return through the host namespace. The bits below this
  * one are reserved for marks that identify the node and replica from which a connection came.

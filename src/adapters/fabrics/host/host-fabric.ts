@@ -30,6 +30,7 @@ import type { HostPort } from "../../../model/network/host-port.ts";
 import type { Protocol } from "../../../model/deployment/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Endpoint, EndpointSpec, Fabric, Listener } from "../../../ports/fabric.ts";
+import type { Holds } from "../../../ports/holds.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { canonicalIpv6, isIpv6 } from "./kernel/addresses.ts";
 import { EndpointAllocator, matchesSpec } from "./endpoints/endpoint-allocator.ts";
@@ -82,6 +83,7 @@ export class HostFabric implements Fabric {
   readonly #allocator: EndpointAllocator;
   /** Creates, repairs and removes the fabric namespace, which both the replicas and the overlay use. */
   readonly managed: ManagedFabric;
+  readonly holds: Holds;
 
   constructor(ports: HostFabricPorts, options: HostFabricOptions) {
     assert(keyPattern.test(options.key), "a fabric's key has eight hexadecimal digits");
@@ -96,6 +98,7 @@ export class HostFabric implements Fabric {
     this.#place = place;
     this.#allocator = allocator;
     this.managed = new ManagedFabric({ ...ports, records, place, allocator }, options);
+    this.holds = this.managed.holds;
   }
 
   async attach(requested: EndpointSpec): Promise<Endpoint> {
@@ -137,6 +140,7 @@ export class HostFabric implements Fabric {
       published = Promise.all([kernel.table.publish(record), kernel.space.ensureFilter()]);
       published.catch(() => {});
       await this.managed.replicasChanged();
+      if (before?.hold !== undefined) await this.managed.holds.reconcile();
       kernel.wiring.wire(record, mtuBytes);
       if (record.networkMode === "host")
         await kernel.namespaces.within(record.networkNamespace, () => runNft(hostNetworkRules(this.#key)));
@@ -159,6 +163,7 @@ export class HostFabric implements Fabric {
     try {
       await removeEndpoint(record, kernel, this.#clock);
       this.#records.delete(id);
+      if (record.hold !== undefined) await this.managed.holds.reconcile();
       await this.managed.replicasChanged();
       await this.managed.removeIfUnused();
     } catch (error) {
@@ -180,6 +185,7 @@ export class HostFabric implements Fabric {
     if (record === undefined) return [];
     // Query only the protocols in use, because the kernel scans all sockets of the machine for each one.
     const protocols = new Set<Protocol>(["tcp", ...record.ports.map(({ protocol }) => protocol)]);
+    if (record.hold !== undefined) protocols.add("udp");
     const inside = record.networkMode === "host" ? undefined : record.networkNamespace;
     const listeners = this.managed.kernel().listenersIn(inside, [...protocols]);
     if (inside !== undefined) return listeners;

@@ -47,7 +47,7 @@ export function replicaLink(key: string, endpoint: string): string {
  * Returns the IPv6 addresses on the veth pair between host and fabric. They are unique local addresses (RFC
  * 4193), because link-local addresses are not forwarded.
  */
-export function vethAddresses(key: string): { readonly machine: string; readonly fabric: string } {
+export function vethAddresses(key: string): Readonly<Record<"machine" | "fabric" | "loopback", string>> {
   const prefix = `fd6d:${key.slice(0, 4)}:${key.slice(4)}`;
-  return { machine: `${prefix}::2`, fabric: `${prefix}::3` };
+  return { machine: `${prefix}::2`, fabric: `${prefix}::3`, loopback: `${prefix}::4` };
 }

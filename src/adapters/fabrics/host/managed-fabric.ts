@@ -12,6 +12,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import type { EndpointAllocator } from "./endpoints/endpoint-allocator.ts";
 import type { EndpointRecord, EndpointRecords } from "./endpoints/endpoint-records.ts";
 import { unavailable } from "./fabric-failure.ts";
+import { HostHolds } from "./holds/host-holds.ts";
 import type { OverlayAddresses, OverlayAddressesFile } from "./overlay-addresses.ts";
 import { openKernelHandles, type KernelHandles, type KernelHandlesOptions } from "./kernel-handles.ts";
 import { enableForwarding } from "./kernel/sysctls.ts";
@@ -63,6 +64,7 @@ export class ManagedFabric {
   readonly #ports: ManagedFabricPorts;
   readonly #options: KernelHandlesOptions;
   readonly upkeep: Upkeep;
+  readonly holds: HostHolds;
   #extension: FabricExtension | undefined;
   #kernel: KernelHandles | undefined;
   #isForwarding = false;
@@ -76,6 +78,7 @@ export class ManagedFabric {
     this.#ports = ports;
     this.#options = options;
     this.upkeep = new Upkeep({ ...ports, repair: () => this.#repair() });
+    this.holds = new HostHolds({ ...ports, kernel: () => this.kernel() }, options);
   }
 
   /** Returns the kernel handles, opening them on first use. The overlay uses them too. Throws FabricError. */
@@ -88,6 +91,7 @@ export class ManagedFabric {
       const kernel = openKernelHandles(this.#ports, this.#options);
       this.#dropLostRecords(kernel);
       this.#kernel = kernel;
+      this.holds.resume();
       // Repair the state of the previous agent run in the background.
       this.upkeep.scheduleNext();
       return kernel;
@@ -197,6 +201,7 @@ export class ManagedFabric {
     // Remove leftovers of a previous agent run that the repair loop has not reached yet. If this fails, the
     // next agent run retries.
     await this.removeIfUnused().catch(() => {});
+    await this.holds.stop();
     this.#kernel = undefined;
     kernel.close();
   }
@@ -224,6 +229,7 @@ export class ManagedFabric {
     const { space, table } = this.kernel();
     if (this.#isNeeded) return;
     await table.drop();
+    await this.holds.reconcile();
     // An endpoint may have been attached in the meantime.
     if (this.#isNeeded) return;
     await this.#ports.names?.leave();
@@ -249,6 +255,8 @@ export class ManagedFabric {
       () => this.#restoreSettings(kernel),
       () => space.repairFilter(),
       () => table.repair(),
+      // Repair the holds before the overlay opens the gate, so that no client bypasses a closed hold.
+      () => this.holds.reconcile(),
       // Repair the overlay before the replicas' links: in a recreated fabric, the overlay's isolation rules
       // must be in place before any replica is reachable.
       () => this.#extension?.repair() ?? [],
@@ -272,7 +280,10 @@ export class ManagedFabric {
   }
 
   #compare(kernel: KernelHandles): readonly string[] {
-    const repairs = kernel.wiring.repair(this.#ports.records.all(), this.#replicaMtuBytes(kernel));
+    const repairs = [
+      ...kernel.wiring.repair(this.#ports.records.all(), this.#replicaMtuBytes(kernel)),
+      ...this.holds.repairRoutes(),
+    ];
     // Discard the notifications caused by these repairs.
     kernel.hasChanged();
     this.#compareAt = this.#ports.clock.now() + resyncIntervalMs;

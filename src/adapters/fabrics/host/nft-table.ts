@@ -193,6 +193,6 @@ export function elementsOf(
 }
 
 /** Each part of a concatenated key is padded to four bytes. */
-function portBytes(port: number): string {
+export function portBytes(port: number): string {
   return port.toString(16).padStart(4, "0") + "0000";
 }

@@ -8,9 +8,10 @@ import { join } from "node:path";
 import { networkModes, type PortSpec } from "../../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { Endpoint } from "../../../../ports/fabric.ts";
+import type { HoldSpec } from "../../../../ports/holds.ts";
 import { canonicalIpv6, isIpv6 } from "../kernel/addresses.ts";
 
-export interface EndpointRecord extends Omit<Endpoint, "network"> {
+export interface EndpointRecord extends Omit<Endpoint, "network" | "hasHold"> {
   /** The ports as published, including the automatically assigned ones. */
   readonly ports: readonly PortSpec[];
   /** The replica's name, for messages (`EndpointSpec.owner`). */
@@ -21,13 +22,19 @@ export interface EndpointRecord extends Omit<Endpoint, "network"> {
    * replica was already running when the node got the block. Such a replica has both addresses.
    */
   readonly fleetIpv4?: string;
+  /** Set if the endpoint has a hold. Releases without holds ignore this field. */
+  readonly hold?: Omit<HoldSpec, "id">;
+}
+
+export function addressesOf({ ipv4, ipv6, fleetIpv4 }: EndpointRecord): readonly string[] {
+  return [...new Set([ipv6, ipv4, fleetIpv4 ?? ipv4])];
 }
 
 export function endpointOf(record: EndpointRecord): Endpoint {
   const { id, networkNamespace, ipv6, ipv4, chosenPorts, fleetIpv4, networkMode } = record;
   const endpoint = {
     ...{ id, networkNamespace, ipv6, ipv4, chosenPorts },
-    ...omitUndefined({ networkMode }),
+    ...omitUndefined({ networkMode, hasHold: record.hold && (true as const) }),
   };
   return fleetIpv4 === undefined ? endpoint : { ...endpoint, network: { ipv4: fleetIpv4 } };
 }
@@ -107,9 +114,15 @@ function parseRecord(text: string): EndpointRecord | undefined {
   const networkMode = networkModes.find((mode) => mode === stringField(value, "networkMode"));
   const record = {
     ...{ id, ipv4, ipv6: canonicalIpv6(ipv6), networkNamespace, ports, chosenPorts, owner },
-    ...omitUndefined({ countsAs, networkMode }),
+    ...omitUndefined({ countsAs, networkMode, hold: parseHold(Reflect.get(value, "hold")) }),
   };
   return fleetIpv4 === undefined ? record : { ...record, fleetIpv4 };
+}
+
+function parseHold(value: unknown): EndpointRecord["hold"] {
+  if (typeof value !== "object" || value === null) return undefined;
+  const metricsPort: unknown = Reflect.get(value, "metricsPort");
+  return typeof metricsPort === "number" ? { metricsPort } : {};
 }
 
 function parsePort(value: unknown): PortSpec | undefined {

@@ -101,6 +101,18 @@ export class EndpointWiring {
     }
   }
 
+  /** Returns the MAC address of the replica's interface, or undefined if the interface does not exist. */
+  replicaMac({ networkNamespace }: EndpointRecord): string | undefined {
+    const { libc, namespaces } = this.#ports;
+    if (!namespaces.exists(networkNamespace)) return undefined;
+    const replica = namespaces.within(networkNamespace, () => new NetlinkSocket(libc));
+    try {
+      return replica.link(linkInside)?.mac;
+    } finally {
+      replica.close();
+    }
+  }
+
   /**
    * Creates the network namespace, veth pair, addresses and routes. The fabric must exist. A failure may
    * leave a partial setup behind.

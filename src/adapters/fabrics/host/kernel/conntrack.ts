@@ -10,8 +10,18 @@ const headerBytes = 16 + 4;
 const attributes = { original: 1, reply: 2, status: 3, protocol: 4, timeout: 7 } as const;
 /** Attributes nested in CTA_PROTOINFO_TCP. */
 const tcpParts = { state: 1, callerFlags: 4 } as const;
-const states = { synSent: 1, established: 3, timeWait: 7, close: 8 } as const;
+const states = {
+  synSent: 1,
+  synReceived: 2,
+  established: 3,
+  finWait: 4,
+  closeWait: 5,
+  timeWait: 7,
+  close: 8,
+} as const;
 const seenReply = 0x2;
+/** IP_CT_TCP_FLAG_CLOSE_INIT: this side sent the first FIN. */
+const closedFirst = 0x04;
 const dataUnacknowledged = 0x10;
 const udp = 17;
 /**
@@ -48,6 +58,10 @@ function addressOf(connection: Buffer, tuple: number, end: "source" | "destinati
 export const originalDestinationOf = (connection: Buffer): string =>
   addressOf(connection, attributes.original, "destination");
 
+/** Returns the source address before SNAT, in hexadecimal. */
+export const originalSourceOf = (connection: Buffer): string =>
+  addressOf(connection, attributes.original, "source");
+
 export const originalPortOf = (connection: Buffer): number | undefined =>
   partOf(connection, attributes.original, 2, 3)?.readUInt16BE(0);
 
@@ -62,6 +76,21 @@ const ofTcp = (connection: Buffer, part: number): number =>
 
 export const isUdp = (connection: Buffer): boolean =>
   partOf(connection, attributes.original, 2, 1)?.readUInt8(0) === udp;
+
+export const secondsLeftOf = (connection: Buffer): number => numberOf(connection, attributes.timeout);
+
+/**
+ * Returns the state of a TCP connection that the replica has accepted and not closed, or else undefined.
+ * `half-closed` means that only the client has sent a FIN.
+ */
+export function openStateOf(connection: Buffer): "open" | "half-closed" | undefined {
+  const state = ofTcp(connection, tcpParts.state);
+  if (state === states.synReceived || state === states.established) return "open";
+  const hasOneFin = state === states.finWait || state === states.closeWait;
+  return hasOneFin && (ofTcp(connection, tcpParts.callerFlags) & closedFirst) !== 0
+    ? "half-closed"
+    : undefined;
+}
 
 /** Returns true if a SYN was sent and has no reply yet. */
 export const isSynSent = (connection: Buffer): boolean =>
@@ -98,11 +127,14 @@ export function isStalled(connection: Buffer): boolean {
 export const replyTupleOf = (connection: Buffer): Buffer =>
   findAttribute(connection, headerBytes, attributes.reply) ?? Buffer.alloc(0);
 
+/** Returns the body of a request that gets or deletes this entry. */
+export function identityOf(connection: Buffer): readonly Buffer[] {
+  return [
+    Buffer.from([familyOf(connection), 0, 0, 0]),
+    attribute(attributes.reply, replyTupleOf(connection)),
+  ];
+}
+
 export function deleteRequest(connection: Buffer): NetlinkRequest {
-  const family = Buffer.from([familyOf(connection), 0, 0, 0]);
-  return {
-    type: deleteConnection,
-    flags: 0,
-    body: [family, attribute(attributes.reply, replyTupleOf(connection))],
-  };
+  return { type: deleteConnection, flags: 0, body: identityOf(connection) };
 }

@@ -9,6 +9,8 @@ import { familyOf, ignoringGone } from "./routing.ts";
 const headerBytes = 16;
 const neighbourHeaderBytes = 12;
 const familyBridge = 7;
+const incomplete = 0x01;
+const failed = 0x20;
 const permanent = 0x80;
 /** NTF_SELF: the device's own FDB, as opposed to the FDB of its bridge. */
 const ofDevice = 2;
@@ -36,6 +38,19 @@ export function deleteNeighbour(socket: NetlinkSocket, neighbour: Neighbour): vo
   ignoringGone(() =>
     socket.change(`delete ${textOf(neighbour)}`, netlinkType.deleteNeighbour, 0, ...messageOf(neighbour)),
   );
+}
+
+/** Returns an entry's state. An `incomplete` entry has queued packets. A failed entry counts as absent. */
+export function neighbourState(
+  socket: NetlinkSocket,
+  { link, address }: Pick<Neighbour, "link" | "address">,
+): "resolved" | "incomplete" | "absent" {
+  const bytes = addressBytes(address);
+  const request = [headerOf(familyOf(bytes), link), attribute(1, bytes)];
+  const reply = socket.query(`find neighbour entry ${address}`, netlinkType.getNeighbour, ...request);
+  const state = reply?.readUInt16LE(headerBytes + 8) ?? 0;
+  if (state === incomplete) return "incomplete";
+  return state === 0 || state === failed ? "absent" : "resolved";
 }
 
 /** Returns the permanent neighbour entries of all links, and the FDB entries of `links`. */

@@ -92,6 +92,9 @@ export function findAttribute(message: Buffer, from: number, type: number): Buff
 export interface Link {
   readonly index: number;
   readonly mtuBytes: number;
+  readonly isUp: boolean;
+  /** MAC address in hexadecimal. */
+  readonly mac: string | undefined;
 }
 
 export interface NetlinkRequest {
@@ -219,7 +222,12 @@ export class NetlinkSocket {
     const reply = this.query(`find link ${name}`, netlinkType.getLink, ...body);
     if (reply === undefined) return undefined;
     const mtu = findAttribute(reply, headerBytes + 16, 4);
-    return { index: reply.readInt32LE(headerBytes + 4), mtuBytes: mtu?.readUInt32LE(0) ?? 0 };
+    return {
+      index: reply.readInt32LE(headerBytes + 4),
+      mtuBytes: mtu?.readUInt32LE(0) ?? 0,
+      isUp: (reply.readUInt32LE(headerBytes + 8) & 1) !== 0,
+      mac: findAttribute(reply, headerBytes + 16, 1)?.toString("hex"),
+    };
   }
 
   close(): void {

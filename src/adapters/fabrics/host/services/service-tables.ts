@@ -228,12 +228,13 @@ export function machineTable(options: MachineTableOptions): string {
   });
 }
 
-const halfClosedSeconds = 86_400;
+export const halfClosedSeconds = 86_400;
 /**
  * Conntrack timeout after three unanswered retransmissions. The value is below the 300 s for unacknowledged
  * data, so that `isStalled` in kernel/conntrack.ts can distinguish the two cases.
  */
 const retransmitTimeoutSeconds = 200;
+export const halfClosedPolicy = `fin_wait : ${halfClosedSeconds}, close_wait : ${halfClosedSeconds}, retrans : ${retransmitTimeoutSeconds}`;
 
 /**
  * Returns a script that raises the conntrack timeout for half-closed connections to one day. By default the
@@ -244,7 +245,6 @@ export function conntrackTimeoutRules(
   { table, fleetPrefix, range }: FabricTableOptions,
   where: "fabric" | "machine",
 ): string {
-  const policy = `fin_wait : ${halfClosedSeconds}, close_wait : ${halfClosedSeconds}, retrans : ${retransmitTimeoutSeconds}`;
   const versions = [
     { name: "service_patience4", version: "ip", service: range },
     { name: "service_patience6", version: "ip6", service: serviceAddressPattern(fleetPrefix) },
@@ -256,7 +256,7 @@ export function conntrackTimeoutRules(
   return [
     ...versions.map(
       ({ name, version }) =>
-        `add ct timeout inet ${table} ${name} { protocol tcp; l3proto ${version}; policy = { ${policy} }; }`,
+        `add ct timeout inet ${table} ${name} { protocol tcp; l3proto ${version}; policy = { ${halfClosedPolicy} }; }`,
     ),
     `add chain inet ${table} ${chain} { type filter hook postrouting priority mangle; policy accept; }`,
     `flush chain inet ${table} ${chain}`,

@@ -15,6 +15,7 @@ import {
   replaceRoute,
   parseRoute,
 } from "../kernel/routing.ts";
+import { holdPreference } from "../holds/hold-routes.ts";
 import { isGateRule } from "../rules/gate.ts";
 import { describe, keyOf, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";
 
@@ -25,6 +26,11 @@ import { describe, keyOf, type KernelEntry, type TunnelLink } from "./kernel-ent
 const lastPreference = 32_766;
 /** Link-local and multicast prefixes, which the kernel adds to each interface automatically. */
 const linkLocal = /^(fe[89ab]\w|ff\w\w):/;
+
+function isTunnelRule(preference: number): boolean {
+  if (isGateRule(preference) || preference === holdPreference) return false;
+  return preference > 0 && preference < lastPreference;
+}
 
 export class KernelTables {
   readonly #socket: NetlinkSocket;
@@ -67,7 +73,7 @@ export class KernelTables {
 
   /**
    * Returns, by key, all entries on the tunnel's devices, and all routing rules except the kernel's defaults
-   * and those of rules/gate.ts.
+   * and those of the gate and the holds.
    */
   list(): ReadonlyMap<string, KernelEntry> {
     const socket = this.#socket;
@@ -90,8 +96,7 @@ export class KernelTables {
           take({ ...route, kind: "route", link });
       }
       for (const rule of listRules(socket, version))
-        if (rule.preference > 0 && rule.preference < lastPreference && !isGateRule(rule.preference))
-          take({ ...rule, kind: "rule" });
+        if (isTunnelRule(rule.preference)) take({ ...rule, kind: "rule" });
     }
     return found;
   }
