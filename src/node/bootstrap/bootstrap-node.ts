@@ -237,10 +237,10 @@ class BootstrapNode {
     if (this.#request.left !== undefined) return;
     const { state, charter } = defined(this.#initialState, "the initial state");
     const { group, deployment, epoch, founder, voters } = charter;
-    const { place } = state.spec;
+    const { place, sleep } = state.spec;
     const cohort = {
       ...{ group, deployment, epoch, founder, term: bootstrapTerm, voters },
-      ...omitUndefined({ place }),
+      ...omitUndefined({ place, sleep }),
     };
     for (const [node, promises] of firstAwards(state))
       peers.call(node, methods.award, { cohort, promises }, bootstrapTimeoutMs).catch((error: unknown) => {

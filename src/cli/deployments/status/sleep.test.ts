@@ -126,6 +126,11 @@ test("a wake that exceeds scale.wait is a problem in ps, metrics and notificatio
   await untilStatus(/ ok\n/);
 });
 
+test("the first replica of a new deployment times out if it does not listen on its port", async () => {
+  await node.muster("run web -p 8081:81 --scale-min 0 --scale-wait 1s");
+  await untilStatus(/not ready within scale\.wait: nothing is listening on port 81/);
+});
+
 test("an editor can set the policy, and a viewer sees it", async () => {
   const editor = userAt(node, { name: "ed", role: "editor", namespaces: ["default"] });
   const viewer = userAt(node, { name: "ann", role: "viewer", namespaces: ["default"] });
