@@ -1,5 +1,5 @@
-/** Finds and removes the cgroups of a lab's containers, with cgroup v1, hybrid or v2. */
-import { existsSync, readFileSync, readdirSync, rmdirSync } from "node:fs";
+/** Finds, thaws and removes the cgroups of a lab's containers, with cgroup v1, hybrid or v2. */
+import { existsSync, readFileSync, readdirSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 const top = "/sys/fs/cgroup";
@@ -20,12 +20,27 @@ export async function removeCgroups(group: string): Promise<boolean> {
 }
 
 /**
+ * Thaws a cgroup and its descendants in the v1 freezer, where a frozen process survives SIGKILL until the
+ * thaw. A process in the v2 freezer dies without a thaw.
+ */
+export function thawCgroups(group: string): void {
+  const path = join(top, "freezer", group);
+  try {
+    writeFileSync(join(path, "freezer.state"), "THAWED");
+  } catch {
+    // The machine has no v1 freezer, or the cgroup does not exist.
+  }
+  for (const name of subdirectories(path)) thawCgroups(join(group, name));
+}
+
+/**
  * Returns the pids in each container of one machine's cgroup. The cgroups show what really runs,
  * independently of the agent.
  */
 export function processesByContainer(group: string): ReadonlyMap<string, readonly number[]> {
   const found = new Map<string, readonly number[]>();
-  const tree = [join(top, "unified", group), join(top, group), join(top, "pids", group)].find((path) =>
+  // On a hybrid machine, crun's containers are missing from the v2 hierarchy.
+  const tree = [join(top, "pids", group), join(top, "unified", group), join(top, group)].find((path) =>
     existsSync(path),
   );
   if (tree === undefined) return found;

@@ -125,9 +125,9 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
     await until(`${key.namespace}/${key.name} has recovered`, options, async () => {
       if (failure !== undefined) throw failure;
       // Listing processes is cheaper than an API request, so query the nodes only once enough replicas are
-      // running.
+      // running. A sleeping replica may have no process.
       if (!injection.hasHit()) return "the victim has not died yet";
-      if (observer.live().length < view.desired)
+      if (view.spec.sleep === undefined && observer.live().length < view.desired)
         return `${observer.live().length} of ${view.desired} replicas are running`;
       const now = await observer.deployment();
       const missing = now === undefined ? "no node responds" : observer.missing(now);
@@ -173,7 +173,7 @@ const agentDownMs = 3_000;
  */
 async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Promise<ChaosRound> {
   const observer = new DeploymentObserver(lab, options.key);
-  const before = observer.live();
+  const before = await containersToKeep(observer);
   const killedAt = performance.now();
   await lab.killAgent(machine);
   try {
@@ -186,7 +186,7 @@ async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Pro
   }
   const backAt = performance.now();
   await waitRestored(lab, options);
-  const after = observer.live();
+  const after = await containersToKeep(observer);
   const changes = [
     ...without(before, after).map((one) => `replica ${one.replica} stopped on ${one.machine}`),
     ...without(after, before).map((one) => `replica ${one.replica} started on ${one.machine}`),
@@ -210,6 +210,21 @@ async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Pro
       containers: before.filter((one) => one.machine === machine).length,
     },
   };
+}
+
+/**
+ * Returns the containers that an agent restart must not change. With `sleep: stop`, every sleep replaces the
+ * containers, so each replica on its machine stands in for its containers.
+ */
+async function containersToKeep(observer: DeploymentObserver): Promise<readonly LiveContainer[]> {
+  const view = await observer.deployment();
+  if (view?.spec.sleep?.mode !== "stop") return observer.live();
+  return view.replicas.map(({ replica, nodeName }) => ({
+    machine: nodeName,
+    replica,
+    container: `${nodeName}/${replica}`,
+    pids: [],
+  }));
 }
 
 /**
@@ -250,7 +265,12 @@ function chooseInjection(
         `the replica of ${view.name} on ${replica.nodeName} has no running process to kill`,
         { code: "unsuitable", what: "replica" },
       );
-    const inject = async (): Promise<void> => killProcess(first);
+    const inject = async (): Promise<void> => {
+      const containers = lab.containersOf(replica.nodeName);
+      killProcess(first);
+      for (const [container, members] of containers)
+        if (members.includes(first)) lab.thaw(replica.nodeName, container);
+    };
     const hasHit = (): boolean => !isAlive(first);
     return { machines: [replica.nodeName], poweredOff: [], hasHit, inject, repair: async () => {} };
   }

@@ -52,7 +52,7 @@ export class DeploymentObserver {
 
   /**
    * Returns why the deployment is not healthy, or undefined if its leader reports all replicas as running and
-   * each replica has a process.
+   * each replica has a process or is asleep on a powered machine.
    */
   missing(view: DeploymentView): string | undefined {
     if (view.freshness.source !== "steward")
@@ -60,9 +60,10 @@ export class DeploymentObserver {
     const running = view.replicas.filter((replica) => replica.phase === "running");
     if (running.length < view.desired)
       return `${running.length} of ${view.desired} replicas are reported as running`;
-    const slots = new Set(
-      running.filter((replica) => this.processesOf(replica).length > 0).map(({ replica }) => replica),
-    );
+    const exists = (replica: ReplicaView): boolean =>
+      this.processesOf(replica).length > 0 ||
+      (replica.sleep === "asleep" && this.#lab.isOn(replica.nodeName));
+    const slots = new Set(running.filter(exists).map(({ replica }) => replica));
     return slots.size < view.desired ? `${slots.size} of ${view.desired} replicas have a process` : undefined;
   }
 

@@ -6,7 +6,7 @@
 import { accessSync, constants, existsSync, mkdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { nodeOptions } from "../cli/machine/agent/up-settings.ts";
-import { processesByContainer, removeCgroups } from "./cgroups.ts";
+import { processesByContainer, removeCgroups, thawCgroups } from "./cgroups.ts";
 import { command } from "./command.ts";
 import { LabError } from "./errors.ts";
 import {
@@ -211,6 +211,11 @@ export class Lab {
     return processesByContainer(this.#cgroupOf(this.machine(name)));
   }
 
+  /** Thaws a container after one of its processes was killed, so that the process can exit. */
+  thaw(machine: string, container: string): void {
+    thawCgroups(`${this.#cgroupOf(this.machine(machine))}/${container}`);
+  }
+
   async status(): Promise<readonly MachineStatus[]> {
     const cuts = existsSync(`/run/netns/${this.#switch.namespace}`) ? await listCuts(this.#switch) : [];
     return this.machines.map((one) => {
@@ -261,7 +266,7 @@ export class Lab {
     const one = this.machine(name);
     const pid = this.#mustBeOn(one);
     await unplug(this.#switch, one.index);
-    await powerOff(pid);
+    await powerOff(pid, this.#cgroupOf(one));
     removePid(this.#directory, one.name);
     await this.#removeNetwork(one);
     await removeCgroups(this.#cgroupOf(one));

@@ -3,7 +3,7 @@
  * name. The cleanup needs no state file, so it also works after `lab up` was killed halfway.
  */
 import { existsSync, readdirSync } from "node:fs";
-import { removeCgroups } from "./cgroups.ts";
+import { removeCgroups, thawCgroups } from "./cgroups.ts";
 import { command } from "./command.ts";
 import { LabError } from "./errors.ts";
 import { findMarked, machineMark, powerOffMarked } from "./machine.ts";
@@ -34,7 +34,9 @@ export async function removeLeftovers(name: string): Promise<boolean> {
   const mark = machineMark(name, "");
   let hasFound = false;
   for (let pass = 0; pass < passesMax; pass++) {
-    const processes = await powerOffMarked((argument) => argument.startsWith(mark));
+    const processes = await powerOffMarked((argument) => argument.startsWith(mark), labPrefix(name));
+    // An interrupted `lab kill` can leave frozen processes whose init process no longer shows its marker.
+    thawCgroups(labPrefix(name));
     const namespaces = networkNamespaces(name);
     for (const namespace of namespaces) {
       await killProcessesIn(namespace);

@@ -4,6 +4,7 @@
  * containers, and removes the machine's mounts. The disk is preserved, as after a power cut.
  */
 import { readFileSync } from "node:fs";
+import { thawCgroups } from "./cgroups.ts";
 import { LabError } from "./errors.ts";
 import { allPids, argumentsOf, isAlive, killProcess, parentOf } from "./processes.ts";
 
@@ -81,14 +82,14 @@ export function isMachine(pid: number, mark: string): boolean {
 
 /**
  * Cuts the power, killing all of the machine's processes simultaneously. Resolves when the last process has
- * exited, including the `unshare` process that held the machine's namespaces.
+ * exited, including the `unshare` process that held the machine's namespaces. `cgroup` is the parent cgroup
+ * of the machine's containers.
  */
-export async function powerOff(pid: number): Promise<void> {
+export async function powerOff(pid: number, cgroup: string): Promise<void> {
   const outer = parentOf(pid);
   killProcess(pid);
   killNsenters(pid);
-  // A PID namespace's init process exits only after all other processes in the namespace have.
-  while (isAlive(pid)) await Bun.sleep(pollMs);
+  await untilExited(pid, cgroup);
   if (outer !== undefined && outer > 1)
     while (argumentsOf(outer)?.[0] === "unshare" && isAlive(outer)) await Bun.sleep(pollMs);
 }
@@ -105,12 +106,23 @@ export function findMarked(isMark: (argument: string) => boolean): readonly numb
  * Kills all processes that have a machine's marker argument (see `machineMark`), including those of
  * half-booted machines. Resolves with the count of killed processes.
  */
-export async function powerOffMarked(isMark: (argument: string) => boolean): Promise<number> {
+export async function powerOffMarked(isMark: (argument: string) => boolean, cgroup: string): Promise<number> {
   const found = findMarked(isMark);
   for (const pid of found) killProcess(pid);
   for (const pid of found) killNsenters(pid);
-  for (const pid of found) while (isAlive(pid)) await Bun.sleep(pollMs);
+  for (const pid of found) await untilExited(pid, cgroup);
   return found.length;
+}
+
+/**
+ * Waits for a killed init process, which exits only after all other processes in its PID namespace have. The
+ * thaw is repeated, because the agent can freeze a container until the agent itself dies.
+ */
+async function untilExited(pid: number, cgroup: string): Promise<void> {
+  while (isAlive(pid)) {
+    await Bun.sleep(pollMs);
+    thawCgroups(cgroup);
+  }
 }
 
 /**

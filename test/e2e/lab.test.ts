@@ -66,6 +66,21 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect(leftovers()).toEqual([]);
   });
 
+  const freezer = "/sys/fs/cgroup/freezer";
+  test.if(existsSync(freezer))("kill and down end processes that cgroup v1 has frozen", async () => {
+    await mustLab("up", "2");
+    const script =
+      'exec >/dev/null 2>&1; sleep 1000 & echo $! >"$0/cgroup.procs"; echo FROZEN >"$0/freezer.state"';
+    for (const machine of ["n1", "n2"]) {
+      const group = join(freezer, `muster-${name}`, machine, "frozen");
+      await mkdir(group, { recursive: true });
+      await mustLab("exec", machine, "--", "sh", "-ec", script, group);
+    }
+    await mustLab("kill", "n1");
+    await mustLab("down");
+    expect(leftovers()).toEqual([]);
+  });
+
   test("machines outlive the command that created them, and can be powered off and on", async () => {
     // Settings for the host's agent must not leak into the lab's agents.
     const settings = { MUSTER_ZONE: "leak", MUSTER_SOCKET: join(directory, "none"), MUSTER_NAME: "other" };
