@@ -62,10 +62,11 @@ export function shellArgs(program: SuiteProgram): readonly string[] {
   const print = (lines: readonly string[], suffix: string): string =>
     lines.map((line) => `echo ${quote(line)}${suffix};`).join(" ");
   const sh = (script: string): readonly string[] => ["/bin/sh", "-c", script];
-  const wait = "trap 'exit 143' TERM; while :; do sleep 1000 & wait $!; done";
+  const trap = "trap 'exit 143' TERM;";
+  const wait = "while :; do sleep 1000 & wait $!; done";
   switch (program.kind) {
     case "wait":
-      return sh(wait);
+      return sh(`${trap} ${wait}`);
     case "ignore-term":
       // An ignored signal stays ignored across exec. Without exec, a child would outlive the shell and keep
       // its output open.
@@ -73,7 +74,7 @@ export function shellArgs(program: SuiteProgram): readonly string[] {
     case "exit":
       return sh(`exit ${program.code}`);
     case "print":
-      return sh(`${print(program.lines, "")} ${print(program.errors, " >&2")} ${wait}`);
+      return sh(`${trap} ${print(program.lines, "")} ${print(program.errors, " >&2")} ${wait}`);
     case "print-and-exit":
       return sh(`${print(program.lines, "")} exit 0`);
     case "leave-child":

@@ -6,6 +6,7 @@ import {
 import { MemoryRuntime } from "../../src/adapters/runtimes/memory-runtime.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { runContainerRuntimeSuite, type SuiteProgram } from "./container-runtime-suite.ts";
+import { runContainerSleepSuite } from "./container-sleep-suite.ts";
 import { runContainerStreamsSuite } from "./container-streams-suite.ts";
 
 const programs = new Map<string, SuiteProgram>();
@@ -65,4 +66,5 @@ const setup = async () => {
   };
 };
 runContainerRuntimeSuite("memory", setup);
+runContainerSleepSuite("memory", setup);
 runContainerStreamsSuite("memory", setup, { hasTree: true });

@@ -2,6 +2,7 @@ import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { canRun, containerPrograms, ociPrograms } from "../integration/machine-needs.ts";
 import { makeOciRig } from "../integration/oci-rig.ts";
 import { runContainerRuntimeSuite, shellArgs } from "./container-runtime-suite.ts";
+import { runContainerSleepSuite } from "./container-sleep-suite.ts";
 import { runContainerStreamsSuite } from "./container-streams-suite.ts";
 
 const setup = (runtimePath: string) => async () => {
@@ -37,5 +38,6 @@ for (const program of ociPrograms()) {
   const name = `oci, ${program}`;
   if (!canRun(`container runtime contract: ${name}`, [...containerPrograms, program])) continue;
   runContainerRuntimeSuite(name, setup(program));
+  runContainerSleepSuite(name, setup(program));
   runContainerStreamsSuite(name, setup(program), { hasTree: true });
 }

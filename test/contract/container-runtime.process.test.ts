@@ -3,6 +3,7 @@ import { canRun } from "../integration/machine-needs.ts";
 import { makeProcessRig, processPrograms } from "../integration/process-rig.ts";
 import { waitFor } from "../wait-for.ts";
 import { runContainerRuntimeSuite, shellArgs, type RuntimeHarness } from "./container-runtime-suite.ts";
+import { runContainerSleepSuite } from "./container-sleep-suite.ts";
 import { runContainerStreamsSuite } from "./container-streams-suite.ts";
 
 const signalTermBit = 1n << 14n;
@@ -35,5 +36,6 @@ async function setup(): Promise<RuntimeHarness> {
 
 if (canRun("container runtime contract: process", processPrograms)) {
   runContainerRuntimeSuite("process", setup, { hasFiles: false });
+  runContainerSleepSuite("process", setup);
   runContainerStreamsSuite("process", setup, { hasTree: false });
 }

@@ -12,7 +12,6 @@ import { Semaphore } from "../../../linux/semaphore.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import type { LogLine } from "../../../model/container/log-line.ts";
 import type { LimitCounts } from "../../../model/problems/limit-hits.ts";
-import type { Clock } from "../../../ports/clock.ts";
 import {
   RuntimeError,
   type ContainerRuntime,
@@ -22,7 +21,6 @@ import {
   type LogReadOptions,
   type AttachOptions,
 } from "../../../ports/container-runtime.ts";
-import type { Logger } from "../../../ports/logger.ts";
 import { copyIn, copyOut, type CopyTarget } from "../copy/copy-process.ts";
 import { BundleMetas } from "./bundle/metadata-cache.ts";
 import {
@@ -43,9 +41,9 @@ import {
   type CgroupTree,
 } from "./cgroups/cgroups.ts";
 import { freezeCgroup, isFrozen, thawCgroup } from "./cgroups/freezer.ts";
-import { MemoryReclaimer } from "./cgroups/memory-reclaim.ts";
+import { MemoryReclaimer } from "./cgroups/reclaim.ts";
 import { startConmon } from "./conmon.ts";
-import type { ContainerKind, MonitoredContainer, HostState, NewContainer } from "./container-kind.ts";
+import type { ContainerKind, MonitoredContainer, NewContainer } from "./container-kind.ts";
 import { StatusReader } from "./container-status.ts";
 import { DiskWatch } from "./watchers/disk-watch.ts";
 import { ExitWatch } from "./watchers/exit-watch.ts";
@@ -54,6 +52,7 @@ import { readContainerLog } from "./logs/container-log.ts";
 import { inheritLog } from "./logs/inherited-log.ts";
 import { LogChanges } from "./logs/log-changes.ts";
 import { LogRotation } from "./logs/log-rotation.ts";
+import type { MonitoredContainersOptions, MonitoredContainersPorts } from "./options.ts";
 import { isProcessOf, SIGKILL } from "./processes.ts";
 import {
   asRuntimeError,
@@ -68,43 +67,6 @@ import { tearDown } from "./teardown.ts";
 import type { FileSpec } from "../../../model/deployment/spec.ts";
 import { writtenVolumes } from "./bundle/written-volumes.ts";
 import { rewriteFile } from "./bundle/declared-file.ts";
-
-export interface MonitoredContainersPorts {
-  readonly clock: Clock;
-  readonly log: Logger;
-  /**
-   * Creates the `ContainerKind`, which is specific to OCI containers or to plain processes. Called once, on
-   * first use.
-   */
-  readonly openKind: (place: HostState) => ContainerKind;
-}
-
-export interface MonitoredContainersOptions {
-  /** A directory used only by this runtime. */
-  readonly root: string;
-  readonly conmonPath: string;
-  /** The parent cgroup of the containers, such as `/muster/1a2b3c4d`. */
-  readonly cgroupParent: string;
-  /** Default size at which a container's log file is replaced. */
-  readonly logBytesMax: number;
-  /** Default limit on a container's processes and threads. */
-  readonly pidsMax: number;
-  /** Maximum number of containers created or removed concurrently. */
-  readonly parallelMax: number;
-  /** Interval between scans for exits that produced no event. */
-  readonly scanIntervalMs: number;
-  /** Minimum pause between disk usage scans. */
-  readonly diskPauseMs: number;
-}
-
-export const monitoredContainersDefaults = {
-  conmonPath: "conmon",
-  logBytesMax: 16 * 1024 * 1024,
-  pidsMax: 4_096,
-  parallelMax: 2,
-  scanIntervalMs: 300_000,
-  diskPauseMs: 2_000,
-} as const;
 
 const bytesPerMebibyte = 1024 * 1024;
 

@@ -17,11 +17,8 @@ import type {
   HostState,
   NewContainer,
 } from "../monitored/container-kind.ts";
-import {
-  MonitoredContainers,
-  monitoredContainersDefaults,
-  type MonitoredContainersOptions,
-} from "../monitored/monitored-containers.ts";
+import { MonitoredContainers } from "../monitored/monitored-containers.ts";
+import { monitoredContainersDefaults, type MonitoredContainersOptions } from "../monitored/options.ts";
 import { isProcessOf, sendSignal, SIGKILL } from "../monitored/processes.ts";
 import { badCommand, badSpec, describeFailure, failed } from "../monitored/runtime-failure.ts";
 import { AppArmor } from "./security/apparmor.ts";

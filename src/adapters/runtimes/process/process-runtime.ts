@@ -17,11 +17,8 @@ import { createCgroup } from "../monitored/cgroups/create-cgroup.ts";
 import type { CgroupTree } from "../monitored/cgroups/cgroups.ts";
 import type { ConmonResult } from "../monitored/conmon.ts";
 import type { ContainerKind, MonitoredContainer, NewContainer } from "../monitored/container-kind.ts";
-import {
-  MonitoredContainers,
-  monitoredContainersDefaults,
-  type MonitoredContainersOptions,
-} from "../monitored/monitored-containers.ts";
+import { MonitoredContainers } from "../monitored/monitored-containers.ts";
+import { monitoredContainersDefaults, type MonitoredContainersOptions } from "../monitored/options.ts";
 import { hasThreads, livesInCgroup, livesWithArgument, sendSignal } from "../monitored/processes.ts";
 import { badCommand, failed } from "../monitored/runtime-failure.ts";
 import { openGate } from "./start-gate.ts";

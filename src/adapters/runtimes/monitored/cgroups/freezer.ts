@@ -10,7 +10,7 @@ import { type CgroupTree, writeCgroupFile } from "./cgroups.ts";
 
 /** A process that takes longer to freeze is blocked in the kernel, for example on a network file system. */
 const freezeTimeoutMs = 5_000;
-const pollMaxMs = 50;
+const pollMaxMs = 250;
 
 interface Freezer {
   readonly directory: string;
@@ -54,6 +54,12 @@ export async function freezeCgroup(tree: CgroupTree, group: string, clock: Clock
   if (freezer === undefined) throw new Error("this machine has no cgroup freezer; use `sleep: stop`");
   const end = clock.now() + freezeTimeoutMs;
   for (let pauseMs = 1; clock.now() < end; pauseMs = Math.min(2 * pauseMs, pollMaxMs)) {
+    if (pauseMs === pollMaxMs) {
+      // A process cannot freeze while it waits in the kernel for a frozen one, as gVisor can in ptrace(2), so
+      // let both run briefly. The sleep blocks, because a concurrent thaw would otherwise go unnoticed.
+      writeCgroupFile(freezer.control, freezer.thawed);
+      Bun.sleepSync(1);
+    }
     // The write is repeated, because v1 can miss a process that is forking.
     writeCgroupFile(freezer.control, freezer.frozen);
     await pause(clock, pauseMs);

@@ -1,0 +1,41 @@
+/** The ports, options and defaults of `MonitoredContainers`. */
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { ContainerKind, HostState } from "./container-kind.ts";
+
+export interface MonitoredContainersPorts {
+  readonly clock: Clock;
+  readonly log: Logger;
+  /**
+   * Creates the `ContainerKind`, which is specific to OCI containers or to plain processes. Called once, on
+   * first use.
+   */
+  readonly openKind: (place: HostState) => ContainerKind;
+}
+
+export interface MonitoredContainersOptions {
+  /** A directory used only by this runtime. */
+  readonly root: string;
+  readonly conmonPath: string;
+  /** The parent cgroup of the containers, such as `/muster/1a2b3c4d`. */
+  readonly cgroupParent: string;
+  /** Default size at which a container's log file is replaced. */
+  readonly logBytesMax: number;
+  /** Default limit on a container's processes and threads. */
+  readonly pidsMax: number;
+  /** Maximum number of containers created or removed concurrently. */
+  readonly parallelMax: number;
+  /** Interval between scans for exits that produced no event. */
+  readonly scanIntervalMs: number;
+  /** Minimum pause between disk usage scans. */
+  readonly diskPauseMs: number;
+}
+
+export const monitoredContainersDefaults = {
+  conmonPath: "conmon",
+  logBytesMax: 16 * 1024 * 1024,
+  pidsMax: 4_096,
+  parallelMax: 2,
+  scanIntervalMs: 300_000,
+  diskPauseMs: 2_000,
+} as const;
