@@ -1,6 +1,6 @@
 /**
  * A child process that runs one machine's fabric and overlay in the network namespace where it starts. It
- * reads one call per line, `{ "on": "fabric" or "overlay", "call": NAME, "with": ARGUMENTS }`, and responds
+ * reads one call per line, `{ "on": "fabric", "holds" or "overlay", "call": NAME, "with": ARGUMENTS }`, and responds
  * with one line each. Run as `bun overlay-machine.ts KEY STATE_PATH [ENCRYPTION]`.
  */
 import { createInterface } from "node:readline";
@@ -13,8 +13,9 @@ const options = { ...hostFabricDefaults, key, statePath, closedPorts: [7440], re
 const { fabric, overlay } = openNetwork(options, { log, encryption: encryption === "on" ? "on" : "auto" });
 
 for await (const line of createInterface({ input: process.stdin })) {
-  const request: { on: "fabric" | "overlay"; call: string; with: readonly unknown[] } = JSON.parse(line);
-  const target = request.on === "fabric" ? fabric : overlay;
+  const request: { on: "fabric" | "holds" | "overlay"; call: string; with: readonly unknown[] } =
+    JSON.parse(line);
+  const target = { fabric, holds: fabric.holds, overlay }[request.on];
   const method: unknown = Reflect.get(target, request.call);
   if (typeof method !== "function") throw new Error(`no call ${request.call}`);
   const answer: unknown = await Reflect.apply(method, target, request.with);

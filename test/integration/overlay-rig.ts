@@ -80,6 +80,10 @@ export class OverlayMachine {
     return this.#call("fabric", call, parameters);
   }
 
+  async holdsCall(call: string, ...parameters: readonly unknown[]): Promise<unknown> {
+    return this.#call("holds", call, parameters);
+  }
+
   async overlayCall(call: string, ...parameters: readonly unknown[]): Promise<unknown> {
     return this.#call("overlay", call, parameters);
   }

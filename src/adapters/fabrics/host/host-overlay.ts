@@ -371,6 +371,8 @@ export class HostOverlay implements Overlay {
       // they may have been flushed since.
       async () => [
         ...(await this.#ports.fabric.kernel().space.repairFilter()),
+        // The fabric reports a failure of the holds, which must not keep the gate closed.
+        ...(await this.#ports.fabric.holds.reconcile().catch(() => [])),
         ...(await parts.rules.repair()),
         ...(await parts.gate.repair()),
       ],

@@ -157,7 +157,9 @@ export class Traces {
       steps.push(...found.map((step) => (step.at === "agent" ? { ...step, passes: true } : step)));
     }
     if (steps.some(({ passes }) => !passes)) return steps;
-    return [...steps, ...(await this.#query(sender.node, { part: "whole", ...from, to, ...portField }))];
+    // A sleeping replica gets an echo request. A connection would wake the replica, and might time out first.
+    const whole = { part: "whole", ...from, to, ...(isAsleep(receiver) ? {} : portField) } as const;
+    return [...steps, ...(await this.#query(sender.node, whole))];
   }
 
   /**
@@ -225,6 +227,10 @@ export class Traces {
   #nameOf(node: NodeId): string {
     return this.#members().find(({ id }) => id === node)?.name ?? node.slice(0, 8);
   }
+}
+
+function isAsleep({ replica }: End): boolean {
+  return replica?.sleep === "asleep" || replica?.sleep === "waking";
 }
 
 function parseEnd(text: string, namespace: string) {

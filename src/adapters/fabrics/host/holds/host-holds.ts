@@ -71,9 +71,7 @@ export class HostHolds implements Holds {
     if (record?.hold === undefined) return;
     try {
       this.#openParts().routes.open(record);
-      const { hold: _, ...withoutHold } = record;
-      records.put(withoutHold);
-      await this.reconcile();
+      await this.#discard(id);
     } catch (error) {
       throw failed(`remove the hold of ${id}`, error);
     }
@@ -147,8 +145,10 @@ export class HostHolds implements Holds {
     { id, metricsPort }: HoldSpec,
     apply: (routes: HoldRoutes, record: EndpointRecord) => void,
   ): Promise<void> {
+    let isNew = false;
     try {
       let record = this.#recordOf(id);
+      isNew = record.hold === undefined;
       if (record.hold === undefined || record.hold.metricsPort !== metricsPort) {
         record = { ...record, hold: omitUndefined({ metricsPort }) };
         this.#ports.records.put(record);
@@ -157,8 +157,16 @@ export class HostHolds implements Holds {
       apply(routes, record);
       if (!filter.has(record)) await this.reconcile();
     } catch (error) {
+      // On a kernel that rejects the tables, a recorded hold would make every later repair fail.
+      if (isNew) await this.#discard(id).catch(() => {});
       throw failed(`${verb} the hold of ${id}`, error);
     }
+  }
+
+  async #discard(id: string): Promise<void> {
+    const { hold: _, ...withoutHold } = this.#recordOf(id);
+    this.#ports.records.put(withoutHold);
+    await this.reconcile();
   }
 
   #recordOf(id: string): EndpointRecord {

@@ -8,6 +8,8 @@ import type { Protocol } from "../../../../model/deployment/spec.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Endpoint, Listener } from "../../../../ports/fabric.ts";
 import type { PacketStep } from "../../../../ports/overlay.ts";
+import { holdNextHop } from "../holds/hold-routes.ts";
+import { neighbourState } from "../kernel/neighbours.ts";
 import { ipv6Bytes } from "../kernel/addresses.ts";
 import { portsInUse, listenersOf, sockDiagFamily } from "../kernel/sock-diag.ts";
 import type { KernelHandles } from "../kernel-handles.ts";
@@ -91,6 +93,12 @@ export class ReplicaChecks {
       const only = families.size > 1 ? "" : `, over ${family === "ipv4" ? "IPv4" : "IPv6"} only`;
       return { at: "program", passes: true, detail: `listens on ${name}${only}` };
     }
+    if (this.#hasClosedHold(to))
+      return {
+        at: "program",
+        passes: true,
+        detail: `the replica is asleep or starting, so ${name} is not checked; its node holds new clients`,
+      };
     if (isHeld)
       return {
         at: "program",
@@ -104,6 +112,14 @@ export class ReplicaChecks {
       detail: `nothing listens on ${name}`,
       advice: formatOpenPorts(open, protocol),
     };
+  }
+
+  #hasClosedHold({ id, hasHold }: Endpoint): boolean {
+    const { space, wiring } = this.#kernel;
+    const { routing } = space;
+    if (hasHold !== true || routing === undefined) return false;
+    const link = routing.link(wiring.linkName(id))?.index;
+    return link !== undefined && neighbourState(routing, { link, address: holdNextHop }) !== "resolved";
   }
 
   #inside<T>(
