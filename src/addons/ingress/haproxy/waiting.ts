@@ -6,16 +6,19 @@
  * is not sent before an attempt succeeds, so the retries are safe for every method.
  */
 import type { Site } from "../../../model/ingress/site.ts";
-import { when } from "./syntax.ts";
 
 /** The timeout of an attempt. HAProxy pauses equally long after a refused attempt. */
 const attemptMs = 1_000;
+/**
+ * The timeout of an attempt that includes a TLS handshake. The value is well below `lingerMs`, after which the
+ * controller closes the sessions of a lost replica, including the sessions that are still connecting.
+ */
+const tlsAttemptMs = 3_000;
 
 /** Returns the additional rules of a site's backend. */
 export function waitingRules(site: Site, waitMs: number): readonly string[] {
   return [
-    // The timeout includes the TLS handshake, so an HTTPS replica keeps the longer default.
-    ...when(site.kind !== "web" || site.protocol !== "https", `timeout connect ${attemptMs}`),
+    `timeout connect ${site.kind === "web" && site.protocol === "https" ? tlsAttemptMs : attemptMs}`,
     `retries ${Math.ceil(waitMs / attemptMs)}`,
     // With `empty-response`, a request that crashes the replica would be sent again on every retry.
     "retry-on conn-failure",
