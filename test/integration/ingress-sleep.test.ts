@@ -114,6 +114,8 @@ describe.if(canRun("ingress for sleeping replicas", ["haproxy", ...networkProgra
     });
 
     test("a waiting request gets a 503 once clientsWait is cleared", async () => {
+      // The placeholder is added through the runtime API.
+      await proxy.serve([plain], [], {}, { waitMs: sleeping.waitMs });
       await proxy.serve([plain], [], {}, sleeping);
       const answer = proxy.visit(plain.host);
       await untilAttempts("placeholder", 1);

@@ -22,6 +22,9 @@ export function waitingRules(site: Site, waitMs: number): readonly string[] {
     `retries ${Math.ceil(waitMs / attemptMs)}`,
     // With `empty-response`, a request that crashes the replica would be sent again on every retry.
     "retry-on conn-failure",
+    // With `allbackups`, HAProxy 3.4's `leastconn` can overlook a backup server that has fewer connections than
+    // the last active server had. The request then times out in the queue.
+    "no option allbackups",
   ];
 }
 
