@@ -32,6 +32,7 @@ import {
   type Fabric,
   type Listener,
 } from "../../../ports/fabric.ts";
+import type { Holds } from "../../../ports/holds.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { networkSchema, type CniNetwork } from "./cni-network.ts";
 import type { CniPlugins } from "./cni-plugins.ts";
@@ -69,6 +70,8 @@ type CniRecord = v.InferOutput<typeof recordSchema>;
 const suffix = ".json";
 
 export class CniFabric implements Fabric {
+  /** Undefined with a CNI network, because clients on that network bypass the holds. */
+  readonly holds?: Holds;
   readonly #ports: CniFabricPorts;
   readonly #options: CniFabricOptions;
   /** The pending operation of each endpoint. Plugin commands for one endpoint run one at a time. */
@@ -78,6 +81,7 @@ export class CniFabric implements Fabric {
   constructor(ports: CniFabricPorts, options: CniFabricOptions) {
     this.#ports = ports;
     this.#options = options;
+    if (options.network === undefined && ports.fabric.holds !== undefined) this.holds = ports.fabric.holds;
   }
 
   async attach(spec: EndpointSpec): Promise<Endpoint> {
