@@ -59,7 +59,7 @@ export class SleepChecker {
   };
 
   /** Opens a connection, and calls `delivered` when the replica's node lets the connection through. */
-  connect(node: SimulatedNode, endpointId: string, delivered = (_: Client): void => {}): Client {
+  connect(node: SimulatedNode, endpointId: string, delivered?: (client: Client) => void): Client {
     const attachment = node.network.attachments.get(endpointId);
     const client: Client = { node, endpointId, close: () => (this.#clients.delete(client), close()) };
     this.#clients.set(client, () => node.network.attachments.get(endpointId) === attachment);
@@ -71,7 +71,7 @@ export class SleepChecker {
         : this.#isListening(node, endpointId)
           ? "listening"
           : "not listening";
-      delivered(client);
+      delivered?.(client);
     });
     return client;
   }
