@@ -1,0 +1,258 @@
+/**
+ * Measures scale to zero in a lab: the delay of a wake, the throughput of an awake replica, the memory of a
+ * reclaimed one, and the agent's CPU usage with many sleeping replicas. Exits with 1 if a ratio misses its
+ * target. Needs `node` and `wrk`.
+ *
+ * Run as root: `bun bench/sleep.ts [--parts wake,throughput,memory,cpu] [--rounds 15] [--replicas 100]
+ * [--settle 30] [--seconds 60]`.
+ */
+import { readFileSync } from "node:fs";
+import { cp } from "node:fs/promises";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { Readable } from "node:stream";
+import { parseArgs } from "node:util";
+import { readCgroupTree } from "../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
+import { isFrozen } from "../src/adapters/runtimes/monitored/cgroups/freezer.ts";
+import { argumentsOf } from "../src/lab/processes.ts";
+import { defined } from "../src/model/assert.ts";
+import { type Container, Fleet } from "../test/e2e/fleet.ts";
+import { buildBusyboxImage } from "../test/integration/registry.ts";
+import { waitFor } from "../test/wait-for.ts";
+import { cpuShare, median, memoryUsageOf, run, type MemoryUsage } from "./node/measure.ts";
+
+const { values } = parseArgs({
+  options: {
+    parts: { type: "string", default: "wake,throughput,memory,cpu" },
+    rounds: { type: "string", default: "15" },
+    replicas: { type: "string", default: "100" },
+    settle: { type: "string", default: "30" },
+    seconds: { type: "string", default: "60" },
+  },
+});
+const parts: Readonly<Record<string, () => Promise<void>>> = {
+  wake: measureWake,
+  throughput: measureThroughput,
+  memory: measureMemory,
+  cpu: measureAgentCpu,
+};
+const chosen = values.parts.split(",").map((name) => {
+  const part = parts[name];
+  if (part === undefined) throw new Error(`--parts takes ${Object.keys(parts).join(", ")}, not ${name}`);
+  return part;
+});
+const rounds = Number(values.rounds);
+/** The published port of each deployment. */
+const ports = { awake: 8001, freeze: 8002, stop: 8003, scaled: 8004, without: 8005, with: 8006, node: 8007 };
+type Name = keyof typeof ports;
+/** Pause before a timed request, so that the work of the previous step has ended. */
+const quietMs = 200;
+
+const tree = readCgroupTree();
+const fleet = await Fleet.up("bsleep", 3, { productionTimers: true });
+const address = defined((await fleet.status())[0], "the lab has a machine").address;
+const inSwitch = ["nsenter", `--net=/run/netns/muster-${fleet.name}-sw`, "--"];
+const client = Bun.spawn([...inSwitch, process.execPath, join(import.meta.dir, "node/first-byte.ts")], {
+  stdio: ["pipe", "pipe", "inherit"],
+});
+const clientLines = createInterface(Readable.from(client.stdout))[Symbol.asyncIterator]();
+const httpd = {
+  image: fleet.image,
+  command: ["/bin/busybox", "httpd", "-f", "-p", "80", "-h", "/www"],
+  files: [{ path: "/www/index.html", content: "hello" }],
+  // httpd ignores SIGTERM as PID 1.
+  init: true,
+};
+let nodeImage: string | undefined;
+
+try {
+  console.log(
+    `cgroup ${tree.isV2 ? "v2" : "v1"}, ${/^SwapTotal:\s+(.*)$/m.exec(readFileSync("/proc/meminfo", "utf8"))?.[1]} of swap`,
+  );
+  for (const part of chosen) {
+    await part();
+    await fleet.reset();
+  }
+} finally {
+  client.kill();
+  await fleet.down();
+}
+
+async function measureWake(): Promise<void> {
+  await serve("awake", httpd);
+  await serve("scaled", httpd);
+  for (const sleep of ["freeze", "stop"] as const)
+    await serve(sleep, { ...httpd, scale: { min: 0, idle: "2s", sleep } });
+  const scale = (replicas: number): Promise<unknown> =>
+    fleet.client("n1").scale({ namespace: "default", name: "scaled" }, replicas);
+  const times: Record<"awake" | "freeze" | "stop" | "scaled", number[]> = {
+    awake: [],
+    freeze: [],
+    stop: [],
+    scaled: [],
+  };
+  for (let round = 0; round < rounds; round += 1) {
+    await scale(0);
+    await Promise.all([fleet.untilExactly("n1", "scaled", 0), untilAsleep("freeze"), untilAsleep("stop")]);
+    for (const name of ["freeze", "stop", "awake"] as const) {
+      await Bun.sleep(quietMs);
+      times[name].push(await firstByteMs(name));
+    }
+    await Bun.sleep(quietMs);
+    const [elapsedMs] = await Promise.all([firstByteMs("scaled", "retry"), scale(1)]);
+    times.scaled.push(elapsedMs);
+  }
+  console.log("time to the first byte from busybox httpd, by published port");
+  console.log(`  awake: ${formatMedian(times.awake, "ms")}`);
+  console.log(`  after freeze: ${formatMedian(times.freeze, "ms")}`);
+  console.log(`  after stop: ${formatMedian(times.stop, "ms")}`);
+  console.log(`  scale from 0 to 1: ${formatMedian(times.scaled, "ms")}`);
+  const added = (samples: readonly number[]): number => median(samples) - median(times.awake);
+  printRatio("added delay, freeze to scale", added(times.freeze) / added(times.scaled), "at most", 0.1);
+  printRatio("added delay, stop to scale", added(times.stop) / added(times.scaled), "at most", 0.5);
+}
+
+async function measureThroughput(): Promise<void> {
+  await serve("without", await nodeServer());
+  await serve("with", { ...(await nodeServer()), scale: { min: 0, idle: "1h" } });
+  const names = ["without", "with"] as const;
+  const rates: Record<(typeof names)[number], number[]> = { without: [], with: [] };
+  // Warm up the JIT compiler.
+  for (const name of names) await requestsPerSecond(name, 3);
+  for (let round = 0; round < rounds; round += 1)
+    for (const name of round % 2 === 0 ? names : names.toReversed())
+      rates[name].push(await requestsPerSecond(name, 1));
+  console.log("throughput of an awake Node server, over 32 keep-alive connections");
+  for (const name of names) console.log(`  ${name} min: 0: ${formatMedian(rates[name], "requests/s")}`);
+  const ratios = rates.with.map((rate, round) => rate / (rates.without[round] ?? NaN));
+  printRatio("with to without", median(ratios), "at least", 0.9);
+}
+
+async function measureMemory(): Promise<void> {
+  const idleSeconds = 3;
+  await serve("node", {
+    ...(await nodeServer()),
+    scale: { min: 0, idle: `${idleSeconds}s`, sleep: "freeze" },
+  });
+  const container = defined(fleet.containers("node")[0], "the Node server runs");
+  // The kernel cannot drop the pages of a newly unpacked image until they are on disk.
+  await run(["sync", "--file-system", fleet.directory]);
+  await firstByteMs("node");
+  const awake = memoryOf(container);
+  await untilAsleep("node");
+  // The reclaim begins after another idle period, and no status reports its end.
+  await Bun.sleep(3 * idleSeconds * 1_000);
+  const reclaimed = memoryOf(container);
+  console.log("memory of a Node server");
+  for (const [state, { rssMiB, pssMiB, chargedMiB }] of Object.entries({ awake, reclaimed }))
+    console.log(
+      `  ${state}: RSS ${rssMiB.toFixed(1)} MiB, PSS ${pssMiB.toFixed(1)} MiB, cgroup charge ${chargedMiB.toFixed(1)} MiB`,
+    );
+  printRatio("RSS, reclaimed to awake", reclaimed.rssMiB / awake.rssMiB, "at most", 0.25);
+  console.log(`  cgroup charge, reclaimed to awake: ${(reclaimed.chargedMiB / awake.chargedMiB).toFixed(3)}`);
+  console.log(`  first byte after the reclaim, one sample: ${(await firstByteMs("node")).toFixed(1)} ms`);
+}
+
+async function measureAgentCpu(): Promise<void> {
+  const names = Array.from({ length: Number(values.replicas) }, (_, index) => `many${index}`);
+  console.log(`CPU usage of an agent with ${names.length} deployments of one replica`);
+  let idle = NaN;
+  for (const sleep of [undefined, "freeze", "stop"]) {
+    const scale = sleep === undefined ? undefined : { min: 0, idle: "5s", sleep };
+    for (const name of names) await apply({ name, ...httpd, ports: [80], scale });
+    if (sleep !== undefined) for (const name of names) await untilAsleep(name);
+    await Bun.sleep(Number(values.settle) * 1_000);
+    const share = await cpuShare(fleet.agentPids("n1"), Number(values.seconds));
+    if (sleep === undefined) idle = share;
+    const comparison = sleep === undefined ? "" : `, ${(share / idle).toFixed(2)} times idle`;
+    console.log(`  ${sleep ?? "idle"}: ${share.toFixed(2)} % of a core${comparison}`);
+    await fleet.reset();
+  }
+}
+
+/** Deploys a manifest on the first machine, and waits until its replica is ready. */
+async function apply(manifest: object): Promise<void> {
+  const text = JSON.stringify({ ...manifest, place: { on: ["node=n1"] } });
+  const { code, out, errors } = await fleet.withInput("n1", text, "apply", "--wait", "-f", "-");
+  if (code !== 0) throw new Error(`apply: exit code ${code}\n${out}${errors}`);
+}
+
+/** Deploys a server behind its published port, and waits for its first response. */
+async function serve(name: Name, manifest: object): Promise<void> {
+  await apply({ name, ports: [`${ports[name]}:80`], ...manifest });
+  await firstByteMs(name, "retry");
+}
+
+/**
+ * Waits until the deployment's container is frozen, or its next container is created. The status `asleep`
+ * comes too early for a measurement, because the node reports it when the stop begins.
+ */
+async function untilAsleep(name: string): Promise<void> {
+  const isCreated = ({ pids }: Container): boolean =>
+    pids.some((pid) => /\b(runc|crun)$/.test(argumentsOf(pid)?.[0] ?? ""));
+  await waitFor(`${name} is asleep`, () =>
+    fleet.containers(name).some((one) => isFrozen(tree, cgroupOf(one)) || isCreated(one)),
+  );
+}
+
+async function firstByteMs(name: Name, mode: "once" | "retry" = "once"): Promise<number> {
+  await client.stdin.write(`${address} ${ports[name]} ${mode}\n`);
+  await client.stdin.flush();
+  const line = await clientLines.next();
+  if (line.done === true) throw new Error(`the request to the deployment ${name} failed`);
+  return Number(line.value);
+}
+
+async function requestsPerSecond(name: Name, seconds: number): Promise<number> {
+  const output = await run([
+    ...inSwitch,
+    "wrk",
+    "-t1",
+    "-c32",
+    `-d${seconds}s`,
+    `http://${address}:${ports[name]}/`,
+  ]);
+  if (/Non-2xx|Socket errors/.test(output)) throw new Error(`requests to ${name} failed:\n${output}`);
+  return Number(/Requests\/sec:\s+([\d.]+)/.exec(output)?.[1]);
+}
+
+/** Returns the manifest fields of a minimal Node server. */
+async function nodeServer(): Promise<object> {
+  nodeImage ??= await pushNodeImage();
+  const script = 'require("http").createServer((_, response) => response.end("hello")).listen(80)';
+  return { image: nodeImage, command: ["/bin/node", "-e", script], init: true };
+}
+
+/** Pushes an image with this machine's `node` and its libraries, and returns the reference. */
+async function pushNodeImage(): Promise<string> {
+  const node = Bun.which("node");
+  if (node === null) throw new Error("node is not installed; install it, or use --parts wake,cpu");
+  const directory = join(fleet.directory, "node");
+  const [layout, files] = [join(directory, "image"), join(directory, "files")];
+  await cp(node, join(files, "bin/node"), { dereference: true });
+  for (const library of (await run(["ldd", node])).match(/\/\S+\.so\S*/g) ?? [])
+    await cp(library, join(files, library), { dereference: true });
+  await buildBusyboxImage(directory, layout, "1");
+  await run(["umoci", "insert", "--image", `${layout}:1`, files, "/"]);
+  return fleet.push(layout, "1", "node");
+}
+
+function cgroupOf({ machine, container }: Container): string {
+  return `/muster-${fleet.name}/${machine}/${container}`;
+}
+
+function memoryOf(container: Container): MemoryUsage & { readonly chargedMiB: number } {
+  const mount = defined(tree.controllers.get("memory"), "the machine has a memory controller");
+  const file = join(mount, cgroupOf(container), tree.isV2 ? "memory.current" : "memory.usage_in_bytes");
+  return { ...memoryUsageOf(container.pids), chargedMiB: Number(readFileSync(file, "utf8")) / 2 ** 20 };
+}
+
+function formatMedian(samples: readonly number[], unit: string): string {
+  return `${median(samples).toFixed(1)} ${unit} (${Math.min(...samples).toFixed(1)} to ${Math.max(...samples).toFixed(1)})`;
+}
+
+function printRatio(name: string, ratio: number, bound: "at most" | "at least", target: number): void {
+  const isMet = bound === "at most" ? ratio <= target : ratio >= target;
+  console.log(`  ${name}: ${ratio.toFixed(3)} (target: ${bound} ${target}${isMet ? "" : "; missed"})`);
+  if (!isMet) process.exitCode = 1;
+}
