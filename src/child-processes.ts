@@ -5,6 +5,7 @@ import { lockGuardMain } from "./cli/locks/lock-guard.ts";
 import { processConsole } from "./cli/terminal/process-console.ts";
 import { copyMain } from "./adapters/runtimes/copy/copy-child.ts";
 import { guardMain } from "./adapters/runtimes/guard/guard-child.ts";
+import { reclaimMain } from "./adapters/runtimes/monitored/cgroups/reclaim-child.ts";
 import { launchMain } from "./adapters/runtimes/process/launch.ts";
 import { moveMain } from "./adapters/volumes/passes/move-child.ts";
 import { registryMain } from "./adapters/images/registry/registry-child.ts";
@@ -21,6 +22,8 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   ["internal-guard", guardMain],
   // Applies a container's settings and then executes its command, under the process runtime.
   ["internal-launch", launchMain],
+  // Frees the memory of a frozen container.
+  ["internal-reclaim", reclaimMain],
   // Stops a command started by `muster lock` when its lock is lost.
   ["internal-lock", lockGuardMain],
   // Sends or receives a volume that moves between nodes.

@@ -368,13 +368,14 @@ function runtimesOf(
   { dataDirectory, selfCommand }: NodeOptions,
   { clock, logger, cgroupParent }: Pick<Parts, "clock" | "logger" | "cgroupParent">,
 ): RuntimeRouter {
+  const shared = { cgroupParent, reclaimCommand: [...selfCommand, "internal-reclaim"] };
   return new RuntimeRouter({
     oci: ociRuntime(
       { clock, log: logger },
       {
         ...ociRuntimeDefaults,
         root: join(dataDirectory, "containers"),
-        cgroupParent,
+        ...shared,
         copyCommand: [...selfCommand, "internal-copy"],
       },
     ),
@@ -384,7 +385,7 @@ function runtimesOf(
         ...processRuntimeDefaults,
         root: join(dataDirectory, "processes"),
         launchCommand: [...selfCommand, "internal-launch"],
-        cgroupParent,
+        ...shared,
       },
     ),
   });

@@ -1,13 +1,18 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, statfsSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readCgroupTree } from "../../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
+import { runProgram } from "../../src/linux/run-program.ts";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
 const mebibyte = 1024 * 1024;
+const tmpfsMagic = 0x01021994;
+/** The kernel cannot drop the pages of a file in tmpfs. */
+const isOnDisk = statfsSync(tmpdir()).type !== tmpfsMagic;
 
 // On a hybrid machine, runc's containers use the v2 freezer and crun's use the v1 freezer.
 for (const program of ["runc", "crun"])
@@ -55,7 +60,7 @@ for (const program of ["runc", "crun"])
         await untilCpuUsed("frozen");
       });
 
-      test("reclaim frees the page cache of a frozen container", async () => {
+      test.if(isOnDisk)("reclaim frees the page cache of a frozen container", async () => {
         // Reading a sparse file fills the page cache with clean pages.
         await run("one", "busybox truncate -s 32M /file; busybox md5sum /file; exec sleep 100000");
         await waitFor("the file is cached", () => chargedBytes("one") > 32 * mebibyte);
@@ -65,6 +70,24 @@ for (const program of ["runc", "crun"])
         await runtime.reclaim("one");
         expect(chargedBytes("one")).toBeLessThan(16 * mebibyte);
       });
+
+      test.if(isOnDisk)(
+        "reclaim frees the mapped pages of the image, which are charged to another cgroup",
+        async () => {
+          await runProgram(["sync", join(rig.layer, "bin/busybox")]);
+          await run("one", "while :; do :; done");
+          await untilCpuUsed("one");
+          await runtime.freeze("one");
+          const status = `/proc/${(await runtime.list())[0]?.pid}/status`;
+          const mappedKiB = (): number =>
+            Number(/^RssFile:\s+(\d+)/m.exec(readFileSync(status, "utf8"))?.[1]);
+          const before = mappedKiB();
+          await runtime.reclaim("one");
+          expect(mappedKiB()).toBeLessThan(before / 2);
+          await runtime.thaw("one");
+          await untilCpuUsed("one");
+        },
+      );
 
       test("a frozen container that exceeds its disk limit is killed", async () => {
         await run("one", "exec sleep 100000", { ephemeralBytes: mebibyte });

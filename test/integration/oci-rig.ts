@@ -31,6 +31,7 @@ export function makeOciRig(changes: Partial<OciRuntimeOptions> = {}): OciRig {
     ...ociRuntimeDefaults,
     root: join(directory, "oci"),
     cgroupParent: `/${basename(directory)}`,
+    reclaimCommand: [...musterCommand, "internal-reclaim"],
     copyCommand: [...musterCommand, "internal-copy"],
     diskPauseMs: 100,
     ...changes,

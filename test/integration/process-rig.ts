@@ -27,6 +27,7 @@ export function makeProcessRig(): ProcessRig {
   const options: ProcessRuntimeOptions = {
     ...processRuntimeDefaults,
     root: join(directory, "processes"),
+    reclaimCommand: [...musterCommand, "internal-reclaim"],
     launchCommand: [...musterCommand, "internal-launch"],
     cgroupParent: `/${basename(directory)}`,
   };

@@ -309,11 +309,12 @@ export class MonitoredContainers implements ContainerRuntime {
     // container in the cache uses.
     const containers = listIds(this.#directories.containers).map((id) => this.#container(id));
     const place = { directories: this.#directories, tree, metas: this.#metas };
+    const reclaimer = new MemoryReclaimer(tree, this.#options.reclaimCommand);
     this.#opened = {
       tree,
       conmonPath,
       kind: this.#ports.openKind(place),
-      reclaimer: new MemoryReclaimer(tree),
+      reclaimer,
     };
     for (const container of containers) this.#startMonitoring(container);
     return this.#opened;

@@ -19,6 +19,8 @@ export interface MonitoredContainersOptions {
   readonly conmonPath: string;
   /** The parent cgroup of the containers, such as `/muster/1a2b3c4d`. */
   readonly cgroupParent: string;
+  /** Command line that starts the reclaim process. The directory of a cgroup is appended. */
+  readonly reclaimCommand: readonly string[];
   /** Default size at which a container's log file is replaced. */
   readonly logBytesMax: number;
   /** Default limit on a container's processes and threads. */

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { musterCommand } from "../../../../../test/integration/muster-command.ts";
 import { waitFor } from "../../../../../test/wait-for.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
 import type { Clock } from "../../../../ports/clock.ts";
@@ -11,6 +12,7 @@ import { readCgroupTree, type CgroupTree } from "./cgroups.ts";
 import { freezeCgroup, isFrozen } from "./freezer.ts";
 import { MemoryReclaimer } from "./reclaim.ts";
 
+const command = [...musterCommand, "internal-reclaim"];
 let root: string;
 let tree: CgroupTree;
 const path = (name: string): string => join(root, "a", name);
@@ -55,14 +57,14 @@ test("a freeze rejects on a machine without a freezer", async () => {
 
 test("a reclaim requests all memory, and forbids swap afterwards", async () => {
   write("memory.reclaim", "");
-  await new MemoryReclaimer(tree).reclaim("/a");
+  await new MemoryReclaimer(tree, command).reclaim("/a");
   expect([read("memory.reclaim"), read("memory.swap.max")]).toEqual(["4096", "0"]);
 });
 
 test("ending a blocked reclaim kills its process and forbids swap", async () => {
   await runProgram(["mkfifo", path("memory.reclaim")]);
-  const writers = (): number => processesWithArgument(path("memory.reclaim")).length;
-  const reclaimer = new MemoryReclaimer(tree);
+  const writers = (): number => processesWithArgument(join(root, "a")).length;
+  const reclaimer = new MemoryReclaimer(tree, command);
   const done = reclaimer.reclaim("/a");
   await waitFor("the reclaim begins", () => writers() === 1);
   const during = read("memory.swap.max");
@@ -78,6 +80,6 @@ test.each([
 ])("with memory.max %s, a restarted agent restores memory.swap.max to %s", (limit, swap) => {
   write("memory.max", limit);
   write("memory.swap.max", "max");
-  new MemoryReclaimer(tree).end("/a");
+  new MemoryReclaimer(tree, command).end("/a");
   expect(read("memory.swap.max")).toBe(swap);
 });

@@ -1,11 +1,10 @@
 /**
- * Memory reclaim for frozen cgroups. The kernel reclaims inside the write(2) to the control file, which can
- * take seconds and which only a signal interrupts. A child process therefore does the write.
+ * Memory reclaim for frozen cgroups. The kernel reclaims inside a system call, which can take seconds and
+ * which only a signal interrupts. A child process (reclaim-child.ts) therefore does the work.
  *
  * Anonymous memory can only move to swap. In v2, a container with a memory limit has a `memory.swap.max` of 0,
  * which is lifted during the reclaim. v1 limits the sum of memory and swap, and needs no change.
  */
-import { existsSync } from "node:fs";
 import { readIfExists } from "../../../../linux/files.ts";
 import { Semaphore } from "../../../../linux/semaphore.ts";
 import { type CgroupTree, writeCgroupFile } from "./cgroups.ts";
@@ -17,21 +16,23 @@ interface Reclaim {
 
 export class MemoryReclaimer {
   readonly #tree: CgroupTree;
+  readonly #command: readonly string[];
   readonly #pending = new Map<string, Reclaim>();
   /** Many replicas can become idle together. Their reclaims run one at a time. */
   readonly #permits = new Semaphore(1);
 
-  constructor(tree: CgroupTree) {
+  constructor(tree: CgroupTree, command: readonly string[]) {
+    this.#command = command;
     this.#tree = tree;
   }
 
-  /** Frees as much of the cgroup's memory as the kernel can. Does nothing in v2 before Linux 5.19. */
+  /** Frees as much of the cgroup's memory as the kernel can. */
   async reclaim(group: string): Promise<void> {
     const pending = this.#pending.get(group);
     if (pending !== undefined) return pending.done;
     const abort = new AbortController();
     const aborted = new Promise<void>((resolve) => abort.signal.addEventListener("abort", () => resolve()));
-    const done = Promise.race([aborted, this.#permits.run(() => this.#write(group, abort.signal))]);
+    const done = Promise.race([aborted, this.#permits.run(() => this.#runChild(group, abort.signal))]);
     this.#pending.set(group, { abort, done });
     try {
       await done;
@@ -51,21 +52,18 @@ export class MemoryReclaimer {
     for (const group of this.#pending.keys()) this.end(group);
   }
 
-  async #write(group: string, signal: AbortSignal): Promise<void> {
-    const { controllers, isV2 } = this.#tree;
-    const mount = controllers.get("memory");
+  async #runChild(group: string, signal: AbortSignal): Promise<void> {
+    const mount = this.#tree.controllers.get("memory");
     if (mount === undefined || signal.aborted) return;
-    const control = `${mount}${group}/${isV2 ? "memory.reclaim" : "memory.force_empty"}`;
-    const value = isV2 ? readIfExists(`${mount}${group}/memory.current`)?.trim() : "0";
-    if (value === undefined || !existsSync(control)) return;
     this.#setSwapLimit(group, "max");
-    // The exit code is ignored: v2 returns EAGAIN unless it frees the whole amount, and some always remains.
-    await Bun.spawn(["/bin/sh", "-c", 'echo "$1" >"$2"', "sh", value, control], {
-      stdio: ["ignore", "ignore", "ignore"],
-      env: {},
+    const child = Bun.spawn([...this.#command, `${mount}${group}`], {
+      stdio: ["ignore", "ignore", "pipe"],
       signal,
       killSignal: "SIGKILL",
-    }).exited;
+    });
+    const [exitCode, stderr] = await Promise.all([child.exited, child.stderr.text()]);
+    if (exitCode !== 0 && !signal.aborted)
+      throw new Error(stderr.trim() || `the reclaim process exited with code ${exitCode}`);
   }
 
   #setSwapLimit(group: string, limit: "0" | "max"): void {
