@@ -16,7 +16,8 @@ import { readCgroupTree } from "../src/adapters/runtimes/monitored/cgroups/cgrou
 import { isFrozen } from "../src/adapters/runtimes/monitored/cgroups/freezer.ts";
 import { argumentsOf } from "../src/lab/processes.ts";
 import { defined } from "../src/model/assert.ts";
-import { type Container, Fleet } from "../test/e2e/fleet.ts";
+import type { Container } from "../test/e2e/fleet.ts";
+import { IngressLab } from "../test/e2e/ingress-lab.ts";
 import { buildBusyboxImage } from "../test/integration/registry.ts";
 import { waitFor } from "../test/wait-for.ts";
 import { cpuShare, median, memoryUsageOf, run, type MemoryUsage } from "./node/measure.ts";
@@ -49,7 +50,8 @@ type Name = keyof typeof ports;
 const quietMs = 200;
 
 const tree = readCgroupTree();
-const fleet = await Fleet.up("bsleep", 3, { productionTimers: true });
+const lab = await IngressLab.up("bsleep", 3, { productionTimers: true });
+const { fleet } = lab;
 const address = defined((await fleet.status())[0], "the lab has a machine").address;
 const inSwitch = ["nsenter", `--net=/run/netns/muster-${fleet.name}-sw`, "--"];
 const client = Bun.spawn([...inSwitch, process.execPath, join(import.meta.dir, "node/first-byte.ts")], {
@@ -75,7 +77,7 @@ try {
   }
 } finally {
   client.kill();
-  await fleet.down();
+  await lab.down();
 }
 
 async function measureWake(): Promise<void> {
@@ -113,19 +115,31 @@ async function measureWake(): Promise<void> {
 }
 
 async function measureThroughput(): Promise<void> {
-  await serve("without", await nodeServer());
-  await serve("with", { ...(await nodeServer()), scale: { min: 0, idle: "1h" } });
+  await lab.pushProxy();
+  await fleet.text("n1", "add", "ingress", "mail=admin@example.org", ...lab.authorityParameters);
   const names = ["without", "with"] as const;
-  const rates: Record<(typeof names)[number], number[]> = { without: [], with: [] };
-  // Warm up the JIT compiler.
-  for (const name of names) await requestsPerSecond(name, 3);
-  for (let round = 0; round < rounds; round += 1)
-    for (const name of round % 2 === 0 ? names : names.toReversed())
-      rates[name].push(await requestsPerSecond(name, 1));
-  console.log("throughput of an awake Node server, over 32 keep-alive connections");
-  for (const name of names) console.log(`  ${name} min: 0: ${formatMedian(rates[name], "requests/s")}`);
-  const ratios = rates.with.map((rate, round) => rate / (rates.without[round] ?? NaN));
-  printRatio("with to without", median(ratios), "at least", 0.9);
+  for (const name of names) {
+    const scale = name === "with" ? { min: 0, idle: "1h" } : undefined;
+    const host = `${name}.example.org`;
+    await serve(name, { ...(await nodeServer()), scale, hosts: [{ host, redirect: false }] });
+    await waitFor(
+      `the ingress routes to ${name}`,
+      async () => (await lab.curlAt("n1", `http://${host}`)).out === "hello",
+    );
+    // Warm up the JIT compiler.
+    await requestsPerSecond(name, ports[name], 3);
+  }
+  for (const path of ["published port", "ingress"]) {
+    const rates: Record<(typeof names)[number], number[]> = { without: [], with: [] };
+    for (let round = 0; round < rounds; round += 1)
+      for (const name of round % 2 === 0 ? names : names.toReversed())
+        rates[name].push(await requestsPerSecond(name, path === "ingress" ? 80 : ports[name], 1));
+    console.log(`throughput of an awake Node server by ${path}, over 32 keep-alive connections`);
+    for (const name of names) console.log(`  ${name} min: 0: ${formatMedian(rates[name], "requests/s")}`);
+    const ratios = rates.with.map((rate, round) => rate / (rates.without[round] ?? NaN));
+    printRatio("with to without", median(ratios), "at least", 0.9);
+  }
+  await fleet.text("n1", "remove", "ingress");
 }
 
 async function measureMemory(): Promise<void> {
@@ -203,14 +217,15 @@ async function firstByteMs(name: Name, mode: "once" | "retry" = "once"): Promise
   return Number(line.value);
 }
 
-async function requestsPerSecond(name: Name, seconds: number): Promise<number> {
+async function requestsPerSecond(name: Name, port: number, seconds: number): Promise<number> {
   const output = await run([
     ...inSwitch,
     "wrk",
     "-t1",
     "-c32",
     `-d${seconds}s`,
-    `http://${address}:${ports[name]}/`,
+    `--header=Host: ${name}.example.org`,
+    `http://${address}:${port}/`,
   ]);
   if (/Non-2xx|Socket errors/.test(output)) throw new Error(`requests to ${name} failed:\n${output}`);
   return Number(/Requests\/sec:\s+([\d.]+)/.exec(output)?.[1]);

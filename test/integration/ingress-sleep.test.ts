@@ -126,7 +126,7 @@ describe.if(canRun("ingress for sleeping replicas", ["haproxy", ...networkProgra
       expect((await answer).status).toBe(503);
     });
 
-    test("a replica has no health check, counts as up, and keeps no connection after a response", async () => {
+    test("a replica has no health check, counts as up, and keeps no idle connection for long", async () => {
       const h2c = createServer((_request, response) => response.end("h2c")).listen(81, "127.0.0.2");
       const agent = new Agent({ keepAlive: true });
       try {
@@ -136,15 +136,15 @@ describe.if(canRun("ingress for sleeping replicas", ["haproxy", ...networkProgra
         const { backends } = await proxy.serve(web, [2], {}, sleeping);
         for (const { host } of [...web, ...web])
           expect((await proxy.visit(host, { agent })).status).toBe(200);
+        await Promise.all(Array.from({ length: 64 }, () => proxy.visit(plain.host, { agent })));
         await waitFor(
           "the connections are closed",
           async () => (await run("ss", "-Htn", "state", "established", "dst", "127.0.0.2")).trim() === "",
         );
-        const [first, second] = [
-          await proxy.visit(plain.host, { agent }),
-          await proxy.visit(plain.host, { agent }),
-        ];
-        expect(first.seen?.fromPort).not.toBe(second.seen?.fromPort);
+        await waitFor("consecutive requests share a connection", async () => {
+          const first = await proxy.visit(plain.host, { agent });
+          return first.seen?.fromPort === (await proxy.visit(plain.host, { agent })).seen?.fromPort;
+        });
         expect((await proxy.driver.send("show stat -1 4 -1")).match(/_i-2_.*,no check,/g)).toHaveLength(3);
         const health = healthOf(backends, proxy.driver.homes, await readServers(proxy.driver.send));
         expect(health).toMatchObject(web.map(() => ({ replicas: [{ state: "up" }] })));

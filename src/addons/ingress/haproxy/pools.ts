@@ -41,8 +41,11 @@ export const closeSilently = "option http-pretend-keepalive";
  */
 export const idlePoolOptions = "pool-max-conn -1 pool-purge-delay 5s";
 
-/** Pool settings for a replica that may sleep. An idle connection would keep the replica awake. */
-export const noIdlePoolOptions = "pool-max-conn 0";
+/**
+ * Pool settings for a replica that may sleep. An idle connection keeps the replica awake, so the pool empties
+ * quickly: HAProxy closes about half of the unused connections after each delay.
+ */
+export const briefPoolOptions = "pool-max-conn -1 pool-purge-delay 200ms";
 
 /**
  * The keyword that names a pool depends on the HAProxy version. Before 3.0 the keyword is `sni`, even without

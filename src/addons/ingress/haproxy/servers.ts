@@ -10,7 +10,7 @@
 import { parseHost } from "../../../model/ingress/site-values.ts";
 import type { TlsSite, WebSite } from "../../../model/ingress/site.ts";
 import type { BackendStatus } from "../../../model/ingress/status.ts";
-import { idlePoolOptions, noIdlePoolOptions, poolOptions } from "./pools.ts";
+import { idlePoolOptions, briefPoolOptions, poolOptions } from "./pools.ts";
 import { when } from "./syntax.ts";
 import { placeholderServer } from "./waiting.ts";
 
@@ -89,7 +89,7 @@ export function withBackup({ name, options }: Server): readonly ConfiguredServer
  */
 export function serverOptions(site: WebSite | TlsSite, maySleep: boolean): string {
   return [
-    ...(site.kind === "web" ? [maySleep ? noIdlePoolOptions : idlePoolOptions, protocolOptions(site)] : []),
+    ...(site.kind === "web" ? [maySleep ? briefPoolOptions : idlePoolOptions, protocolOptions(site)] : []),
     ...when(
       site.proxyProtocol !== undefined,
       site.proxyProtocol === "v1" ? "send-proxy" : "send-proxy-v2",
