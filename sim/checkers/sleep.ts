@@ -17,8 +17,9 @@ export interface Client {
 
 export class SleepChecker {
   readonly violations: string[] = [];
-  /** The time from a process's start until the process listens on port 80. */
+  /** The time from a process's start until the process listens on `port`. */
   listensAfterMs = 60;
+  port = 80;
   readonly #rng: Rng;
   /** The open clients, each with a test of whether its network namespace still exists. */
   readonly #clients = new Map<Client, () => boolean>();
@@ -33,7 +34,9 @@ export class SleepChecker {
     fabric: (fabric, node) =>
       Object.assign(fabric, {
         listeners: async (id: string) =>
-          this.#isListening(node, id) ? [{ port: 80, protocol: "tcp", families: ["ipv4", "ipv6"] }] : [],
+          this.#isListening(node, id)
+            ? [{ port: this.port, protocol: "tcp", families: ["ipv4", "ipv6"] }]
+            : [],
       }),
     prober: (prober, node) => ({
       probe: async (action, addresses, signal) => {

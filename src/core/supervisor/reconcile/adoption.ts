@@ -154,10 +154,12 @@ function cannotStart({ phase, isUnbegun }: ObservedContainer, { endpoint }: Inst
 function adoptStarted(instance: Instance, part: Part, container: ObservedContainer, now: Instant): void {
   const entry = entryOf(instance, part);
   const attempt = attemptOf(container);
-  // An exited container must have run, so start from `running`. The exit is applied below.
+  // An exited container also starts from `running`. The exit is applied below.
   part.state = { kind: "running", attempt, since: now };
   const isNewAttempt = attempt > entry.startedAttempt;
-  noteStart(instance, part, attempt);
+  // A container that was created in advance for a wake can be killed before its start, as in a shutdown. Its
+  // exit is treated as a failed start, which is retried under every restart policy.
+  if (container.phase === "running" || entry.awaitsWake !== true) noteStart(instance, part, attempt);
   if (container.phase === "running") {
     if (instance.entry.desired === "running" && isNewAttempt) setPartMessage(instance, part, undefined);
     if (isNewAttempt) beginProbing(instance, part, now);

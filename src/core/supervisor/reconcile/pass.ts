@@ -177,8 +177,7 @@ export class ReconcilePass {
         return;
       case "step": {
         const lane = laneOf(instance, move.step);
-        // Clients are waiting for a waking replica, so its steps do not queue behind those of other replicas.
-        if (this.#lanes[lane] >= this.#options.stepsMax && instance.sleep?.stage !== "waking") {
+        if (this.#lanes[lane] >= this.#options.stepsMax && !isUrgent(instance)) {
           enqueue(instance, lane);
           return;
         }
@@ -213,7 +212,7 @@ export class ReconcilePass {
         wakeAt(instance, run.nextAt);
         continue;
       }
-      if (this.#probes >= this.#options.probesMax) {
+      if (this.#probes >= this.#options.probesMax && !isUrgent(instance)) {
         enqueue(instance, undefined);
         return;
       }
@@ -242,6 +241,11 @@ export class ReconcilePass {
     effects.afterPersist({ kind: "report", report, cohort: instance.entry.cohort });
     if (instance.isDirty) effects.event({ name: "phase", report });
   }
+}
+
+/** Clients are waiting for a waking replica, so its steps and probes do not queue behind those of others. */
+function isUrgent({ sleep }: Instance): boolean {
+  return sleep?.stage === "waking";
 }
 
 /**

@@ -39,7 +39,8 @@ export function expectedPorts(entry: PromiseEntry): readonly ListeningPort[] {
 
 /**
  * Returns true if the replica can take its clients. After a sleep, all earlier ports must be open. At the
- * first start, and once the clients' wait is over, one expected port is enough.
+ * first start, and once the clients' wait is over, one expected port is enough. A program may also choose
+ * other ports in each run, so the ports that would suffice at a first start always suffice after the wait.
  */
 export function isListening(
   entry: PromiseEntry,
@@ -48,8 +49,10 @@ export function isListening(
 ): boolean {
   const expected = expectedPorts(entry);
   if (entry.portsBeforeSleep !== undefined && !isOverdue) return expected.every(isAmong(listening));
-  if (expected.length > 0) return expected.some(isAmong(listening));
-  return isOverdue || serverPorts(entry, listening).length > 0;
+  const declared = declaredPorts(entry);
+  if ([...expected, ...declared].some(isAmong(listening))) return true;
+  if (isOverdue && expected.length === 0) return true;
+  return declared.length === 0 && serverPorts(entry, listening).length > 0;
 }
 
 /** Returns the reason for a timeout that no container's message explains. */

@@ -12,7 +12,14 @@ import {
 } from "../promises/instance.ts";
 import { expectedPorts, isListening, serverPorts } from "./listening.ts";
 import type { ListeningPort } from "./protocol.ts";
-import { activeParts, createSleep, isStoppingForSleep, type Sleep, type SleepStage } from "./state.ts";
+import {
+  activeParts,
+  createSleep,
+  isStoppingForSleep,
+  sleepPolicyOf,
+  type Sleep,
+  type SleepStage,
+} from "./state.ts";
 
 /** A faster wake is not reported, because a report's disk write would delay the waiting clients. */
 const wakingReportDelayMs = 1_000;
@@ -29,9 +36,11 @@ function enter(sleep: Sleep, stage: SleepStage, now: Instant): void {
  * wake is stored only when it is over. The hold and the freezer are therefore treated as unknown.
  */
 export function adoptSleep(instance: Instance, hasHold: boolean, now: Instant): void {
-  const { cohort, ready, sleep: status } = instance.entry;
-  if (!hasHold && cohort.sleep === undefined && status === undefined) return;
-  const stage = status ?? (ready ? "awake" : "starting");
+  const { ready, sleep: status } = instance.entry;
+  if (!hasHold && sleepPolicyOf(instance) === undefined && status === undefined) return;
+  // A new replica without declared ports is ready before it listens, and its hold is closed until then.
+  const isServing = ready && (!hasHold || expectedPorts(instance.entry).length > 0);
+  const stage = status ?? (isServing ? "awake" : "starting");
   instance.sleep = { ...createSleep(stage, now), hold: hasHold ? "unknown" : "none", freezer: "unknown" };
 }
 
@@ -43,8 +52,9 @@ export function noteUse(sleep: Sleep, usedAt: Instant, now: Instant): void {
 
 /** Returns true if the replica was unused for the policy's `idleMs` before `at`, and is healthy. */
 export function isIdle(instance: Instance, sleep: Sleep, at: Instant): boolean {
-  const { cohort, ready } = instance.entry;
-  const isUnused = instance.sessions === 0 && at - sleep.usedAt >= (cohort.sleep?.idleMs ?? Infinity);
+  const { ready } = instance.entry;
+  const isUnused =
+    instance.sessions === 0 && at - sleep.usedAt >= (sleepPolicyOf(instance)?.idleMs ?? Infinity);
   return sleep.stage === "awake" && ready && isUnused;
 }
 
@@ -60,14 +70,15 @@ export function fallAsleep(
   updateEntry(instance, { portsBeforeSleep: serverPorts(instance.entry, ports) });
   // The stop signals wait for this write. Otherwise a restarted agent would count the exits as crashes.
   instance.isDirty = true;
-  if (instance.entry.cohort.sleep?.mode !== "stop") return;
+  if (sleepPolicyOf(instance)?.mode !== "stop") return;
   for (const part of activeParts(instance)) updateContainerEntry(instance, part, { awaitsWake: true });
 }
 
 /** Derives the stage from the replica's state. Returns the time at which the stage or its status changes. */
 export function advanceStage(instance: Instance, isHalted: boolean, now: Instant): Instant | undefined {
-  const { cohort, desired, ready } = instance.entry;
-  if (cohort.sleep !== undefined) instance.sleep ??= createSleep(ready ? "awake" : "starting", now);
+  const { desired, ready } = instance.entry;
+  const policy = sleepPolicyOf(instance);
+  if (policy !== undefined) instance.sleep ??= createSleep(ready ? "awake" : "starting", now);
   const { sleep } = instance;
   if (sleep === undefined) return undefined;
   // A wake does not interrupt the stop, because a container may already have received its stop signal.
@@ -86,7 +97,7 @@ export function advanceStage(instance: Instance, isHalted: boolean, now: Instant
     return undefined;
   }
   sleep.since ??= now;
-  if (sleep.stage === "asleep" && !mayStayAsleep(instance, cohort.sleep)) enter(sleep, "waking", now);
+  if (sleep.stage === "asleep" && !mayStayAsleep(instance, policy)) enter(sleep, "waking", now);
   if (sleep.stage === "awake" && !isRunning) enter(sleep, "starting", now);
   if (sleep.stage === "awake" || sleep.stage === "asleep") return undefined;
   return advanceStart(instance, sleep, sleep.since, now);
@@ -94,7 +105,7 @@ export function advanceStage(instance: Instance, isHalted: boolean, now: Instant
 
 function advanceStart(instance: Instance, sleep: Sleep, since: Instant, now: Instant): Instant | undefined {
   const { entry } = instance;
-  const timeoutAt = since + (entry.cohort.sleep ?? sleepDefaults).waitMs;
+  const timeoutAt = since + (sleepPolicyOf(instance) ?? sleepDefaults).waitMs;
   const isOverdue = sleep.stage === "timed-out" || now >= timeoutAt;
   const ports = sleep.listening?.ports ?? [];
   if (areContainersReady(instance) && sleep.freezer === "thawed" && isListening(entry, ports, isOverdue))
@@ -125,8 +136,9 @@ function mayStayAsleep(instance: Instance, policy: SleepPolicy | undefined): boo
 }
 
 /** Returns true if the replica is not ready, even if its containers are, because it does not listen yet. */
-export function awaitsPorts({ sleep, entry }: Instance): boolean {
-  if (sleep?.since === undefined || entry.cohort.sleep === undefined) return false;
+export function awaitsPorts(instance: Instance): boolean {
+  const { sleep, entry } = instance;
+  if (sleep?.since === undefined || sleepPolicyOf(instance) === undefined) return false;
   return sleep.stage === "timed-out" || (sleep.stage === "starting" && expectedPorts(entry).length > 0);
 }
 
@@ -136,7 +148,7 @@ export function updateSleepStatus(instance: Instance, now: Instant): void {
   if (sleep === undefined) return;
   const isClean = sleep.hold === "none" && sleep.freezer === "thawed" && sleep.inFlight === undefined;
   const isUndone =
-    instance.entry.cohort.sleep === undefined &&
+    sleepPolicyOf(instance) === undefined &&
     isClean &&
     sleep.stage !== "waking" &&
     !isStoppingForSleep(instance);

@@ -2,6 +2,8 @@
  * The supervisor's in-memory state of a replica that may sleep, and the predicates with which the rest of the
  * supervisor respects that state. See "Sleep" in docs/internals/protocols/supervisor.md.
  */
+import { sleepConflicts } from "../../../model/deployment/sleep-conflicts.ts";
+import type { SleepPolicy } from "../../../model/deployment/sleep.ts";
 import type { Instant } from "../../machine.ts";
 import type { Part } from "../containers/part.ts";
 import { entryOf, type Instance } from "../promises/instance.ts";
@@ -42,6 +44,16 @@ export function createSleep(stage: SleepStage, now: Instant): Sleep {
     cpu: undefined,
     listening: undefined,
   };
+}
+
+/**
+ * Returns the deployment's sleep policy, unless the replica cannot sleep. During an update, the policy also
+ * reaches the replicas of the old template, which was never checked against it.
+ */
+export function sleepPolicyOf({ entry: { cohort, terms } }: Instance): SleepPolicy | undefined {
+  const { sleep } = cohort;
+  if (sleep === undefined || terms.run !== undefined) return undefined;
+  return sleepConflicts({ ...terms, sleep }).length === 0 ? sleep : undefined;
 }
 
 /** Returns the containers that run while the replica is awake. */

@@ -5,10 +5,10 @@
 import type { Instant } from "../../machine.ts";
 import { failureDelayMs } from "../containers/restart-policy.ts";
 import type { SupervisorOptions } from "../options.ts";
-import { entryOf, runIdOf, setPartMessage, type Instance } from "../promises/instance.ts";
+import { entryOf, phaseOf, runIdOf, setPartMessage, type Instance } from "../promises/instance.ts";
 import type { SleepInput, SleepStepEffect, SleepStepName, SleepStepResult } from "./protocol.ts";
 import { areContainersReady, fallAsleep, isIdle, noteUse } from "./stages.ts";
-import { activeParts, wakePollMs, type Sleep } from "./state.ts";
+import { activeParts, sleepPolicyOf, wakePollMs, type Sleep } from "./state.ts";
 
 /** A replica that uses at least this share of one core is not idle. */
 const busyCpuShare = 0.01;
@@ -35,9 +35,12 @@ export function nextSleepStep(instance: Instance, now: Instant): PlannedStep | u
 /** Yields the steps that the current state needs, the most urgent first. */
 function* neededSteps(instance: Instance, sleep: Sleep, now: Instant): Generator<PlannedStep> {
   const { stage, since, hold, freezer, cpu, listening } = sleep;
-  const policy = instance.entry.cohort.sleep;
+  const policy = sleepPolicyOf(instance);
   if (stage !== "asleep" && freezer !== "thawed") yield { step: "thaw", at: now };
-  if (since === undefined || instance.endpoint !== "ready") return;
+  if (instance.endpoint !== "ready") return;
+  // No container will start again, so the held clients must get their errors.
+  if (phaseOf(instance) === "completed" && hold !== "none") yield { step: "remove-hold", at: now };
+  if (since === undefined) return;
   const holdStep = holdStepOf(sleep, policy !== undefined);
   if (holdStep !== undefined) yield { step: holdStep, at: now };
   if (stage === "asleep") {
@@ -70,7 +73,7 @@ function holdStepOf({ stage, hold }: Sleep, hasPolicy: boolean): SleepStepName |
   if (!hasPolicy) return hold === "none" ? undefined : "remove-hold";
   if (stage === "asleep") return hold === "closed" ? undefined : "close-hold-if-idle";
   // An open hold stays open while a container restarts, because other containers may be serving clients.
-  if (stage === "starting" && hold !== "unknown") return hold === "none" ? "close-hold" : undefined;
+  if (stage === "starting") return hold === "none" ? "close-hold" : undefined;
   return hold === "open" ? undefined : "open-hold";
 }
 
@@ -79,7 +82,7 @@ export function beginSleepStep(instance: Instance, sleep: Sleep, step: SleepStep
   sleep.inFlight = step;
   if (step === "freeze") sleep.freezer = "unknown";
   if (step === "close-hold" || step === "close-hold-if-idle") sleep.hold = "unknown";
-  const { terms, cohort } = instance.entry;
+  const { terms } = instance.entry;
   const running = instance.parts.filter(({ state }) => state.kind === "running");
   return {
     kind: "sleep-step",
@@ -87,7 +90,7 @@ export function beginSleepStep(instance: Instance, sleep: Sleep, step: SleepStep
     terms,
     endpointId: instance.endpointId,
     containerIds: running.map((part) => runIdOf(instance, part)),
-    idleMs: cohort.sleep?.idleMs ?? 0,
+    idleMs: sleepPolicyOf(instance)?.idleMs ?? 0,
   };
 }
 
@@ -127,7 +130,9 @@ function stepDone(
   now: Instant,
 ): void {
   const { cpuMicros = 0, usedMsAgo, ports = [] } = result;
-  if (sleep.failure?.step === step) sleep.failure = undefined;
+  const failed = sleep.failure?.step;
+  const isObsolete = failed === "freeze" && sleepPolicyOf(instance)?.mode !== "freeze";
+  if (failed === step || isObsolete) sleep.failure = undefined;
   if (sleep.failure === undefined || step === "remove-hold") setFailureMessage(instance, undefined);
   switch (step) {
     case "open-hold":

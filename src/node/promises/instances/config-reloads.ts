@@ -19,6 +19,7 @@ import { signalNumberOf } from "../../../model/container/signal.ts";
 import type { GroupId, PromiseId } from "../../../model/ids.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
+import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -182,7 +183,10 @@ export class Reloads {
       return false;
     const now = clock.now();
     const isProbed = (container.probes.startup ?? container.probes.readiness) !== undefined;
-    const isReady = view.report.containers.some(({ name, ready }) => name === container.name && ready);
+    // A stopped replica is reported as ready throughout its wake, while its processes are still starting.
+    const isWaking = view.cohort.sleep?.mode === "stop" && isAsleepOrWaking(view.report);
+    const isReady =
+      !isWaking && view.report.containers.some(({ name, ready }) => name === container.name && ready);
     const isUp = isReady
       ? isProbed || now >= startedAt + unprobedStartMs
       : now >= (next.signalledAt ?? now) + unreadyMsMax;
