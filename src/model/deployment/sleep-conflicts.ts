@@ -1,5 +1,4 @@
 /** The fields of a spec that cannot be combined with a sleep policy. */
-import { scrapePlaceOf } from "../usage/scrape-target.ts";
 import { scrapePort } from "./sleep.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "./spec.ts";
 
@@ -38,13 +37,12 @@ export function sleepConflicts({
     add(["template", "networkMode"], "a node cannot hold the clients of a replica on the host network");
   if (template.networkMode === "none")
     add(["template", "networkMode"], "no client can wake a replica that has no network");
-  if (scrapePlaceOf(template) === undefined) return conflicts;
   for (const [index, { ports }] of template.containers.entries())
-    for (const [at, { container }] of ports.entries())
-      if (container === scrapePort)
+    for (const [at, { container, protocol }] of ports.entries())
+      if (container === scrapePort && protocol === "tcp")
         add(
           ["template", "containers", index, "ports", at],
-          `port ${scrapePort} is reserved for scrapes when the label metrics is set`,
+          `TCP port ${scrapePort} is reserved for metric scrapes, and wakes no replica`,
           "use another port",
         );
   return conflicts;

@@ -71,7 +71,7 @@ test.each([
   "restart: never",
   "network: host",
   "network: none",
-  "ports: [65090]\nlabels: { metrics: 80 }",
+  "ports: [65090]",
 ])("%j in a manifest with min: 0 gives one error, at its line", async (field) => {
   const { errors } = await apply(manifest("{ min: 0, max: 2, cpu: 60% }", `${field}\nresources: { cpu: 1 }`));
   expect(errors).toMatch(/1 error[^]*:4:\d+: .*cannot be combined with scale to zero/);
@@ -83,7 +83,7 @@ test.each([
   "network_mode: none",
   "deploy: { mode: global }",
   "x-muster-job: {}",
-  'ports: ["80:65090"]\n    labels: { metrics: 80 }',
+  'ports: ["80:65090"]',
 ])("%j in a Compose file with min: 0 gives one error, at its line", async (key) => {
   expect((await apply(compose(key))).errors).toMatch(
     /1 error[^]*:5:\d+: .*cannot be combined with scale to zero/,
