@@ -8,7 +8,7 @@ import type { Lab } from "./lab.ts";
 import { innerPid, isAlive, killProcess } from "./processes.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
 import { until } from "./until.ts";
-import { DeploymentObserver, type LiveContainer } from "./deployment-observer.ts";
+import { DeploymentObserver, sleepsWithoutProcess, type LiveContainer } from "./deployment-observer.ts";
 
 /**
  * The kinds of failure that run by default. `replica` kills a container's main process. `holder` cuts the
@@ -125,9 +125,9 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
     await until(`${key.namespace}/${key.name} has recovered`, options, async () => {
       if (failure !== undefined) throw failure;
       // Listing processes is cheaper than an API request, so query the nodes only once enough replicas are
-      // running. A sleeping replica may have no process.
+      // running.
       if (!injection.hasHit()) return "the victim has not died yet";
-      if (view.spec.sleep === undefined && observer.live().length < view.desired)
+      if (!sleepsWithoutProcess(view) && observer.live().length < view.desired)
         return `${observer.live().length} of ${view.desired} replicas are running`;
       const now = await observer.deployment();
       const missing = now === undefined ? "no node responds" : observer.missing(now);

@@ -17,6 +17,11 @@ export interface LiveContainer {
   readonly pids: readonly number[];
 }
 
+/** Returns whether the cgroups of the deployment's sleeping replicas are empty. */
+export function sleepsWithoutProcess({ spec }: DeploymentView): boolean {
+  return spec.sleep?.mode === "stop" && spec.template.runtime === "process";
+}
+
 export class DeploymentObserver {
   readonly #lab: Lab;
   readonly #key: DeploymentKey;
@@ -33,7 +38,9 @@ export class DeploymentObserver {
   live(): readonly LiveContainer[] {
     // A container name consists of the deployment name, replica, promise hash, container index and attempt.
     const pattern = new RegExp(`^${this.#key.name}-(\\d+)-[0-9a-f]{16}-\\d+-\\d+$`);
-    return this.#lab.machines.flatMap(({ name: machine }) =>
+    // A frozen process outlives the power cut of its machine until the lab thaws it.
+    const powered = this.#lab.machines.filter(({ name }) => this.#lab.isOn(name));
+    return powered.flatMap(({ name: machine }) =>
       [...this.#lab.containersOf(machine)].flatMap(([container, all]) => {
         const replica = pattern.exec(container)?.[1];
         const pids = all.filter(isAlive);
@@ -52,7 +59,7 @@ export class DeploymentObserver {
 
   /**
    * Returns why the deployment is not healthy, or undefined if its leader reports all replicas as running and
-   * each replica has a process or is asleep on a powered machine.
+   * each replica has a process or sleeps without one on a powered machine.
    */
   missing(view: DeploymentView): string | undefined {
     if (view.freshness.source !== "steward")
@@ -62,7 +69,7 @@ export class DeploymentObserver {
       return `${running.length} of ${view.desired} replicas are reported as running`;
     const exists = (replica: ReplicaView): boolean =>
       this.processesOf(replica).length > 0 ||
-      (replica.sleep === "asleep" && this.#lab.isOn(replica.nodeName));
+      (sleepsWithoutProcess(view) && replica.sleep === "asleep" && this.#lab.isOn(replica.nodeName));
     const slots = new Set(running.filter(exists).map(({ replica }) => replica));
     return slots.size < view.desired ? `${slots.size} of ${view.desired} replicas have a process` : undefined;
   }
