@@ -6,6 +6,7 @@ import { specOf } from "../core/cohort/testing/simulated-node.ts";
 import { defined } from "../model/assert.ts";
 import { machineProblem } from "../model/permissions/confinement.ts";
 import { machineAccesses } from "../model/permissions/machine-access.ts";
+import { sleepDefaults } from "../model/deployment/sleep.ts";
 import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
 import { formatRefusal } from "./refusal.ts";
 
@@ -25,6 +26,16 @@ test.each<[string, UserChange, Partial<DeploymentSpec>]>([
     "cannot be set; select the machines with the field place",
     { kind: "scale", replicas: 2 },
     { place: { everywhere: true } },
+  ],
+  [
+    "NAME is autoscaled by its field scale: up to 3 replicas at 50%",
+    { kind: "scale", replicas: 2 },
+    { scale: { min: 1, max: 3, cpuPercent: 50 }, sleep: sleepDefaults },
+  ],
+  [
+    "NAME is autoscaled by its field scale: 11 to 30 replicas at 50%",
+    { kind: "scale", replicas: 2 },
+    { scale: { min: 11, max: 30, cpuPercent: 50 } },
   ],
   [
     "from available to exclusive; stop it first (muster",

@@ -37,6 +37,9 @@ const messages: Table = {
   "{count} is not a number of replicas": "{count} is not a valid replica count",
   "{name} is a job: it is on with 1 replica, and stopped with 0":
     "{name} is a job: scale it to 1 to enable it, or to 0 to stop it",
+  // A spec stores `min: 0` as a minimum of 1 with a sleep policy, so the wording must be true for both.
+  "{name} follows its load, by the field scale: 1 to {*rest}":
+    "{name} is autoscaled by its field scale: up to {*rest}",
   "{name} follows its load, by the field scale: {*scale}":
     "{name} is autoscaled by its field scale: {*scale}",
   "{name} has one replica on each machine for it, however many there are":
