@@ -88,6 +88,7 @@ exec "$@"`,
       const place = async (changed: Partial<CgroupParentOptions>): Promise<string> =>
         (await openCgroupParent({ log: silentLogger }, { ...options, ...changed })).group;
       expect(await place({ chosen: "/mine" })).toBe("/mine");
+      expect(await place({ chosen: "mine" })).toBe("/mine");
       expect(await place({ systemdMark: join(directory, "none") })).toBe("/muster/abc");
       expect(await place({ runProgram: program("refuses", "echo no bus >&2; exit 1") })).toBe("/muster/abc");
       expect(await place({ controlProgram: "no-such-program" })).toBe("/muster/abc");

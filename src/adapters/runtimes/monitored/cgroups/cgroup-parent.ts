@@ -40,7 +40,8 @@ export async function openCgroupParent(
   { log }: { readonly log: Logger },
   options: CgroupParentOptions,
 ): Promise<CgroupParent> {
-  const group = options.chosen ?? defaultParent(options);
+  // The path is appended to each hierarchy's mount point, so it must be absolute.
+  const group = options.chosen?.replace(/^\/?/, "/") ?? defaultParent(options);
   const place = { group, close: () => undefined };
   if (options.chosen !== undefined || !existsSync(options.systemdMark) || process.getuid?.() !== 0)
     return place;
