@@ -129,7 +129,7 @@ test("a replica that listens on another undeclared port after a wake becomes rea
   await expectServed(150);
 });
 
-test("the message about a failed freeze ends with a change to sleep: stop", async () => {
+test("a failed freeze is a problem and no sleep, until a change to sleep: stop", async () => {
   await boot(({ doubles }) => ({
     doubles: {
       ...doubles,
@@ -138,10 +138,25 @@ test("the message about a failed freeze ends with a change to sleep: stop", asyn
   }));
   await declare({ sleep: policyOf("freeze") });
   await world.run(8_000);
-  expect((await replica()).message).toContain("no freezer");
+  expect((await replica()).problems).toMatchObject([{ message: expect.stringContaining("no freezer") }]);
+  expect(
+    agent()
+      .cohorts()[0]
+      ?.state?.history.map(({ kind }) => kind),
+  ).not.toContain("asleep");
   await declare({ sleep: policyOf("stop") });
   await expectAsleep();
-  expect(await replica()).not.toHaveProperty("message");
+  expect(await replica()).not.toHaveProperty("problems");
+});
+
+test("the restart of a killed frozen container is dated at the restart", async () => {
+  await bootAsleep("freeze");
+  const killedMs = world.clock.wallMs();
+  holder().machine.kill(container().spec.id);
+  await expectAsleep();
+  const { restarts, sinceMs } = await replica();
+  expect(restarts).toBe(1);
+  expect(sinceMs).toBeWithin(killedMs, killedMs + 200);
 });
 
 test("the hanging probes of another deployment do not delay a wake", async () => {

@@ -234,7 +234,7 @@ test("a replica on a fabric without holds serves, stays awake and says why", asy
   await world.run(20_000);
   expect(await replica()).toMatchObject({
     ready: true,
-    message: expect.stringContaining("cannot hold clients"),
+    problems: [{ message: expect.stringContaining("cannot hold clients") }],
   });
   await expectServed(0);
 });

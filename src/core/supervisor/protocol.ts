@@ -93,6 +93,8 @@ export interface PromiseEntry {
   /** The problems that the replica reports about itself through the API. Absent if there are none. */
   readonly reported?: { readonly problems: readonly ReportedProblem[]; readonly ttlMs: number };
   readonly sleep?: SleepStatus;
+  /** Set while a step of scale to zero keeps failing. A restarted agent drops the field, and tries again. */
+  readonly sleepProblem?: ReportedProblem;
   /** The ports on which the replica listened when it last fell asleep. */
   readonly portsBeforeSleep?: readonly ListeningPort[];
   /** Wall clock, milliseconds since 1970, when the phase began. */

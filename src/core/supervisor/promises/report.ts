@@ -19,10 +19,12 @@ import type { SupervisorOptions } from "../options.ts";
 import { partPhaseOf } from "../containers/part.ts";
 import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";
 import { timeoutReason } from "../sleep/listening.ts";
-import { awaitsPorts, updateSleepStatus } from "../sleep/stages.ts";
+import { awaitsPorts } from "../sleep/stages.ts";
+import { updateSleepStatus } from "../sleep/status.ts";
 
 export function reportOf(entry: PromiseEntry): InstanceReport {
-  const { chosenPorts, network, containers, phase, ready, reported, sinceMs, sleep } = entry;
+  const problems = (entry.reported?.problems ?? []).concat(entry.sleepProblem ?? []);
+  const { chosenPorts, network, containers, phase, ready, sinceMs, sleep } = entry;
   const isStopping = phase === "stopping";
   // Omit the exit code while the replica is stopping. The final status report includes the exit code.
   const exitCode = isStopping ? undefined : entry.exitCode;
@@ -34,13 +36,17 @@ export function reportOf(entry: PromiseEntry): InstanceReport {
     seq: entry.seq,
     phase,
     ready,
-    restarts: containers.reduce((sum, { starts }) => sum + Math.max(0, starts - 1), 0),
+    restarts: restartsOf(entry),
     ...omitUndefined({ exitCode, message }),
     sinceMs,
     ...omitUndefined({ imageDigest, chosenPorts, network, sleep }),
-    ...(reported === undefined || entry.desired === "released" ? {} : { problems: reported.problems }),
+    ...(problems.length === 0 || entry.desired === "released" ? {} : { problems }),
     containers: isStopping || phase === "stopped" ? [] : containerReports(entry),
   };
+}
+
+function restartsOf({ containers }: PromiseEntry): number {
+  return containers.reduce((sum, { starts }) => sum + Math.max(0, starts - 1), 0);
 }
 
 function namesOf({ terms: { template } }: PromiseEntry): readonly string[] {
@@ -152,9 +158,13 @@ export function updateReport(
   wallMs: number,
   options: SupervisorOptions,
 ): void {
-  updateSleepStatus(instance, now);
+  updateSleepStatus(instance, now, wallMs);
   const phase = phaseOf(instance);
-  if (phase !== instance.entry.phase) updateEntry(instance, { phase, sinceMs: wallMs });
+  // A replica stays in the phase `running` if a container restarts during a sleep or a wake.
+  const last = instance.reportedEntry;
+  const hasRestarted =
+    last !== undefined && isAsleepOrWaking(last) && restartsOf(last) !== restartsOf(instance.entry);
+  if (phase !== instance.entry.phase || hasRestarted) updateEntry(instance, { phase, sinceMs: wallMs });
   for (const part of instance.parts) {
     const entry = entryOf(instance, part);
     const partPhase = partPhaseOf(part, entry, phase);

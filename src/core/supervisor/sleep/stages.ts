@@ -1,5 +1,5 @@
-/** The transitions between the stages of a replica that may sleep, and the status that each stage reports. */
-import { sleepDefaults, type SleepPolicy, type SleepStatus } from "../../../model/deployment/sleep.ts";
+/** The transitions between the stages of a replica that may sleep. */
+import { sleepDefaults, type SleepPolicy } from "../../../model/deployment/sleep.ts";
 import type { Instant } from "../../machine.ts";
 import { haltNext } from "../containers/halt.ts";
 import type { Part } from "../containers/part.ts";
@@ -22,7 +22,7 @@ import {
 } from "./state.ts";
 
 /** A faster wake is not reported, because a report's disk write would delay the waiting clients. */
-const wakingReportDelayMs = 1_000;
+export const wakingReportDelayMs = 1_000;
 
 function enter(sleep: Sleep, stage: SleepStage, now: Instant): void {
   sleep.stage = stage;
@@ -140,39 +140,4 @@ export function awaitsPorts(instance: Instance): boolean {
   const { sleep, entry } = instance;
   if (sleep?.since === undefined || sleepPolicyOf(instance) === undefined) return false;
   return sleep.stage === "timed-out" || (sleep.stage === "starting" && expectedPorts(entry).length > 0);
-}
-
-/** Sets the sleep status for the next report, and drops the sleep state once a removed policy is undone. */
-export function updateSleepStatus(instance: Instance, now: Instant): void {
-  const { sleep } = instance;
-  if (sleep === undefined) return;
-  const isClean = sleep.hold === "none" && sleep.freezer === "thawed" && sleep.inFlight === undefined;
-  const isUndone =
-    sleepPolicyOf(instance) === undefined &&
-    isClean &&
-    sleep.stage !== "waking" &&
-    !isStoppingForSleep(instance);
-  if (isUndone) instance.sleep = undefined;
-  const { sleep: before, ...entry } = instance.entry;
-  const status = isUndone ? undefined : statusOf(sleep, before, now);
-  if (status !== before) instance.entry = status === undefined ? entry : { ...entry, sleep: status };
-}
-
-function statusOf(
-  { stage, since, inFlight }: Sleep,
-  before: SleepStatus | undefined,
-  now: Instant,
-): SleepStatus | undefined {
-  switch (stage) {
-    case "starting":
-      return undefined;
-    case "awake":
-      // The clients are let through first, and the report's disk write follows.
-      return inFlight === "open-hold" && before !== "timed-out" ? before : undefined;
-    case "waking":
-      return before === "asleep" && now < (since ?? now) + wakingReportDelayMs ? before : stage;
-    case "asleep":
-    case "timed-out":
-      return stage;
-  }
 }

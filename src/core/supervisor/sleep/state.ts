@@ -24,7 +24,14 @@ export interface Sleep {
   freezer: "thawed" | "frozen" | "reclaimed" | "unknown";
   inFlight: SleepStepName | undefined;
   /** The last failed step, until the same step succeeds. Other steps do not wait for `retryAt`. */
-  failure: { readonly step: SleepStepName; readonly count: number; readonly retryAt: Instant } | undefined;
+  failure:
+    | {
+        readonly step: SleepStepName;
+        readonly count: number;
+        readonly message: string;
+        readonly retryAt: Instant;
+      }
+    | undefined;
   /** The last time at which the replica is known to have been in use. */
   usedAt: Instant;
   cpu: { readonly at: Instant; readonly micros: number } | undefined;

@@ -5,7 +5,7 @@
 import type { Instant } from "../../machine.ts";
 import { failureDelayMs } from "../containers/restart-policy.ts";
 import type { SupervisorOptions } from "../options.ts";
-import { entryOf, phaseOf, runIdOf, setPartMessage, type Instance } from "../promises/instance.ts";
+import { phaseOf, runIdOf, type Instance } from "../promises/instance.ts";
 import type { SleepInput, SleepStepEffect, SleepStepName, SleepStepResult } from "./protocol.ts";
 import { areContainersReady, fallAsleep, isIdle, noteUse } from "./stages.ts";
 import { activeParts, sleepPolicyOf, wakePollMs, type Sleep } from "./state.ts";
@@ -14,7 +14,6 @@ import { activeParts, sleepPolicyOf, wakePollMs, type Sleep } from "./state.ts";
 const busyCpuShare = 0.01;
 const cpuPeriodMsMin = 500;
 const cpuPeriodMsMax = 10_000;
-const failurePrefix = "scale to zero failed: ";
 
 export interface PlannedStep {
   readonly step: SleepStepName;
@@ -115,11 +114,15 @@ export function applySleepInput(
   sleep.inFlight = undefined;
   if (input.kind === "sleep-step-done") return stepDone(instance, sleep, step, input, now);
   const count = (sleep.failure?.count ?? 0) + 1;
-  sleep.failure = { step, count, retryAt: now + failureDelayMs(count, false, options) };
+  sleep.failure = {
+    step,
+    count,
+    message: input.message,
+    retryAt: now + failureDelayMs(count, false, options),
+  };
   noteUse(sleep, now, now);
   // The stop of a released replica must go on. SIGKILL and `remove` also work on a frozen container.
   if (step === "thaw" && instance.entry.desired === "released") sleep.freezer = "thawed";
-  else setFailureMessage(instance, `${failurePrefix}${input.message}`);
 }
 
 function stepDone(
@@ -131,9 +134,10 @@ function stepDone(
 ): void {
   const { cpuMicros = 0, usedMsAgo, ports = [] } = result;
   const failed = sleep.failure?.step;
-  const isObsolete = failed === "freeze" && sleepPolicyOf(instance)?.mode !== "freeze";
+  const isObsolete =
+    (failed === "freeze" && sleepPolicyOf(instance)?.mode !== "freeze") ||
+    (failed === "close-hold" && step === "open-hold");
   if (failed === step || isObsolete) sleep.failure = undefined;
-  if (sleep.failure === undefined || step === "remove-hold") setFailureMessage(instance, undefined);
   switch (step) {
     case "open-hold":
       sleep.hold = "open";
@@ -168,11 +172,4 @@ function stepDone(
     case "list-ports":
       sleep.listening = { at: now, ports };
   }
-}
-
-/** Sets or clears the message about a failed step, unless the first container has another message. */
-function setFailureMessage(instance: Instance, message: string | undefined): void {
-  const [part] = activeParts(instance);
-  if (part !== undefined && entryOf(instance, part).message?.startsWith(failurePrefix) !== false)
-    setPartMessage(instance, part, message);
 }

@@ -59,7 +59,7 @@ export class SleepSteps {
       feed({ kind: "sleep-step-done", promise, ...(await this.#perform(effect)) });
     } catch (error) {
       const { message } = failureOf(error);
-      logger.warn("a step of scale to zero failed", { promise, step: effect.step, message });
+      logger.warn("a step of scale to zero failed", { promise, step: effect.step, error: message });
       feed({ kind: "sleep-step-failed", promise, message });
     }
   }
