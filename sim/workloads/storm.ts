@@ -298,6 +298,8 @@ class Storm {
   async #checkIdle(problems: string[]): Promise<void> {
     const world = this.#world;
     await world.run(settleMs);
+    // A replica with an init container takes seconds to move, and the load already looks even meanwhile.
+    await world.until(() => this.#hasConverged(), moveMs, stepMs);
     // Replicas may move one by one for as long as the load is uneven.
     let before = activity(world);
     for (let turn = 0, last = ""; isUneven(world) && last !== before && turn < rebalanceRoundsMax; turn++) {
