@@ -344,7 +344,7 @@ test("V1 detects a runtime that creates containers from the wrong image", async 
         name === "create"
           ? (spec: Parameters<ContainerRuntime["create"]>[0]) =>
               target.create({ ...spec, layers: ["/other"] })
-          : target[name].bind(target),
+          : target[name]?.bind(target),
     });
   await withFleet({ runtime }, async ({ world, ledger }) => {
     await world.run(2_000);

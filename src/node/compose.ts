@@ -17,9 +17,7 @@ import {
   openCgroupParent,
 } from "../adapters/runtimes/monitored/cgroups/cgroup-parent.ts";
 import { ProcessGuard } from "../adapters/runtimes/guard/process-guard.ts";
-import { ociRuntime, ociRuntimeDefaults } from "../adapters/runtimes/oci/oci-runtime.ts";
-import { processRuntime, processRuntimeDefaults } from "../adapters/runtimes/process/process-runtime.ts";
-import { RuntimeRouter } from "../adapters/runtimes/runtime-router.ts";
+import { openRuntimes } from "../adapters/runtimes/open-runtimes.ts";
 import { NetworkProber } from "../adapters/probers/network-prober.ts";
 import { openVolumes } from "../adapters/volumes/local-copier.ts";
 import { SqliteStore } from "../adapters/stores/sqlite-store.ts";
@@ -228,7 +226,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       clock,
       entropy,
       logger,
-      runtime: runtimesOf(options, { clock, logger, cgroupParent }),
+      runtime: openRuntimes({ clock, log: logger }, { ...options, cgroupParent }),
       guard: new ProcessGuard(
         { log: logger },
         {
@@ -362,33 +360,6 @@ function capacityOf({ cpuMillis, memoryBytes }: NodeOptions): Resources {
     cpuMillis: cpuMillis ?? availableParallelism() * 1_000,
     memoryBytes: memoryBytes ?? Math.floor(totalmem() * memoryShare),
   };
-}
-
-function runtimesOf(
-  { dataDirectory, selfCommand }: NodeOptions,
-  { clock, logger, cgroupParent }: Pick<Parts, "clock" | "logger" | "cgroupParent">,
-): RuntimeRouter {
-  const shared = { cgroupParent, reclaimCommand: [...selfCommand, "internal-reclaim"] };
-  return new RuntimeRouter({
-    oci: ociRuntime(
-      { clock, log: logger },
-      {
-        ...ociRuntimeDefaults,
-        root: join(dataDirectory, "containers"),
-        ...shared,
-        copyCommand: [...selfCommand, "internal-copy"],
-      },
-    ),
-    process: processRuntime(
-      { clock, log: logger },
-      {
-        ...processRuntimeDefaults,
-        root: join(dataDirectory, "processes"),
-        launchCommand: [...selfCommand, "internal-launch"],
-        ...shared,
-      },
-    ),
-  });
 }
 
 /** Creates the replica network of this machine, and the overlay that connects it to other machines. */

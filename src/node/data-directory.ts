@@ -9,7 +9,9 @@ const knownNames: ReadonlySet<string> = new Set([
   "agent.log.1",
   "api-token",
   "cni",
+  "containerd",
   "containers",
+  "docker",
   "identity",
   "images",
   "leases",
@@ -22,7 +24,9 @@ const knownNames: ReadonlySet<string> = new Set([
   "network",
   "processes",
   "sockets",
+  "vm",
   "volumes",
+  "wasm",
 ]);
 
 /**

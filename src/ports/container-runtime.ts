@@ -253,6 +253,8 @@ export interface ContainerRuntime {
    * replaced. Empty for an unknown ID.
    */
   writtenVolumes(id: string): Promise<readonly string[]>;
+  /** Removes the files that the runtime derived from images whose layers no longer exist. */
+  prune?(): Promise<void>;
   /** Stops watching. Containers keep running. */
   close(): Promise<void>;
 }

@@ -1,41 +1,53 @@
 /**
- * Combines a node's two container runtimes, OCI and process. `create` goes to the runtime named in the spec,
- * and later calls go to the runtime that has the container. Containers from an earlier agent are found by
- * listing both runtimes.
+ * The combination of a node's container runtimes. `create` goes to the adapter for the runtime that the spec
+ * names, and later calls go to the adapter that has the container. An optional adapter is loaded on first use,
+ * so that it costs other nodes no memory.
  */
 import type { ExecRequest, ExecSession } from "../../model/container/exec.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
 import type { LimitCounts } from "../../model/problems/limit-hits.ts";
-import type {
-  ContainerRuntime,
-  ContainerSpec,
-  ContainerStatus,
-  ContainerUsage,
-  LogReadOptions,
-  AttachOptions,
+import { runtimeOf, type AdapterName } from "../../model/runtimes/runtime-table.ts";
+import {
+  RuntimeError,
+  type ContainerRuntime,
+  type ContainerSpec,
+  type ContainerStatus,
+  type ContainerUsage,
+  type LogReadOptions,
+  type AttachOptions,
 } from "../../ports/container-runtime.ts";
 import type { FileSpec } from "../../model/deployment/spec.ts";
 
-/** Any other runtime name refers to an OCI runtime: runc, crun, runsc or a path. */
-export const processRuntimeName = "process";
+export interface OptionalAdapter {
+  readonly name: AdapterName;
+  /** True if an earlier agent used the adapter, which may therefore have containers. */
+  readonly wasUsed: boolean;
+  load(): Promise<ContainerRuntime>;
+}
 
 export interface RuntimeRouterPorts {
   readonly oci: ContainerRuntime;
   readonly process: ContainerRuntime;
+  readonly optional?: readonly OptionalAdapter[];
 }
 
+type Listener = (status: ContainerStatus) => void;
+
 export class RuntimeRouter implements ContainerRuntime {
-  readonly #oci: ContainerRuntime;
-  readonly #process: ContainerRuntime;
+  readonly #ports: RuntimeRouterPorts;
+  readonly #loaded: ContainerRuntime[];
+  readonly #loads = new Map<AdapterName, Promise<ContainerRuntime>>();
+  /** The functions that unsubscribe each listener from the loaded adapters. */
+  readonly #listeners = new Map<Listener, (() => void)[]>();
   readonly #runtimeById = new Map<string, ContainerRuntime>();
 
   constructor(ports: RuntimeRouterPorts) {
-    this.#oci = ports.oci;
-    this.#process = ports.process;
+    this.#ports = ports;
+    this.#loaded = [ports.oci, ports.process];
   }
 
   async create(spec: ContainerSpec): Promise<void> {
-    const runtime = spec.runtime === processRuntimeName ? this.#process : this.#oci;
+    const runtime = await this.#adapter(runtimeOf(spec).adapter);
     this.#runtimeById.set(spec.id, runtime);
     await runtime.create(spec);
     if (spec.replaces !== undefined) this.#runtimeById.delete(spec.replaces);
@@ -71,16 +83,18 @@ export class RuntimeRouter implements ContainerRuntime {
   }
 
   async list(): Promise<readonly ContainerStatus[]> {
-    const both = [this.#oci, this.#process];
-    const lists = await Promise.all(both.map((runtime) => runtime.list()));
-    for (const [at, runtime] of both.entries())
+    const all = await this.#used();
+    const lists = await Promise.all(all.map((runtime) => runtime.list()));
+    for (const [at, runtime] of all.entries())
       for (const { id } of lists[at] ?? []) this.#runtimeById.set(id, runtime);
     return lists.flat();
   }
 
-  watch(listener: (status: ContainerStatus) => void): () => void {
-    const stops = [this.#oci.watch(listener), this.#process.watch(listener)];
+  watch(listener: Listener): () => void {
+    const stops = this.#loaded.map((runtime) => runtime.watch(listener));
+    this.#listeners.set(listener, stops);
     return () => {
+      this.#listeners.delete(listener);
       for (const stop of stops) stop();
     };
   }
@@ -106,7 +120,7 @@ export class RuntimeRouter implements ContainerRuntime {
   }
 
   async usage(): Promise<readonly ContainerUsage[]> {
-    return (await Promise.all([this.#oci.usage(), this.#process.usage()])).flat();
+    return (await Promise.all((await this.#used()).map((runtime) => runtime.usage()))).flat();
   }
 
   async cpuMicros(id: string): Promise<number> {
@@ -118,12 +132,46 @@ export class RuntimeRouter implements ContainerRuntime {
   }
 
   async writtenVolumes(id: string): Promise<readonly string[]> {
-    // Only OCI containers have an image, and therefore volumes that an image declares.
-    return this.#oci.writtenVolumes(id);
+    const runtime = await this.#runtimeOf(id);
+    // A process has no image, and therefore no volumes that an image declares.
+    return runtime === this.#ports.process ? [] : runtime.writtenVolumes(id);
+  }
+
+  async prune(): Promise<void> {
+    await Promise.all((await this.#used()).map(async (runtime) => runtime.prune?.()));
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.#oci.close(), this.#process.close()]);
+    await Promise.all(this.#loaded.map((runtime) => runtime.close()));
+  }
+
+  /** Returns every adapter that may have containers. */
+  async #used(): Promise<readonly ContainerRuntime[]> {
+    for (const { name, wasUsed } of this.#ports.optional ?? []) if (wasUsed) await this.#adapter(name);
+    return [...this.#loaded];
+  }
+
+  async #adapter(name: AdapterName): Promise<ContainerRuntime> {
+    if (name === "oci" || name === "process") return this.#ports[name];
+    const load = this.#loads.get(name) ?? this.#load(name);
+    this.#loads.set(name, load);
+    try {
+      return await load;
+    } catch (error) {
+      this.#loads.delete(name);
+      throw error;
+    }
+  }
+
+  async #load(name: AdapterName): Promise<ContainerRuntime> {
+    const runtime = await this.#ports.optional?.find((adapter) => adapter.name === name)?.load();
+    if (runtime === undefined) {
+      const detail = `this node does not have the runtime ${name}`;
+      throw new RuntimeError(detail, { code: "unavailable", detail });
+    }
+    for (const [listener, stops] of this.#listeners) stops.push(runtime.watch(listener));
+    this.#loaded.push(runtime);
+    return runtime;
   }
 
   /**
@@ -132,6 +180,6 @@ export class RuntimeRouter implements ContainerRuntime {
    */
   async #runtimeOf(id: string): Promise<ContainerRuntime> {
     if (!this.#runtimeById.has(id)) await this.list();
-    return this.#runtimeById.get(id) ?? this.#oci;
+    return this.#runtimeById.get(id) ?? this.#ports.oci;
   }
 }

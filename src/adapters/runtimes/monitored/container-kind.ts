@@ -54,6 +54,8 @@ export interface ContainerKind {
    * idempotent.
    */
   release(container: MonitoredContainer): Promise<void>;
+  /** See `ContainerRuntime.prune`. */
+  prune?(): Promise<void>;
   /** Closes this object and leaves the containers running. */
   close(): Promise<void>;
 }

@@ -284,6 +284,10 @@ export class MonitoredContainers implements ContainerRuntime {
     );
   }
 
+  async prune(): Promise<void> {
+    await this.#open().kind.prune?.();
+  }
+
   async close(): Promise<void> {
     this.#exits.close();
     this.#inotify.close();

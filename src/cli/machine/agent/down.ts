@@ -136,7 +136,7 @@ async function forget(directory: string): Promise<void> {
  * nothing would track the containers afterwards.
  */
 async function forgetStoppedAgent(directory: string): Promise<void> {
-  const left = ["containers", "processes"].flatMap((runtime) => {
+  const left = ["containers", "processes", "vm", "containerd", "docker", "wasm"].flatMap((runtime) => {
     const place = join(directory, runtime, "containers");
     return existsSync(place) ? readdirSync(place) : [];
   });

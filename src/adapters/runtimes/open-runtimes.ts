@@ -1,0 +1,43 @@
+/** The configuration of a node's runtime adapters. Each has its own directory in the data directory. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import type { AdapterName } from "../../model/runtimes/runtime-table.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { ContainerRuntime } from "../../ports/container-runtime.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { ociRuntime, ociRuntimeDefaults } from "./oci/oci-runtime.ts";
+import { processRuntime, processRuntimeDefaults } from "./process/process-runtime.ts";
+import { RuntimeRouter } from "./runtime-router.ts";
+
+export interface RuntimesOptions {
+  readonly dataDirectory: string;
+  /** The command line that starts this program. */
+  readonly selfCommand: readonly string[];
+  readonly cgroupParent: string;
+}
+
+export function openRuntimes(
+  ports: { readonly clock: Clock; readonly log: Logger },
+  options: RuntimesOptions,
+): RuntimeRouter {
+  const { dataDirectory, selfCommand, cgroupParent } = options;
+  const shared = {
+    cgroupParent,
+    reclaimCommand: [...selfCommand, "internal-reclaim"],
+    copyCommand: [...selfCommand, "internal-copy"],
+    launchCommand: [...selfCommand, "internal-launch"],
+  };
+  const loaders: readonly (readonly [AdapterName, (root: string) => Promise<ContainerRuntime>])[] = [];
+  return new RuntimeRouter({
+    oci: ociRuntime(ports, { ...ociRuntimeDefaults, ...shared, root: join(dataDirectory, "containers") }),
+    process: processRuntime(ports, {
+      ...processRuntimeDefaults,
+      ...shared,
+      root: join(dataDirectory, "processes"),
+    }),
+    optional: loaders.map(([name, load]) => {
+      const root = join(dataDirectory, name);
+      return { name, wasUsed: existsSync(root), load: () => load(root) };
+    }),
+  });
+}
