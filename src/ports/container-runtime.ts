@@ -18,6 +18,7 @@ import type {
   Propagation,
   RuntimeSettings,
   SharedSettings,
+  Unikernel,
 } from "../model/deployment/spec.ts";
 import type { MachineNamespace } from "../model/deployment/template.ts";
 import type { ContainerCounters } from "../model/usage/usage.ts";
@@ -99,6 +100,7 @@ export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResour
   readonly imageVolumes?: readonly string[];
   /** The name or absolute path of an OCI runtime, such as `runc`. Defaults to the node's runtime. */
   readonly runtime?: string;
+  readonly vm?: Unikernel;
   /**
    * The ID of an exited container that the new container replaces. The old container's logs are prepended to
    * the new one's, within the log limits of both. `create` removes the old container only once the new one

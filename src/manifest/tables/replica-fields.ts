@@ -26,6 +26,7 @@ import { choice, expected, listOf, parsedText } from "../schemas/text-schemas.ts
 import type { Table } from "./field.ts";
 import { defaulted, optional, optionalTextMap, textMap, textSet } from "./forms.ts";
 import { oneOffForm } from "../schemas/one-off-schema.ts";
+import { vmFlags, vmForm } from "../schemas/vm-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
@@ -106,6 +107,16 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     ],
     compose: { key: "runtime", as: "text" },
     otherNames: ["runtimeClassName"],
+  },
+  vm: {
+    form: vmForm,
+    type: "map",
+    meaning:
+      "With `runtime: vm`, boots a file of the image as a unikernel. `command` becomes the kernel's command line.",
+    example: "{boot: /unikernel, machine: pc}",
+    absent: "the image's program runs on a Linux kernel",
+    flags: vmFlags,
+    compose: { key: "x-muster-vm", as: "named" },
   },
   hostname: {
     form: optional(parsedText("a host name", parseHostname)),

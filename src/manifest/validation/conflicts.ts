@@ -32,6 +32,7 @@ import { containerSharingConflicts, sharingConflicts } from "./sharing-conflicts
 import { allRows, containerRows } from "../tables/spec-fields.ts";
 import { socketDirectoryInside, socketName } from "../../model/permissions/program.ts";
 import { oneOffConflicts } from "../schemas/one-off-schema.ts";
+import { vmConflicts } from "../schemas/vm-schema.ts";
 
 export interface Conflict {
   readonly path: readonly (string | number)[];
@@ -83,6 +84,7 @@ export function conflictsOf(
     ...sysctlConflicts(template),
     ...sharingConflicts(template),
     ...oneOffConflicts(template),
+    ...vmConflicts(template),
     ...portConflicts(ports),
   ];
 }

@@ -277,6 +277,16 @@ export interface OneOff {
   readonly replica?: number;
 }
 
+export const vmMachines = ["microvm", "pc"] as const;
+
+/** A kernel in the image, which the runtime `vm` boots instead of Linux. */
+export interface Unikernel {
+  /** The absolute path of the kernel in the image. */
+  readonly boot: string;
+  /** The virtual hardware. Defaults to `microvm`. */
+  readonly machine?: (typeof vmMachines)[number];
+}
+
 /**
  * The definition of every replica of a deployment. Its hash identifies the version: replicas are not replaced
  * while the hash is unchanged.
@@ -300,6 +310,7 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly stopTimeoutMs: number;
   /** The name of a runtime on the node, such as `runc`. Defaults to the node's default runtime. */
   readonly runtime?: string;
+  readonly vm?: Unikernel;
   /** Defaults to the deployment's name and the replica's number. */
   readonly hostname?: string;
   /** By default, the replica has its own network namespace with outbound access. */
@@ -391,6 +402,7 @@ export const containerSince: Since<ContainerTemplate> = {
 };
 export const replicaSince: Since<ReplicaTemplate> = {
   runtime: 2,
+  vm: 4,
   hostname: 2,
   restartLimit: 2,
   sharedMemoryBytes: 2,

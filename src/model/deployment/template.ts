@@ -143,6 +143,7 @@ export function sharedOf({
   restartLimit: _restartLimit,
   stopTimeoutMs: _stopTimeoutMs,
   runtime: _runtime,
+  vm: _vm,
   hostname: _hostname,
   networkMode: _networkMode,
   pid: _pid,

@@ -19,6 +19,8 @@ import {
   type ReplicaTemplate,
   type Resolvers,
   type OneOff,
+  type Unikernel,
+  vmMachines,
 } from "../../model/deployment/spec.ts";
 import { apiScopes } from "../../model/permissions/program.ts";
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
@@ -252,6 +254,9 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     restartLimit: optional(is.threshold),
     stopTimeoutMs: is.stopTimeout,
     runtime: optional(is.runtime),
+    vm: optional(
+      is.object({ boot: is.target, machine: optional(is.choice(vmMachines)) } satisfies FieldsOf<Unikernel>),
+    ),
     hostname: optional(is.hostname),
     sharedMemoryBytes: optional(is.sharedMemory),
     extraHosts: optional(is.list("hosts", is.extraHost)),

@@ -29,7 +29,7 @@ const hostNameMax = 63;
 
 export function containerSpecOf(terms: PromiseTerms, image: Image, start: ContainerStart): ContainerSpec {
   const { id, attempt, template } = start.run;
-  const { runtime, containers, initContainers } = terms.template;
+  const { runtime, vm, containers, initContainers } = terms.template;
   const machineNamespaces = machineNamespacesOf(terms.template);
   const isInMachine = (one: MachineNamespace): boolean => machineNamespaces.includes(one);
   const hostname = hostnameOf(terms, isInMachine("network") ? start.machineName : undefined);
@@ -62,7 +62,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
         ...omitUndefined({ subpath }),
       };
     }),
-    ...omitUndefined({ imageVolumes: image.config.volumes, runtime }),
+    ...omitUndefined({ imageVolumes: image.config.volumes, runtime, vm }),
     ...(terms.template.oneOff === undefined ? {} : { hasOneCaller: true }),
     ...omitUndefined({ replaces: start.run.replaces }),
   };
