@@ -219,6 +219,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
     { clock, log: logger },
     { ...hostNameServerDefaults, holderPath: join(dataDirectory, "network", "questions") },
   );
+  const runtime = openRuntimes({ clock, log: logger }, { ...options, cgroupParent });
   const agent = new Agent(
     {
       transport,
@@ -226,7 +227,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       clock,
       entropy,
       logger,
-      runtime: openRuntimes({ clock, log: logger }, { ...options, cgroupParent }),
+      runtime,
       guard: new ProcessGuard(
         { log: logger },
         {
@@ -235,7 +236,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
           cgroupParent,
         },
       ),
-      images: imagesOf(options, { clock, entropy, log: logger }),
+      images: imagesOf(options, { clock, entropy, log: logger, pruneDerived: () => runtime.prune() }),
       ...networkOf(options, { clock, logger, names, key: shortId(identity.id) }),
       nameServer: names,
       machineNetwork,

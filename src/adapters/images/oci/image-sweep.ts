@@ -22,6 +22,7 @@ export interface ImageSweepPorts {
   readonly holds: Holds;
   readonly disk: DiskSpace;
   readonly log: Logger;
+  readonly pruneDerived?: () => Promise<void>;
 }
 
 export class ImageSweep {
@@ -45,6 +46,9 @@ export class ImageSweep {
     });
     // Runs outside the index lock, because removing a large tree is slow.
     await Promise.all([layers.emptyTrash(), blobs.emptyTrash()]);
+    await this.#ports.pruneDerived?.().catch((error: unknown) => {
+      log.warn("cannot remove a runtime's copy of a removed image", { error: String(error) });
+    });
     const bytes = Math.max(0, (await disk.free()) - before);
     for (const record of removed)
       log.info("removed an image", { image: record.written, digest: record.digest });

@@ -50,6 +50,8 @@ export interface OciImageStorePorts {
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly log: Logger;
+  /** Called after layers were removed, to remove the files that runtimes derived from those layers. */
+  readonly pruneDerived?: () => Promise<void>;
 }
 
 export interface OciImageStoreOptions extends RegistryOptions {
@@ -141,7 +143,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
     });
     this.#registries = new RegistryProcess(ports, options.registryCommand, registryOptionsOf(options));
     const stores = { index: this.#index, blobs: this.#blobs, layers: this.#layers, holds, disk, log };
-    this.#sweeper = new ImageSweep(stores);
+    this.#sweeper = new ImageSweep({ ...ports, ...stores });
     const freeUpSpace = (bytes: number) =>
       this.#sweeper.freeUpSpace(bytes, this.#unused("needed"), negated(this.#unused()));
     this.#puller = new ImagePull({ ...stores, freeUpSpace, wallMs: () => ports.clock.wallMs() }, options);
