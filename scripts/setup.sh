@@ -75,6 +75,21 @@ unpack_program() {
   ) || fail "$program could not be fetched from Debian"
 }
 
+# Downloads Debian's cloud kernel, from which test/vm-guest.ts builds the guest of the microVM tests.
+download_vm_kernel() {
+  has apt-get || fail "there is no apt-get; put a Debian cloud kernel package at $tools/vm-kernel.deb yourself"
+  say "downloading a guest kernel into .tools"
+  refresh_apt
+  local work package
+  package=$(LC_ALL=C apt-cache depends "linux-image-cloud-$(dpkg --print-architecture)" | awk '/Depends: linux-image/ {print $2}')
+  work=$(mktemp -d)
+  (
+    trap 'rm -rf "$work"' EXIT
+    chown _apt "$work" 2>/dev/null || true
+    cd "$work" && apt download "$package" && install -D -m 644 ./*.deb "$tools/vm-kernel.deb"
+  ) || fail "the guest kernel could not be fetched from Debian"
+}
+
 # Installs the Bun binary from the npm package for this architecture, without running install scripts.
 install_bun() {
   local package
@@ -113,6 +128,12 @@ has_static_busybox || missing+=(busybox-static)
 # Tools that only the tests need: other runtimes, and the shells and programs that validate generated files.
 if [ "${with_tests:-no}" = yes ]; then
   need crun crun
+  # MicroVMs.
+  if [ "$(uname -m)" = x86_64 ]; then need qemu-system-x86_64 qemu-system-x86; else need qemu-system-aarch64 qemu-system-arm; fi
+  need mkfs.erofs erofs-utils
+  need mkfs.ext4 e2fsprogs
+  need lz4 lz4
+  need xz xz-utils
   need openssl openssl
   # The image for examples/outages is built from Debian's Python.
   [ -x /usr/bin/python3 ] || missing+=(python3)
@@ -161,6 +182,7 @@ fi
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
 if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
 has docker-registry || unpack_program docker-registry docker-registry
+[ "${with_tests:-no}" = no ] || [ -e "$tools/vm-kernel.deb" ] || download_vm_kernel
 [ "${with_tests:-no}" = no ] || has promtool || unpack_program prometheus promtool
 [ "${with_tests:-no}" = no ] || has prometheus || unpack_program prometheus prometheus
 [ "${with_tests:-no}" = no ] || has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter

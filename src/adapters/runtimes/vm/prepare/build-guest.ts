@@ -1,0 +1,70 @@
+/** The writer of a guest directory. ../guest-files.ts describes the layout. */
+import { createHash } from "node:crypto";
+import { link, mkdir, readdir, readlink, rm, stat, symlink } from "node:fs/promises";
+import { join } from "node:path";
+import { renameDurably, writeDurably } from "../../../../linux/durable-file.ts";
+import { tryLock } from "../../../../linux/file-lock.ts";
+import { initArchive, initrdName } from "../guest-files.ts";
+import { baseInitrd } from "./initrd.ts";
+import { bootImage, findKernel } from "./kernel-tree.ts";
+import { runTool } from "./run-tool.ts";
+
+/**
+ * Builds a guest from `source`, a Debian kernel package or a directory with its files, and returns the kernel's
+ * release. The new build replaces the current one atomically, unless `verify` rejects it.
+ */
+export async function buildGuest(
+  directory: string,
+  source: string,
+  verify?: (build: string) => Promise<void>,
+): Promise<string> {
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  const lock = tryLock(join(directory, "prepare.lock"));
+  if (lock === undefined) throw new Error(`another process is preparing ${directory}; wait for it to finish`);
+  const work = join(directory, "work");
+  try {
+    await rm(work, { recursive: true, force: true });
+    const build = join(work, "build");
+    await mkdir(build, { recursive: true });
+    const tree = findKernel(await unpacked(source, join(work, "package")));
+    if (tree === undefined)
+      throw new Error(`${source} has no kernel: expected boot/vmlinuz-RELEASE and lib/modules/RELEASE`);
+    const kernel = await bootImage(tree);
+    const initrd = Buffer.concat([await baseInitrd(tree), initArchive]);
+    await writeDurably(join(build, "kernel"), kernel);
+    await writeDurably(join(build, "initrd"), initrd);
+    await link(join(build, "initrd"), join(build, initrdName));
+    await verify?.(build);
+    await publish(directory, build, createHash("sha256").update(kernel).update(initrd).digest("hex"));
+    return tree.release;
+  } finally {
+    await rm(work, { recursive: true, force: true }).finally(() => lock.release());
+  }
+}
+
+async function unpacked(source: string, target: string): Promise<string> {
+  if ((await stat(source)).isDirectory()) return source;
+  await runTool(["dpkg-deb", "--extract", source, target]);
+  return target;
+}
+
+async function publish(directory: string, build: string, hash: string): Promise<void> {
+  const name = `build-${hash.slice(0, 16)}`;
+  const previous = await readlink(join(directory, "current")).catch(() => undefined);
+  // If this build exists, its files are replaced by equal ones, which repairs any damage.
+  await mkdir(join(directory, name), { recursive: true });
+  for (const file of await readdir(build))
+    await renameDurably(join(build, file), join(directory, name, file));
+  for (const [path, target] of Object.entries({
+    initrd: "current/initrd",
+    kernel: "current/kernel",
+    current: name,
+  })) {
+    await symlink(target, join(build, path));
+    await renameDurably(join(build, path), join(directory, path));
+  }
+  // The previous build stays, because a VM may be about to boot from it.
+  for (const entry of await readdir(directory))
+    if (/^build-[0-9a-f]{16}$/.test(entry) && entry !== name && entry !== previous)
+      await rm(join(directory, entry), { recursive: true });
+}

@@ -1,0 +1,31 @@
+/** A prepared guest directory for tests and benchmarks, cached in .tools. */
+import { existsSync, mkdirSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { initrdName } from "../src/adapters/runtimes/vm/guest-files.ts";
+import { buildGuest } from "../src/adapters/runtimes/vm/prepare/build-guest.ts";
+import { tryLock } from "../src/linux/file-lock.ts";
+
+const root = join(import.meta.dir, "..");
+
+/** Returns the path of Debian's cloud kernel package, which scripts/setup.sh downloads. */
+export function kernelPackage(): string {
+  const path = join(root, ".tools/vm-kernel.deb");
+  if (!existsSync(path)) throw new Error(`${path} is missing; run ./check.sh types to download it`);
+  return realpathSync(path);
+}
+
+/** Returns a directory for the setting `vm-dir`. A change to the kernel or the builder gives a new directory. */
+export async function vmGuest(): Promise<string> {
+  const builder = ["initrd", "kernel-tree"].map((name) =>
+    readFileSync(join(root, `src/adapters/runtimes/vm/prepare/${name}.ts`), "utf8"),
+  );
+  const key = Bun.hash([statSync(kernelPackage()).size, initrdName, ...builder].join()).toString(16);
+  const directory = join(kernelPackage(), "../vm-guests", key);
+  mkdirSync(directory, { recursive: true });
+  while (!existsSync(join(directory, "kernel"))) {
+    const lock = tryLock(join(directory, "tests.lock"));
+    if (lock === undefined) await Bun.sleep(200);
+    else await buildGuest(directory, kernelPackage()).finally(() => lock.release());
+  }
+  return directory;
+}
