@@ -33,6 +33,7 @@ import { registerLock } from "./locks/lock.ts";
 import { registerAccess } from "./machine/access.ts";
 import { registerBackup } from "./machine/backup/backup.ts";
 import { registerDoctor } from "./machine/doctor.ts";
+import { vmCommand } from "./machine/vm.ts";
 import { registerDown } from "./machine/agent/down.ts";
 import { registerInstall, registerUninstall } from "./machine/systemd/install.ts";
 import { registerInvite } from "./machine/invite.ts";
@@ -365,6 +366,7 @@ export const commands: readonly CommandEntry[] = [
     description: "manage connections to remote fleets, and switch between them",
     register: registerContext,
   },
+  vmCommand,
   {
     name: "lab",
     group: groups.others,

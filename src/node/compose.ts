@@ -17,6 +17,7 @@ import {
   openCgroupParent,
 } from "../adapters/runtimes/monitored/cgroups/cgroup-parent.ts";
 import { ProcessGuard } from "../adapters/runtimes/guard/process-guard.ts";
+import type { PreparedMachine, PrepareOptions } from "../adapters/runtimes/vm/prepare/prepare-machine.ts";
 import { openRuntimes } from "../adapters/runtimes/open-runtimes.ts";
 import { NetworkProber } from "../adapters/probers/network-prober.ts";
 import { openVolumes } from "../adapters/volumes/local-copier.ts";
@@ -181,6 +182,12 @@ export async function forgetMembership(dataDirectory: string): Promise<void> {
   } finally {
     await store.close();
   }
+}
+
+/** Prepares this machine for `runtime: vm`. Requires root. */
+export async function prepareVms(options: PrepareOptions): Promise<PreparedMachine> {
+  const { prepareMachine } = await import("../adapters/runtimes/vm/prepare/prepare-machine.ts");
+  return prepareMachine(options);
 }
 
 /** Returns the firewall chains that block replica traffic, such as `ip filter FORWARD`. Requires root. */

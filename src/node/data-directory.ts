@@ -25,6 +25,7 @@ const knownNames: ReadonlySet<string> = new Set([
   "processes",
   "sockets",
   "vm",
+  "vm-guest",
   "volumes",
   "wasm",
 ]);

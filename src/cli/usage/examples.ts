@@ -141,6 +141,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   top: ["muster top"],
   ui: ["muster ui", "muster ui -n shop", "muster ui --lines", "muster ui --web"],
   doctor: ["muster doctor"],
+  vm: ["muster vm prepare", "muster vm prepare --kernel ./linux-image.deb"],
   events: [
     "muster events -f",
     "muster events web",

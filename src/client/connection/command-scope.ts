@@ -30,6 +30,7 @@ const scopes: Readonly<Record<string, CommandScope>> = {
   up: "here",
   install: "here",
   uninstall: "here",
+  "vm prepare": "here",
   "down --forget": "here",
   "down --at-shutdown": "here",
   lab: "nobody",

@@ -9,23 +9,27 @@ import { baseInitrd } from "./initrd.ts";
 import { bootImage, findKernel } from "./kernel-tree.ts";
 import { runTool } from "./run-tool.ts";
 
-/**
- * Builds a guest from `source`, a Debian kernel package or a directory with its files, and returns the kernel's
- * release. The new build replaces the current one atomically, unless `verify` rejects it.
- */
-export async function buildGuest(
+export interface BuildSteps<T> {
+  /** Returns the path of a Debian kernel package, or of a directory with its files. `downloads` is temporary. */
+  source(downloads: string): Promise<string>;
+  verify(build: string): Promise<T>;
+}
+
+/** Builds a guest. The new build replaces the current one atomically, unless `verify` rejects. */
+export async function buildGuest<T>(
   directory: string,
-  source: string,
-  verify?: (build: string) => Promise<void>,
-): Promise<string> {
+  steps: BuildSteps<T>,
+): Promise<{ readonly kernelRelease: string; readonly verified: T }> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const lock = tryLock(join(directory, "prepare.lock"));
   if (lock === undefined) throw new Error(`another process is preparing ${directory}; wait for it to finish`);
-  const work = join(directory, "work");
+  const work = join(directory, "prepare.tmp");
   try {
     await rm(work, { recursive: true, force: true });
     const build = join(work, "build");
     await mkdir(build, { recursive: true });
+    await mkdir(join(work, "downloads"));
+    const source = await steps.source(join(work, "downloads"));
     const tree = findKernel(await unpacked(source, join(work, "package")));
     if (tree === undefined)
       throw new Error(`${source} has no kernel: expected boot/vmlinuz-RELEASE and lib/modules/RELEASE`);
@@ -34,9 +38,9 @@ export async function buildGuest(
     await writeDurably(join(build, "kernel"), kernel);
     await writeDurably(join(build, "initrd"), initrd);
     await link(join(build, "initrd"), join(build, initrdName));
-    await verify?.(build);
+    const verified = await steps.verify(build);
     await publish(directory, build, createHash("sha256").update(kernel).update(initrd).digest("hex"));
-    return tree.release;
+    return { kernelRelease: tree.release, verified };
   } finally {
     await rm(work, { recursive: true, force: true }).finally(() => lock.release());
   }

@@ -1,0 +1,58 @@
+/** The preparation of a machine for microVMs: its packages, its guest and a trial boot. */
+import { errorMessage } from "../../../../model/error-message.ts";
+import { type Acceleration, tryKvm } from "../acceleration.ts";
+import { guestFiles } from "../guest-files.ts";
+import { buildGuest } from "./build-guest.ts";
+import { DebianPackages } from "./debian-packages.ts";
+import { trialBoot } from "./trial-boot.ts";
+
+export interface PrepareOptions {
+  readonly directory: string;
+  /** A kernel package or a directory with its files. By default, apt downloads the cloud kernel. */
+  readonly kernel: string | undefined;
+  readonly report: (progress: string) => void;
+}
+
+interface Trial {
+  readonly acceleration: Acceleration;
+  readonly readyMs: number;
+  readonly kvmFailure?: string;
+}
+
+export interface PreparedMachine extends Trial {
+  readonly directory: string;
+  readonly kernelRelease: string;
+  readonly installedPackages: readonly string[];
+}
+
+/** Prepares the machine. After a failure, the previous guest remains in use. */
+export async function prepareMachine({
+  directory,
+  kernel,
+  report,
+}: PrepareOptions): Promise<PreparedMachine> {
+  const packages = new DebianPackages(report);
+  const installedPackages = await packages.installMissing();
+  const { kernelRelease, verified } = await buildGuest(directory, {
+    source: async (downloads) => kernel ?? packages.downloadKernel(downloads),
+    verify: (build) => {
+      report("booting a trial guest");
+      return trial(build);
+    },
+  });
+  return { directory, kernelRelease, installedPackages, ...verified };
+}
+
+async function trial(build: string): Promise<Trial> {
+  const guest = await guestFiles(build);
+  const kvm = await tryKvm(guest);
+  if ("readyMs" in kvm) return { acceleration: "kvm", ...kvm };
+  try {
+    return { acceleration: "emulated", readyMs: await trialBoot(guest, "emulated"), kvmFailure: kvm.failure };
+  } catch (cause) {
+    throw new Error(
+      `the trial boot failed: ${errorMessage(cause)}; check that the kernel is built for this architecture`,
+      { cause },
+    );
+  }
+}

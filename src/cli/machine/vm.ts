@@ -1,0 +1,66 @@
+/** `muster vm prepare`, which prepares this machine for `runtime: vm`. */
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { CommandFailure } from "../../client/failures.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import { prepareVms } from "../../node/compose.ts";
+import { claimDataDirectory } from "../../node/data-directory.ts";
+import type { CommandEntry } from "../program.ts";
+import { groups } from "../usage/groups.ts";
+import { dataDirectoryOf, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+
+export const vmCommand: CommandEntry = {
+  name: "vm",
+  group: groups.others,
+  description: "prepare this machine to run microVMs",
+  register: registerVm,
+};
+
+function registerVm(program: Program, context: CliContext): void {
+  program
+    .command("vm")
+    .command("prepare")
+    .description("install the packages for microVMs, build the guest, and boot it once")
+    .option(
+      "--kernel <path>",
+      "Debian kernel package, or a directory with its files (default: download with apt)",
+    )
+    .option("--vm-dir <directory>", "directory for the guest (default: the agent's setting)")
+    .action(async (_options, command) => {
+      const flags = command.optsWithGlobals();
+      const kernel = flags.kernel === undefined ? undefined : resolve(flags.kernel);
+      if (kernel !== undefined && !existsSync(kernel))
+        throw usageFailure(`--kernel: ${kernel} does not exist`);
+      if (process.getuid?.() !== 0)
+        throw new CommandFailure({
+          code: "forbidden",
+          message: "preparing a machine requires root",
+          next: "run sudo muster vm prepare",
+        });
+      const dataDirectory = dataDirectoryOf(flags, context);
+      const configured = flags.vmDir;
+      if (configured === undefined) claimDataDirectory(dataDirectory);
+      const prepared = await prepareVms({
+        directory: resolve(configured ?? join(dataDirectory, "vm-guest")),
+        kernel,
+        report: (progress) => void context.console.writeError(`${progress}\n`),
+      }).catch((error: unknown) => {
+        throw new CommandFailure({
+          code: "failed",
+          message: `cannot prepare this machine: ${errorMessage(error)}`,
+        });
+      });
+      const { directory, kernelRelease, readyMs, acceleration, kvmFailure } = prepared;
+      await show(context, flags, prepared, () =>
+        [
+          `Prepared Linux ${kernelRelease} in ${directory}.\n`,
+          `The guest was ready in ${readyMs} ms (${acceleration}).\n`,
+          kvmFailure === undefined
+            ? ""
+            : `KVM does not work here: ${kvmFailure}. Emulated VMs are slow, and are not a security boundary.\n`,
+        ].join(""),
+      );
+    });
+}
