@@ -56,8 +56,8 @@ function manifestWith(field: FieldManual): string {
       members.set("containers", "[{image: nginx, resources: {cpu: 1}}]");
     if (depth === 0 && keys[0] === "oneOff")
       members.set("restart", "never").set("containers", "[{name: web, image: nginx}]");
-    if (depth === 0 && keys[0] === "vm")
-      members.set("runtime", "vm").set("containers", "[{name: web, image: nginx}]");
+    if (depth === 0 && ["vm", "warm"].includes(keys[0] ?? ""))
+      members.set("runtime", "vm").set("containers", "[{name: web, image: nginx, ports: [80]}]");
     members.set(keys[depth] ?? "", text);
     const map = `{${[...members].map(([name, value]) => `${name}: ${value}`).join(", ")}}`;
     const first = field.name === "sidecar" ? "{name: main, image: nginx}, " : "";

@@ -102,6 +102,11 @@ export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResour
   readonly runtime?: string;
   readonly vm?: Unikernel;
   /**
+   * Lets the container start from a snapshot. Containers share a snapshot if this value and the rest of their
+   * specs are equal, apart from their IDs, labels, host names and addresses.
+   */
+  readonly snapshotScope?: string;
+  /**
    * The ID of an exited container that the new container replaces. The old container's logs are prepended to
    * the new one's, within the log limits of both. `create` removes the old container only once the new one
    * exists, and leaves it unchanged until then.
@@ -255,6 +260,12 @@ export interface ContainerRuntime {
    * replaced. Empty for an unknown ID.
    */
   writtenVolumes(id: string): Promise<readonly string[]>;
+  /**
+   * Takes a snapshot of a running container with a `snapshotScope`, unless a matching snapshot exists. Only the
+   * first call for a container has an effect. Also rejects if the container had to boot because a snapshot was
+   * unusable. The container keeps running in every case.
+   */
+  snapshot?(id: string): Promise<void>;
   /** Removes the files that the runtime derived from images whose layers no longer exist. */
   prune?(): Promise<void>;
   /** Stops watching. Containers keep running. */

@@ -137,6 +137,10 @@ export class RuntimeRouter implements ContainerRuntime {
     return runtime === this.#ports.process ? [] : runtime.writtenVolumes(id);
   }
 
+  async snapshot(id: string): Promise<void> {
+    await (await this.#runtimeOf(id)).snapshot?.(id);
+  }
+
   async prune(): Promise<void> {
     await Promise.all((await this.#used()).map(async (runtime) => runtime.prune?.()));
   }

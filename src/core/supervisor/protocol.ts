@@ -300,6 +300,8 @@ export type SupervisorInput =
       readonly isHealthy: boolean;
       /** A human-readable description of the result. */
       readonly detail: string;
+      /** The reason why the snapshot after this probe failed, or why an earlier snapshot was unusable. */
+      readonly snapshotFailure?: string;
     }
   /** Endpoint addresses have changed. The supervisor responds with an immediate `observe` effect. */
   | { readonly kind: "endpoints-changed" }
@@ -456,6 +458,8 @@ export interface ProbeEffect {
   readonly purpose: ProbePurpose;
   readonly action: ProbeAction;
   readonly timeoutMs: number;
+  /** If the probe succeeds, take a snapshot before reporting the result. `timeoutMs` does not cover that. */
+  readonly takesSnapshot?: true;
 }
 
 /** Events for logs and event streams. */

@@ -22,6 +22,7 @@ import { orderConflict } from "./update-schema.ts";
 import { scaleConflict } from "../../model/deployment/autoscaling.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { hasReplicasWithScale } from "./scale-schema.ts";
+import { warmConflict } from "../validation/warm-conflicts.ts";
 import { sleepConflicts, type SleepConflictFields } from "../../model/deployment/sleep-conflicts.ts";
 
 /** The top-level fields of every manifest. */
@@ -129,7 +130,9 @@ function addConflicts(spec: SleepConflictFields, at: At, addIssue: AddIssue): vo
     path: manifestPath(path, at),
     message: `cannot be combined with scale to zero (min: 0): ${reason}`,
   }));
-  for (const { path, message } of [...conflictsOf(spec.template, at), ...withSleep]) {
+  const warm = warmConflict(spec);
+  const withWarm = warm === undefined ? [] : [{ path: ["warm"], message: warm }];
+  for (const { path, message } of [...conflictsOf(spec.template, at), ...withSleep, ...withWarm]) {
     const items = issuePath(spec, path);
     addIssue({ message, ...omitUndefined({ path: items }) });
   }

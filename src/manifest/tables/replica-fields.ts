@@ -24,7 +24,7 @@ import {
 import { resolverFlags, resolversForm } from "../schemas/resolver-schema.ts";
 import { choice, expected, listOf, parsedText } from "../schemas/text-schemas.ts";
 import type { Table } from "./field.ts";
-import { defaulted, optional, optionalTextMap, textMap, textSet } from "./forms.ts";
+import { defaulted, optional, optionalTextMap, optionalTrueForm, textMap, textSet } from "./forms.ts";
 import { oneOffForm } from "../schemas/one-off-schema.ts";
 import { vmFlags, vmForm } from "../schemas/vm-schema.ts";
 
@@ -117,6 +117,17 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     absent: "the image's program runs on a Linux kernel",
     flags: vmFlags,
     compose: { key: "x-muster-vm", as: "named" },
+  },
+  warm: {
+    form: optionalTrueForm,
+    type: "true or false",
+    meaning:
+      "With `runtime: vm`, a node starts later replicas and restarts from a snapshot of its first ready replica. These clones repeat the values of random number generators in the program.",
+    example: "true",
+    flags: [
+      { usage: "--warm", help: "with --runtime vm: start later replicas from a snapshot of the first" },
+    ],
+    compose: { key: "x-muster-warm", as: "flag" },
   },
   hostname: {
     form: optional(parsedText("a host name", parseHostname)),

@@ -311,6 +311,8 @@ export interface ReplicaTemplate extends SharedSettings {
   /** The name of a runtime on the node, such as `runc`. Defaults to the node's default runtime. */
   readonly runtime?: string;
   readonly vm?: Unikernel;
+  /** Starts a node's later replicas and restarts from a snapshot of its first ready VM. */
+  readonly warm?: true;
   /** Defaults to the deployment's name and the replica's number. */
   readonly hostname?: string;
   /** By default, the replica has its own network namespace with outbound access. */
@@ -403,6 +405,7 @@ export const containerSince: Since<ContainerTemplate> = {
 export const replicaSince: Since<ReplicaTemplate> = {
   runtime: 2,
   vm: 4,
+  warm: 4,
   hostname: 2,
   restartLimit: 2,
   sharedMemoryBytes: 2,

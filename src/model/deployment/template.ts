@@ -144,6 +144,7 @@ export function sharedOf({
   stopTimeoutMs: _stopTimeoutMs,
   runtime: _runtime,
   vm: _vm,
+  warm: _warm,
   hostname: _hostname,
   networkMode: _networkMode,
   pid: _pid,

@@ -488,6 +488,8 @@ export class PromiseTableDriver {
     const { promise, container, containerId, purpose } = effect;
     const probe = (): Promise<ProbeResult> => this.#probes.probe(effect.action, effect);
     const result = await this.#sleepSteps.withoutCpu(effect.endpointId, probe);
-    this.#lane.feed({ kind: "probed", promise, container, containerId, purpose, ...result });
+    const snapshot =
+      effect.takesSnapshot === true && result.isHealthy ? await this.#probes.snapshot(containerId) : {};
+    this.#lane.feed({ kind: "probed", promise, container, containerId, purpose, ...result, ...snapshot });
   }
 }

@@ -30,6 +30,7 @@ import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { jobValidationErrors, jobSchema } from "./job-body.ts";
 import { parsed, templateSchema } from "./template-body.ts";
 import { cpuPercentMax, scaleConflict } from "../../model/deployment/autoscaling.ts";
+import { warmConflict } from "../../manifest/validation/warm-conflicts.ts";
 import { sleepSchema, sleepValidationErrors } from "./sleep-body.ts";
 
 /** Maximum body size, in bytes. */
@@ -120,6 +121,8 @@ export const specSchema = v.pipe(
     const conflict = dataset.typed ? scaleConflict(dataset.value) : undefined;
     if (conflict !== undefined) addIssue({ message: `scale ${conflict}` });
     for (const message of dataset.typed ? sleepValidationErrors(dataset.value) : []) addIssue({ message });
+    const warm = dataset.typed ? warmConflict(dataset.value) : undefined;
+    if (warm !== undefined) addIssue({ message: `template.warm ${warm}` });
   }),
   v.transform(({ private: isPrivate, update = {}, guarantee, ...spec }) =>
     canonicalSpec({

@@ -257,6 +257,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     vm: optional(
       is.object({ boot: is.target, machine: optional(is.choice(vmMachines)) } satisfies FieldsOf<Unikernel>),
     ),
+    warm: optional(is.mark),
     hostname: optional(is.hostname),
     sharedMemoryBytes: optional(is.sharedMemory),
     extraHosts: optional(is.list("hosts", is.extraHost)),

@@ -80,7 +80,13 @@ async function specFromDeployment(
 ): Promise<OneOffRun> {
   const { key, replica } = replicaTarget(line.from, line.namespace);
   const view = await client.inspect(key);
-  const { initContainers: _init, containers, restartLimit: _limit, ...shared } = view.spec.template;
+  const {
+    initContainers: _init,
+    containers,
+    restartLimit: _limit,
+    warm: _warm,
+    ...shared
+  } = view.spec.template;
   const all = [...containers, ...view.spec.template.initContainers];
   const chosen =
     line.container === undefined

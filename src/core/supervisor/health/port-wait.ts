@@ -1,5 +1,5 @@
 /**
- * The default readiness check for a replica that replaces another replica and has no probes. A process starts
+ * The default readiness check for a replica that has no probes, and is warm or replaces another. A process starts
  * some time before it listens, so the replica is ready only once a declared port accepts connections. The
  * process may never open the port, so after a timeout the replica counts as ready anyway, with a status
  * message that names the closed port.
@@ -8,6 +8,7 @@ import type { Probe } from "../../../model/container/probe.ts";
 import type { Instant } from "../../machine.ts";
 import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "../promises/instance.ts";
 import type { Part, ProbeRun } from "../containers/part.ts";
+import { isWarm, warmWaitMs } from "../containers/warm-start.ts";
 
 /**
  * The port is probed often during the wait. After the timeout, probes continue at a low rate, only to clear
@@ -18,9 +19,13 @@ const afterTimeoutPeriodMs = 10_000;
 const timeoutMs = 1_000;
 const listedPortsMax = 3;
 
+function waitMsOf({ entry: { terms } }: Instance): number | undefined {
+  return terms.template.warm === true ? warmWaitMs : terms.portWaitMs;
+}
+
 /** Returns the TCP ports to wait for. One open port is enough. Empty if the container need not wait. */
-function awaitedPorts({ entry: { terms } }: Instance, { template }: Part): readonly number[] {
-  if (terms.portWaitMs === undefined || terms.template.networkMode === "none") return [];
+function awaitedPorts(instance: Instance, { template }: Part): readonly number[] {
+  if (waitMsOf(instance) === undefined || instance.entry.terms.template.networkMode === "none") return [];
   const tcp = template.ports.filter(({ protocol }) => protocol === "tcp");
   return [...new Set(tcp.map(({ container }) => container))];
 }
@@ -41,8 +46,8 @@ function formatPorts(ports: readonly number[]): string {
  */
 export function beginPortWait(instance: Instance, part: Part, now: Instant): boolean {
   const ports = awaitedPorts(instance, part);
-  // A replica that may sleep has its own wait for ports (sleep/listening.ts).
-  if (ports.length === 0 || instance.sleep !== undefined) return false;
+  // A replica that may sleep has its own wait for ports (sleep/listening.ts), but that wait takes no snapshot.
+  if (ports.length === 0 || (instance.sleep !== undefined && !isWarm(instance, part))) return false;
   const probe = probeAfter(0, ports, awaitedPeriodMs);
   part.probes.push({ purpose: "port", probe, nextAt: now, isInFlight: false, successes: 0, failures: 0 });
   updateStatus(instance, part, ports);
@@ -56,7 +61,7 @@ export function portProbed(instance: Instance, part: Part, run: ProbeRun, now: I
     setPartMessage(instance, part, undefined);
     return;
   }
-  const { portWaitMs = 0 } = instance.entry.terms;
+  const portWaitMs = waitMsOf(instance) ?? 0;
   const ports = awaitedPorts(instance, part);
   const hasTimedOut = part.state.kind === "running" && now - part.state.since >= portWaitMs;
   if (hasTimedOut && entryOf(instance, part).isPortSilent !== true) {
@@ -67,11 +72,11 @@ export function portProbed(instance: Instance, part: Part, run: ProbeRun, now: I
 }
 
 function updateStatus(instance: Instance, part: Part, ports: readonly number[]): void {
-  const { portWaitMs = 0 } = instance.entry.terms;
+  const portWaitMs = waitMsOf(instance) ?? 0;
   const ready = entryOf(instance, part).isPortSilent === true;
   const message = ready
     ? `nothing is listening on ${formatPorts(ports)}; treated as ready anyway`
     : `waiting up to ${portWaitMs / 1_000} s for ${formatPorts(ports)} to open`;
   updateContainerEntry(instance, part, { ready });
-  setPartMessage(instance, part, message);
+  if (ready || instance.sleep?.stage !== "waking") setPartMessage(instance, part, message);
 }

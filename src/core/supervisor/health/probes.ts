@@ -10,6 +10,7 @@ import { beginStop } from "../containers/exits.ts";
 import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "../promises/instance.ts";
 import type { SupervisorInput, ProbePurpose } from "../protocol.ts";
 import type { Part, ProbeRun } from "../containers/part.ts";
+import { isWarm } from "../containers/warm-start.ts";
 import { beginPortWait, portProbed } from "./port-wait.ts";
 import { blocksContainers, wakePollMs } from "../sleep/state.ts";
 
@@ -91,7 +92,12 @@ export function activeProbes(instance: Instance, part: Part): readonly ProbeRun[
   if (part.probes.length === 0 || part.state.kind !== "running" || part.ending !== undefined) return [];
   if (instance.sleep?.stage === "asleep" || blocksContainers(instance)) return [];
   const { hasStartedUp } = entryOf(instance, part);
-  return part.probes.filter(({ purpose }) => (purpose === "startup") !== hasStartedUp);
+  const runs = part.probes.filter(({ purpose }) => (purpose === "startup") !== hasStartedUp);
+  if (!isWarm(instance, part) || entryOf(instance, part).ready) return runs;
+  // These probes take turns. A second probe would time out during the snapshot, and become part of it.
+  return runs.some(({ isInFlight }) => isInFlight)
+    ? []
+    : runs.sort((a, b) => a.nextAt - b.nextAt).slice(0, 1);
 }
 
 /** Minimum probe interval, regardless of what a template from another node specifies. */
@@ -124,7 +130,11 @@ export function probed(instance: Instance, part: Part, result: Probed, now: Inst
   run.isInFlight = false;
   if (part.state.kind !== "running" || part.ending !== undefined) return;
   run.successes = result.isHealthy ? run.successes + 1 : 0;
-  if (delaysWake(instance, run.purpose) && run.successes < run.probe.successThreshold) {
+  if (
+    run.purpose !== "port" &&
+    delaysWake(instance, run.purpose) &&
+    run.successes < run.probe.successThreshold
+  ) {
     run.nextAt = now + wakePollMs(part, now);
     return;
   }
@@ -132,6 +142,8 @@ export function probed(instance: Instance, part: Part, result: Probed, now: Inst
   if (run.purpose === "port") portProbed(instance, part, run, now);
   else if (run.successes >= run.probe.successThreshold) succeeded(instance, part, run.purpose);
   else if (run.failures >= run.probe.failureThreshold) failed(instance, part, result, now);
+  if (result.snapshotFailure !== undefined)
+    setPartMessage(instance, part, `warm start failed: ${result.snapshotFailure}`);
   if (isHealthCheck(run.purpose, run.probe)) run.nextAt = now + periodOf(instance, part, run, now);
 }
 

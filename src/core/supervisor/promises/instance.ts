@@ -50,6 +50,8 @@ export interface Instance {
    * ends when the agent exits.
    */
   attendedId?: string;
+  /** For a warm replica: the time at which it stops waiting for another replica's snapshot. */
+  snapshotWaitEnd?: Instant;
   /**
    * True if the instance waits for other promises: either a concurrency limit is reached, or an earlier
    * instance of the same slot has not stopped.

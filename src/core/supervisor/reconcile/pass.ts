@@ -20,6 +20,7 @@ import { networkStepBegun, partStepBegun } from "./step-transitions.ts";
 import { updateReport, takeDueReport } from "../promises/report.ts";
 import { stopSidecars } from "../containers/sidecars.ts";
 import { enforceTimeLimit } from "../containers/time-limit.ts";
+import { precedesSnapshot, snapshotWaitEnd } from "../containers/warm-start.ts";
 import { advanceStage } from "../sleep/stages.ts";
 import { beginSleepStep, nextSleepStep } from "../sleep/steps.ts";
 
@@ -176,6 +177,7 @@ export class ReconcilePass {
         effects.beforePersist({ kind: "abort", promise: instance.entry.terms.id, container: part.name });
         return;
       case "step": {
+        if (move.step === "create" && part !== undefined && this.#awaitsSnapshot(instance, part)) return;
         const lane = laneOf(instance, move.step);
         if (this.#lanes[lane] >= this.#options.stepsMax && !isUrgent(instance)) {
           enqueue(instance, lane);
@@ -185,6 +187,15 @@ export class ReconcilePass {
         this.#begin(instance, part, { step: move.step, lane }, effects);
       }
     }
+  }
+
+  #awaitsSnapshot(instance: Instance, part: Part): boolean {
+    const until = snapshotWaitEnd(instance, part, this.#ports.table.instances.values(), this.#now);
+    if (until === undefined) return false;
+    setMessage(instance, "waiting for another replica's snapshot");
+    enqueue(instance, undefined);
+    wakeAt(instance, until);
+    return true;
   }
 
   #begin(instance: Instance, part: Part | undefined, inFlight: StepInFlight, effects: Effects): void {
@@ -227,6 +238,7 @@ export class ReconcilePass {
         purpose: run.purpose,
         action: run.probe.action,
         timeoutMs: run.probe.timeoutMs,
+        ...(precedesSnapshot(instance, part, run) ? { takesSnapshot: true } : {}),
       });
     }
   }

@@ -118,7 +118,10 @@ export class Harness {
   get requested(): string[] {
     const lines = this.#effects.flatMap((effect) => {
       if (effect.kind === "step") return [`${effect.step} ${effect.container?.template.name ?? ""}`.trim()];
-      return effect.kind === "probe" ? [`probe ${effect.purpose} ${effect.container}`] : [];
+      if (effect.kind !== "probe") return [];
+      return [
+        `probe ${effect.purpose} ${effect.container}${effect.takesSnapshot === true ? ", snapshot" : ""}`,
+      ];
     });
     this.#effects = [];
     return lines;

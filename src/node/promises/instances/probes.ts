@@ -2,7 +2,7 @@
 import type { ProbeAction } from "../../../model/container/probe.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Clock } from "../../../ports/clock.ts";
-import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
+import { reasonOf, type ContainerRuntime } from "../../../ports/container-runtime.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import type { ProbeResult, Prober } from "../../../ports/prober.ts";
 
@@ -55,6 +55,16 @@ export class InstanceProbes {
     } finally {
       cancel();
       abort.abort();
+    }
+  }
+
+  /** Takes the snapshot of a warm container. Never rejects, because the container can serve without one. */
+  async snapshot(containerId: string): Promise<{ readonly snapshotFailure?: string }> {
+    try {
+      await this.#ports.runtime.snapshot?.(containerId);
+      return {};
+    } catch (error) {
+      return { snapshotFailure: oneLine(reasonOf(error)) };
     }
   }
 

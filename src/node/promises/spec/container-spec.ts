@@ -33,6 +33,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
   const machineNamespaces = machineNamespacesOf(terms.template);
   const isInMachine = (one: MachineNamespace): boolean => machineNamespaces.includes(one);
   const hostname = hostnameOf(terms, isInMachine("network") ? start.machineName : undefined);
+  const isWarm = terms.template.warm === true && containers.some(({ name }) => name === template.name);
   const isAlone = containers.length + initContainers.length === 1;
   return {
     id,
@@ -63,6 +64,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
       };
     }),
     ...omitUndefined({ imageVolumes: image.config.volumes, runtime, vm }),
+    ...(isWarm ? { snapshotScope: `${terms.deployment} ${terms.group} ${terms.templateHash}` } : {}),
     ...(terms.template.oneOff === undefined ? {} : { hasOneCaller: true }),
     ...omitUndefined({ replaces: start.run.replaces }),
   };
