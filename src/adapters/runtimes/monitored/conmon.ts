@@ -16,6 +16,8 @@ export interface ConmonOptions {
   /** Closes the container's stdin when the first attached client ends its input. */
   readonly hasOneCaller?: boolean;
   readonly terminal?: boolean;
+  /** The file with the pid that conmon waits for. Defaults to the bundle's `pid`. */
+  readonly pidFile?: string;
 }
 
 /** The pid of the container's init process, or the runtime's error message. */
@@ -47,7 +49,7 @@ export function startConmon(
       ...["--api-version", "1", "--cid", id, "--cuuid", id, "--name", id],
       ...["--runtime", options.runtimePath],
       ...(options.runtimeArgs ?? [`--root=${directories.runtime}`]).map((one) => `--runtime-arg=${one}`),
-      ...["--bundle", paths.directory, "--container-pidfile", paths.pid],
+      ...["--bundle", paths.directory, "--container-pidfile", options.pidFile ?? paths.pid],
       ...["--conmon-pidfile", paths.conmonPid],
       ...["--log-path", `k8s-file:${paths.log}`],
       ...["--log-size-max", String(options.logBytesMax - bytesOf(paths.log))],

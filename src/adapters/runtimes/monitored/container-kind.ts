@@ -25,7 +25,12 @@ export interface NewContainer extends MonitoredContainer {
   /** Creates the bundle directory, with its metadata and log. */
   open(overrides?: Partial<Pick<BundleMeta, "runtime" | "idBase">>): void;
   /** Starts the container's conmon, which waits while the bundle is prepared. */
-  monitor(runtime: Pick<ConmonOptions, "runtimePath" | "runtimeArgs" | "runtimeEnvironment">): WaitingConmon;
+  monitor(
+    runtime: Pick<
+      ConmonOptions,
+      "runtimePath" | "runtimeArgs" | "runtimeEnvironment" | "terminal" | "pidFile"
+    >,
+  ): WaitingConmon;
 }
 
 /**
@@ -49,6 +54,10 @@ export interface ContainerKind {
     path: string,
     options: { readonly pid: number | undefined; readonly isWriting: boolean },
   ): CopyTarget;
+  /** Ends processes outside the container's cgroup. Called first in a removal; must be idempotent. */
+  stop?(container: MonitoredContainer): Promise<void>;
+  /** Returns the directories outside the bundle that count towards the container's disk limit. */
+  diskDirectories?(container: MonitoredContainer): readonly string[];
   /**
    * Releases resources outside the bundle directory. Called after all processes have exited; must be
    * idempotent.

@@ -381,7 +381,7 @@ export class MonitoredContainers implements ContainerRuntime {
           logBytesMax: logs.fileBytes,
           stdin: spec.stdin === true,
           hasOneCaller: spec.hasOneCaller === true,
-          terminal: spec.terminal === true,
+          terminal: runtime.terminal ?? spec.terminal === true,
         });
       },
     };
@@ -395,7 +395,8 @@ export class MonitoredContainers implements ContainerRuntime {
     if (meta === undefined) return;
     this.#rotation.add(id, { path: paths.log, limits: meta.logs });
     const volumes = join(this.#directories.volumes, meta.volumes ?? id);
-    this.#disk.add(id, { directories: [paths.directory, volumes], bytesMax: meta.ephemeralBytes });
+    const others = this.#open().kind.diskDirectories?.(this.#container(id)) ?? [];
+    this.#disk.add(id, { directories: [paths.directory, volumes, ...others], bytesMax: meta.ephemeralBytes });
   }
 
   async #killForDiskUsage(id: string, usedBytes: number, limitBytes: number): Promise<void> {
@@ -416,6 +417,7 @@ export class MonitoredContainers implements ContainerRuntime {
     const { paths } = container;
     if (!existsSync(paths.directory)) return;
     const { kind, tree, reclaimer } = this.#open();
+    await kind.stop?.(container);
     reclaimer.end(container.cgroup);
     this.#logChanges.remove(paths.directory);
     this.#rotation.remove(id);

@@ -139,7 +139,7 @@ async function startFailure(id: string, local: LocalProcess, program: string): P
 }
 
 /** Returns the `process` section of the container's config, with the request's overrides. */
-function execProcess(id: string, paths: BundlePaths, request: ExecRequest): object {
+export function execProcess(id: string, paths: BundlePaths, request: ExecRequest): object {
   const config: unknown = JSON.parse(readFileSync(paths.config, "utf8"));
   const base = processOf(config);
   const terminal = request.terminal !== undefined;

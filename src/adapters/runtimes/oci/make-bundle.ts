@@ -6,13 +6,13 @@ import { runProgram } from "../../../linux/run-program.ts";
 import { isWithin } from "../../../model/container/tree-path.ts";
 import type { ContainerMount, ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { BundleMetas } from "../monitored/bundle/metadata-cache.ts";
-import type { BundlePaths } from "../monitored/bundle/layout.ts";
+import { isContainerId, type BundlePaths } from "../monitored/bundle/layout.ts";
 import type { NewContainer } from "../monitored/container-kind.ts";
 import { grantCapabilities } from "../monitored/process-config/capabilities.ts";
 import { resolveImageUser, withGroups } from "../monitored/process-config/image-user.ts";
 import { followInside } from "../monitored/bundle/resolve-in-root.ts";
 import { rlimitsOf, type Rlimit } from "../monitored/process-config/ulimits.ts";
-import { badCommand, badSpec } from "../monitored/runtime-failure.ts";
+import { badCommand, badSpec, failed } from "../monitored/runtime-failure.ts";
 import type { AppArmor } from "./security/apparmor.ts";
 import { configText } from "./config/serialize.ts";
 import { writeContainerFiles } from "./config/container-files.ts";
@@ -41,6 +41,12 @@ export interface BundlePorts {
   readonly appArmor: AppArmor;
 }
 
+/** The properties of a runtime that affect the bundle. */
+export type RuntimeFeatures = Pick<
+  RuntimeProgram,
+  "name" | "sharesKernel" | "canShareMounts" | "knowsRecursiveReadOnly" | "unknownCapabilities"
+>;
+
 /** World-writable and sticky, like /tmp. */
 const memoryMode = 0o1777;
 const settingsTimeoutMs = 5_000;
@@ -60,8 +66,13 @@ export interface OpenBundle {
 export function openBundle(
   { spec, open }: Pick<NewContainer, "spec" | "open">,
   { machine, metas }: BundlePorts,
-  program: RuntimeProgram,
+  program: RuntimeFeatures,
 ): OpenBundle {
+  if (spec.layers.length === 0)
+    throw failed(spec.id, "create", "the image has no layers, and so no root filesystem");
+  if (spec.args.length === 0) throw badCommand(spec.id, "neither the spec nor the image specifies a command");
+  if (spec.sandbox !== undefined && !isContainerId(spec.sandbox))
+    throw badSpec(spec.id, `${JSON.stringify(spec.sandbox)} is not a valid sandbox name`);
   const problem = mountProblem(spec);
   if (problem !== undefined) throw badSpec(spec.id, problem);
   const grantable = machine.capabilities.difference(new Set(program.unknownCapabilities));
@@ -91,7 +102,7 @@ export function openBundle(
   return { capabilities: capabilities.names, rlimits: ulimits.limits, devices: devices.devices, range };
 }
 
-function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeProgram): string | undefined {
+function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeFeatures): string | undefined {
   const requested = new Set(mounts.map((mount) => (mount.kind === "bind" ? mount.propagation : undefined)));
   if (requested.has("shared") && !program.canShareMounts)
     return `the runtime ${program.name} does not support shared mount propagation on this node: use slave propagation, or the runtime runc`;
@@ -111,7 +122,7 @@ export async function fillBundle(
     rlimits,
     devices,
     range,
-  }: OpenBundle & { readonly program: RuntimeProgram; readonly pidsMax: number },
+  }: OpenBundle & { readonly program: RuntimeFeatures; readonly pidsMax: number },
 ): Promise<void> {
   await fillVolumes(declaredSpec, paths, { mounts: machine.mounts, fills });
   const declared = declaredSpec.mounts?.map((mount) => withDefaultPropagation(mount, paths)) ?? [];
@@ -196,7 +207,7 @@ function chmodTmpfsTargets({ mounts = [] }: ContainerSpec, merged: string): void
  * Chooses the range of host uids and gids for the user namespace. Containers of one sandbox share a range, so
  * that shared resources have the same owners.
  */
-function rangeFor(spec: ContainerSpec, program: RuntimeProgram, metas: BundleMetas): IdRange {
+function rangeFor(spec: ContainerSpec, program: RuntimeFeatures, metas: BundleMetas): IdRange {
   if (!program.sharesKernel)
     throw badSpec(spec.id, `${program.name} isolates users itself and does not support user namespaces`);
   const shifted = metas.all().filter(({ idBase }) => idBase !== undefined);

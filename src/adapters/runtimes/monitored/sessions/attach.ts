@@ -174,7 +174,7 @@ async function writePackets(socket: Socket, data: Uint8Array, nextDrain: () => P
 }
 
 /** Waits for conmon to record the container's exit code, and returns it. Throws if none is recorded. */
-async function exitCodeOf(status: () => ContainerStatus | undefined, clock: Clock): Promise<number> {
+export async function exitCodeOf(status: () => ContainerStatus | undefined, clock: Clock): Promise<number> {
   const end = clock.now() + exitWaitMs;
   while (clock.now() < end) {
     const now = status();

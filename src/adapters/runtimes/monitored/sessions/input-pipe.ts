@@ -18,6 +18,11 @@ export interface InputPipe {
 
 export function openInputPipe(): InputPipe {
   const [readEnd, writeEnd] = pipe();
+  return { readEnd, ...pipeWriter(writeEnd) };
+}
+
+/** Returns a writer that owns the non-blocking write end of a pipe or FIFO. */
+export function pipeWriter(writeEnd: number): Omit<InputPipe, "readEnd"> {
   const sink = Bun.file(writeEnd).writer();
   let closed: Promise<void> | undefined;
   const close = async (): Promise<void> => {
@@ -28,7 +33,6 @@ export function openInputPipe(): InputPipe {
     }
   };
   return {
-    readEnd,
     writeEnd,
     write: async (data) => {
       if (closed !== undefined) return;
