@@ -65,64 +65,7 @@ function labCommands(program: Program) {
 export function registerLab(program: Program, context: CliContext): void {
   const command = labCommands(program);
 
-  command("up", "start simulated machines on this computer and join them into a fleet")
-    .argument("[machines]", "number of machines", flag(parseCount), machinesDefault)
-    .option(
-      "--plain-http-registry <host:port>",
-      "registry to access over HTTP without TLS; may be repeated",
-      flags(parseRegistry),
-      [],
-    )
-    .option(
-      "--registry-mirror <registry=host:port>",
-      "mirror to try first for a registry's images; may be repeated",
-      flags(parseMirror),
-      [],
-    )
-    .option(
-      "--metrics-listen <address>",
-      "address on which each machine serves its metrics, such as [::]:9440",
-      flag(parseListen),
-    )
-    .option(
-      "--failure-timeout-factor <number>",
-      "multiply each machine's failure detector timeouts by 1 to 10, for a busy computer (default: 1)",
-      flag(parseFailureTimeoutFactor),
-    )
-    .option(
-      "--program <machine=path>",
-      "run a different muster binary on this machine; may be repeated",
-      flags(parseMachineProgram),
-      [],
-    )
-    .action(async (machines, options, self) => {
-      if (machines < 1 || machines > machinesMax)
-        throw usageFailure(`the number of lab machines must be between 1 and ${machinesMax}`);
-      if (process.getuid?.() !== 0)
-        throw usageFailure("a lab needs root to create network namespaces and mounts");
-      const globals = self.optsWithGlobals();
-      await reportLabErrors(async () => {
-        const signal = context.console.interrupted;
-        const starting = Lab.up(labLocationOf(globals, context.env), {
-          machines,
-          binary: selfCommand(),
-          plainHttpRegistries: options.plainHttpRegistry,
-          registryMirrors: options.registryMirror.map((pair) => pair.join("=")),
-          metricsListen: options.metricsListen,
-          failureTimeoutFactor: options.failureTimeoutFactor,
-          programs: new Map(options.program),
-          signal,
-        });
-        const up = await starting.catch((error: unknown) => {
-          if (!signal.aborted) throw error;
-          throw new CommandFailure({
-            code: "interrupted",
-            message: "interrupted; the lab was removed",
-          });
-        });
-        await show(context, globals, await up.status(), formatStatus);
-      });
-    });
+  registerUp(command, context);
 
   command("status", "show the machines of the lab").action(async (_options, self) => {
     const globals = self.optsWithGlobals();
@@ -165,6 +108,71 @@ export function registerLab(program: Program, context: CliContext): void {
     });
 
   registerChanges(command, context);
+}
+
+function registerUp(command: ReturnType<typeof labCommands>, context: CliContext): void {
+  command("up", "start simulated machines on this computer and join them into a fleet")
+    .argument("[machines]", "number of machines", flag(parseCount), machinesDefault)
+    .option(
+      "--plain-http-registry <host:port>",
+      "registry to access over HTTP without TLS; may be repeated",
+      flags(parseRegistry),
+      [],
+    )
+    .option(
+      "--registry-mirror <registry=host:port>",
+      "mirror to try first for a registry's images; may be repeated",
+      flags(parseMirror),
+      [],
+    )
+    .option("--vm-dir <dir>", "guest from muster vm prepare, which all machines share", (path) =>
+      resolve(path),
+    )
+    .option(
+      "--metrics-listen <address>",
+      "address on which each machine serves its metrics, such as [::]:9440",
+      flag(parseListen),
+    )
+    .option(
+      "--failure-timeout-factor <number>",
+      "multiply each machine's failure detector timeouts by 1 to 10, for a busy computer (default: 1)",
+      flag(parseFailureTimeoutFactor),
+    )
+    .option(
+      "--program <machine=path>",
+      "run a different muster binary on this machine; may be repeated",
+      flags(parseMachineProgram),
+      [],
+    )
+    .action(async (machines, options, self) => {
+      if (machines < 1 || machines > machinesMax)
+        throw usageFailure(`the number of lab machines must be between 1 and ${machinesMax}`);
+      if (process.getuid?.() !== 0)
+        throw usageFailure("a lab needs root to create network namespaces and mounts");
+      const globals = self.optsWithGlobals();
+      await reportLabErrors(async () => {
+        const signal = context.console.interrupted;
+        const starting = Lab.up(labLocationOf(globals, context.env), {
+          machines,
+          binary: selfCommand(),
+          plainHttpRegistries: options.plainHttpRegistry,
+          registryMirrors: options.registryMirror.map((pair) => pair.join("=")),
+          metricsListen: options.metricsListen,
+          vmDir: options.vmDir,
+          failureTimeoutFactor: options.failureTimeoutFactor,
+          programs: new Map(options.program),
+          signal,
+        });
+        const up = await starting.catch((error: unknown) => {
+          if (!signal.aborted) throw error;
+          throw new CommandFailure({
+            code: "interrupted",
+            message: "interrupted; the lab was removed",
+          });
+        });
+        await show(context, globals, await up.status(), formatStatus);
+      });
+    });
 }
 
 function removeEmpty(directory: string): void {

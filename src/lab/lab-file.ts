@@ -27,6 +27,7 @@ const labSchema = v.object({
   /** The command that runs the agent: the binary, or the runtime and its entry file. */
   binary: v.array(v.string()),
   plainHttpRegistries: v.array(v.string()),
+  vmDir: v.exactOptional(v.string()),
   metricsListen: v.exactOptional(v.string()),
   failureTimeoutFactor: v.optional(v.number()),
   registryMirrors: v.exactOptional(v.array(v.string())),

@@ -53,6 +53,8 @@ export interface LabUpOptions {
   readonly registryMirrors?: readonly string[];
   /** The address on which each machine serves its metrics, such as `[::]:9440`. */
   readonly metricsListen?: string | undefined;
+  /** The absolute path of a prepared guest that all machines share. */
+  readonly vmDir?: string | undefined;
   /**
    * Passed to every agent. If undefined, the flag is omitted, so that older releases without the flag can
    * run.
@@ -129,7 +131,7 @@ export class Lab {
       binary: [...binary],
       plainHttpRegistries: [...plainHttpRegistries],
       registryMirrors: [...registryMirrors],
-      ...omitUndefined({ metricsListen: up.metricsListen }),
+      ...omitUndefined({ metricsListen: up.metricsListen, vmDir: up.vmDir }),
       failureTimeoutFactor: up.failureTimeoutFactor,
     };
     writeLabFile(place.directory, file);
@@ -456,6 +458,7 @@ export class Lab {
       ...this.#file.plainHttpRegistries.flatMap((registry) => ["--plain-http-registry", registry]),
       ...(this.#file.registryMirrors ?? []).flatMap((mirror) => ["--registry-mirror", mirror]),
       ...(this.#file.metricsListen === undefined ? [] : ["--metrics-listen", this.#file.metricsListen]),
+      ...(this.#file.vmDir === undefined ? [] : ["--vm-dir", this.#file.vmDir]),
       ...(factor === undefined ? [] : ["--failure-timeout-factor", String(factor)]),
       ...extra,
     ]);

@@ -4,9 +4,10 @@ import type { NodePolicy } from "../model/fleet/node-policy.ts";
 import type { Admitter } from "../model/views.ts";
 import type { LogOptions } from "./log-options.ts";
 import type { Address, PeerAddress } from "../ports/transport.ts";
+import type { RuntimePaths } from "../model/runtimes/requirement.ts";
 
 /** The user's settings, as given to `muster up`. */
-export interface NodeOptions extends NodePolicy {
+export interface NodeOptions extends NodePolicy, RuntimePaths {
   readonly dataDirectory: string;
   /** `host:port` to bind; `[::]:7440` binds every address of both families. */
   readonly listen: Address;

@@ -22,6 +22,7 @@ import type {
 } from "../model/deployment/spec.ts";
 import type { MachineNamespace } from "../model/deployment/template.ts";
 import type { ContainerCounters } from "../model/usage/usage.ts";
+import type { Acceleration } from "../model/runtimes/vm.ts";
 
 /** A mount in the container's file system. The caller has already resolved volumes to host directories. */
 export type ContainerMount =
@@ -145,6 +146,10 @@ export interface ContainerStatus {
   readonly oomKilled?: boolean;
   /** A user-facing reason why the node killed the container. Undefined if the node did not kill it. */
   readonly message?: string;
+  /** Set for a VM, from its creation. */
+  readonly acceleration?: Acceleration;
+  /** Set for a VM that was restored from a snapshot instead of booted. */
+  readonly fromSnapshot?: true;
 }
 
 export interface LogReadOptions {
@@ -297,6 +302,8 @@ export type RuntimeErrorInfo =
       /** The CLI commands that `detail` suggests to the user, in structured form. */
       readonly helps?: readonly Advice[];
     }
+  /** The container's runtime lacks the operation, according to the table of runtimes. */
+  | { readonly code: "unsupported"; readonly id: string; readonly detail: string }
   | { readonly code: "unavailable"; readonly detail: string }
   | { readonly code: "failed"; readonly id: string; readonly detail: string };
 

@@ -15,6 +15,7 @@ import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { backgroundCleanup } from "./background-cleanup.ts";
 import { rejection } from "./runtime-rejection.ts";
+import { hasOperation, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
 
 /** The behaviour of a test container or exec process. Each harness translates it into arguments. */
 export type SuiteProgram =
@@ -92,7 +93,8 @@ const killSignal = 9;
 export function runContainerRuntimeSuite(
   name: string,
   setup: () => Promise<RuntimeHarness>,
-  { hasFiles = true } = {},
+  /** The row of the table of runtimes that decides which tests apply. */
+  kind: RuntimeKind = "runc",
 ): void {
   describe(`container runtime contract: ${name}`, () => {
     let harness: RuntimeHarness;
@@ -166,7 +168,7 @@ export function runContainerRuntimeSuite(
       expect(await runtime.list()).toEqual([]);
     });
 
-    if (hasFiles)
+    if (hasOperation(kind, "rewrite"))
       test("rewrite updates only the given file in a running container, also after an agent restart", async () => {
         const plain = { path: "/plain", content: "a long first text", mode: 0o444 };
         const secret = { path: "/secret", content: "short", mode: 0o400, secret: true } as const;
@@ -394,7 +396,7 @@ export function runContainerRuntimeSuite(
       });
     });
 
-    describe("exec", () => {
+    describe.if(hasOperation(kind, "exec"))("exec", () => {
       const exec = (id: string, program: SuiteProgram): Promise<ExecSession> =>
         runtime.exec(id, { args: harness.argsOf(program), env: [] });
       const outputOf = async (session: ExecSession): Promise<string> => {

@@ -67,4 +67,4 @@ const setup = async () => {
 };
 runContainerRuntimeSuite("memory", setup);
 runContainerSleepSuite("memory", setup);
-runContainerStreamsSuite("memory", setup, { hasTree: true });
+runContainerStreamsSuite("memory", setup);

@@ -39,5 +39,5 @@ for (const program of ociPrograms()) {
   if (!canRun(`container runtime contract: ${name}`, [...containerPrograms, program])) continue;
   runContainerRuntimeSuite(name, setup(program));
   runContainerSleepSuite(name, setup(program));
-  runContainerStreamsSuite(name, setup(program), { hasTree: true });
+  runContainerStreamsSuite(name, setup(program));
 }

@@ -35,7 +35,7 @@ async function setup(): Promise<RuntimeHarness> {
 }
 
 if (canRun("container runtime contract: process", processPrograms)) {
-  runContainerRuntimeSuite("process", setup, { hasFiles: false });
-  runContainerSleepSuite("process", setup);
-  runContainerStreamsSuite("process", setup, { hasTree: false });
+  runContainerRuntimeSuite("process", setup, "process");
+  runContainerSleepSuite("process", setup, "process");
+  runContainerStreamsSuite("process", setup, "process");
 }

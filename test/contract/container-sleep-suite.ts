@@ -5,10 +5,16 @@ import type { ContainerRuntime, ContainerSpec, ContainerStatus } from "../../src
 import { waitFor } from "../wait-for.ts";
 import type { RuntimeHarness } from "./container-runtime-suite.ts";
 import { rejection } from "./runtime-rejection.ts";
+import { hasOperation, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
 
 const { SIGKILL, SIGTERM } = constants.signals;
 
-export function runContainerSleepSuite(name: string, setup: () => Promise<RuntimeHarness>): void {
+export function runContainerSleepSuite(
+  name: string,
+  setup: () => Promise<RuntimeHarness>,
+  /** The row of the table of runtimes that decides which tests apply. */
+  kind: RuntimeKind = "runc",
+): void {
   describe(`container sleep contract: ${name}`, () => {
     let harness: RuntimeHarness;
     let runtime: ContainerRuntime;
@@ -42,11 +48,13 @@ export function runContainerSleepSuite(name: string, setup: () => Promise<Runtim
         (await runtime.list()).find((one) => one.id === id && one.phase === "exited"),
       );
     const expectThawed = async (): Promise<void> => {
+      if (!hasOperation(kind, "exec")) return;
       const session = await runtime.exec("a-0", { args: harness.argsOf({ kind: "exit", code: 7 }), env: [] });
       await Array.fromAsync(session.output);
       expect(await session.exitCode).toBe(7);
     };
     const expectFrozen = async (): Promise<void> => {
+      if (!hasOperation(kind, "exec")) return;
       expect((await rejection(expectThawed())).info.code).toBe("not-running");
     };
 

@@ -7,15 +7,18 @@ import { waitFor } from "../wait-for.ts";
 import { backgroundCleanup } from "./background-cleanup.ts";
 import { rejection } from "./runtime-rejection.ts";
 import type { RuntimeHarness, SuiteProgram } from "./container-runtime-suite.ts";
+import { hasOperation, supports, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
 
 const killSignal = 9;
 
 export function runContainerStreamsSuite(
   name: string,
   setup: () => Promise<RuntimeHarness>,
-  /** `hasTree` is false for a runtime whose containers have no root filesystem of their own. */
-  options: { readonly hasTree: boolean },
+  /** The row of the table of runtimes that decides which tests apply. */
+  kind: RuntimeKind = "runc",
 ): void {
+  const attachTest = test.if(hasOperation(kind, "attach"));
+  const inputTest = test.if(hasOperation(kind, "attach") && supports(kind, "stdin"));
   describe(`container streams contract: ${name}`, () => {
     let harness: RuntimeHarness;
     let runtime: ContainerRuntime;
@@ -46,7 +49,7 @@ export function runContainerStreamsSuite(
       );
     };
 
-    test("attach forwards input and output, and detaching leaves the program running", async () => {
+    inputTest("attach forwards input and output, and detaching leaves the program running", async () => {
       await run("a-0", { kind: "cat" }, { stdin: true });
       const first = await runtime.attach("a-0");
       await first.write(Buffer.from("over there\n"));
@@ -60,7 +63,7 @@ export function runContainerStreamsSuite(
       second.kill();
     });
 
-    test("an attached session ends when the program exits, and returns its exit code", async () => {
+    attachTest("an attached session ends when the program exits, and returns its exit code", async () => {
       await run("b-0", { kind: "wait" });
       const session = await runtime.attach("b-0");
       await runtime.signal("b-0", killSignal);
@@ -68,7 +71,7 @@ export function runContainerStreamsSuite(
       expect(await session.exitCode).toBe(137);
     });
 
-    test("attach fails unless the container is running", async () => {
+    attachTest("attach fails unless the container is running", async () => {
       expect((await rejection(runtime.attach("c-0"))).info.code).toBe("no-such-container");
       await run("c-1", { kind: "wait" });
       await runtime.signal("c-1", killSignal);
@@ -108,34 +111,37 @@ export function runContainerStreamsSuite(
       expect(await linesSince("e-0", Date.now() + 60_000)).toBe(0);
     });
 
-    test("logs without follow return only the existing lines, even while the program keeps writing", async () => {
-      await run("i-0", { kind: "cat" }, { stdin: true });
-      const session = await runtime.attach("i-0");
-      const say = async (text: string): Promise<void> => {
-        await session.write(Buffer.from(`${text}\n`));
-        await waitFor(`${text} in the log`, async () =>
-          (await textsOf({})).includes(text) ? true : undefined,
-        );
-      };
-      const textsOf = async (
-        range: { readonly tail?: number },
-        meanwhile?: () => Promise<void>,
-      ): Promise<readonly string[]> => {
-        const texts: string[] = [];
-        const signal = new AbortController().signal;
-        for await (const { text } of runtime.logs("i-0", { ...range, follow: false, signal })) {
-          if (texts.length === 0) await meanwhile?.();
-          texts.push(text);
-        }
-        return texts;
-      };
-      for (const text of ["one", "two", "three"]) await say(text);
-      expect(await textsOf({ tail: 2 }, () => say("four"))).toEqual(["two", "three"]);
-      expect(await textsOf({}, () => say("five"))).toEqual(["one", "two", "three", "four"]);
-      session.kill();
-    });
+    inputTest(
+      "logs without follow return only the existing lines, even while the program keeps writing",
+      async () => {
+        await run("i-0", { kind: "cat" }, { stdin: true });
+        const session = await runtime.attach("i-0");
+        const say = async (text: string): Promise<void> => {
+          await session.write(Buffer.from(`${text}\n`));
+          await waitFor(`${text} in the log`, async () =>
+            (await textsOf({})).includes(text) ? true : undefined,
+          );
+        };
+        const textsOf = async (
+          range: { readonly tail?: number },
+          meanwhile?: () => Promise<void>,
+        ): Promise<readonly string[]> => {
+          const texts: string[] = [];
+          const signal = new AbortController().signal;
+          for await (const { text } of runtime.logs("i-0", { ...range, follow: false, signal })) {
+            if (texts.length === 0) await meanwhile?.();
+            texts.push(text);
+          }
+          return texts;
+        };
+        for (const text of ["one", "two", "three"]) await say(text);
+        expect(await textsOf({ tail: 2 }, () => say("four"))).toEqual(["two", "three"]);
+        expect(await textsOf({}, () => say("five"))).toEqual(["one", "two", "three", "four"]);
+        session.kill();
+      },
+    );
 
-    if (!options.hasTree) {
+    if (!hasOperation(kind, "copy")) {
       test("copying fails when containers have no root filesystem", async () => {
         await run("f-0", { kind: "wait" });
         expect((await rejection(runtime.copyOut("f-0", "/etc/passwd"))).info.code).toBe("bad-path");

@@ -122,7 +122,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     await fleet.untilExactly("n1", "tool", 2);
     expect(fleet.containers("tool")).toEqual(before);
     const refused = await fleet.on("n1", "cp", "tool/0:/etc/passwd", fleet.directory);
-    expect(refused.errors).toContain("no file system of its own");
+    expect(refused.errors).toContain("does not support copying files");
   });
 
   test("a held update continues when its apply is killed and its leader's machine dies", async () => {

@@ -471,7 +471,7 @@ for (const program of ociPrograms()) {
 
     test.if(isSandbox)("a user namespace is rejected, because gVisor has its own users", async () => {
       expect((await createError({ userNamespace: true })).message).toContain(
-        "does not support user namespaces",
+        "does not support a user namespace",
       );
     });
 

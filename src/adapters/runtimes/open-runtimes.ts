@@ -8,8 +8,9 @@ import type { Logger } from "../../ports/logger.ts";
 import { ociRuntime, ociRuntimeDefaults } from "./oci/oci-runtime.ts";
 import { processRuntime, processRuntimeDefaults } from "./process/process-runtime.ts";
 import { RuntimeRouter } from "./runtime-router.ts";
+import type { RuntimePaths } from "../../model/runtimes/requirement.ts";
 
-export interface RuntimesOptions {
+export interface RuntimesOptions extends RuntimePaths {
   readonly dataDirectory: string;
   /** The command line that starts this program. */
   readonly selfCommand: readonly string[];

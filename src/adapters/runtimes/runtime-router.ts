@@ -6,7 +6,16 @@
 import type { ExecRequest, ExecSession } from "../../model/container/exec.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
 import type { LimitCounts } from "../../model/problems/limit-hits.ts";
-import { runtimeOf, type AdapterName } from "../../model/runtimes/runtime-table.ts";
+import {
+  formatRuntime,
+  hasOperation,
+  runtimeKindOf,
+  runtimeKinds,
+  runtimes,
+  type AdapterName,
+  type Operation,
+  type RuntimeKind,
+} from "../../model/runtimes/runtime-table.ts";
 import {
   RuntimeError,
   type ContainerRuntime,
@@ -17,6 +26,8 @@ import {
   type AttachOptions,
 } from "../../ports/container-runtime.ts";
 import type { FileSpec } from "../../model/deployment/spec.ts";
+import { unsupportedIn } from "./unsupported-spec.ts";
+import { badSpec } from "./monitored/runtime-failure.ts";
 
 export interface OptionalAdapter {
   readonly name: AdapterName;
@@ -33,13 +44,28 @@ export interface RuntimeRouterPorts {
 
 type Listener = (status: ContainerStatus) => void;
 
+/** The label that names a container's row of the table, if the row lacks an operation. */
+const kindLabel = "runtime";
+
+const operationNames: Readonly<Record<Operation, string>> = {
+  exec: "running commands",
+  attach: "attaching",
+  copy: "copying files",
+  rewrite: "reloading files",
+};
+
+interface Route {
+  readonly runtime: ContainerRuntime;
+  readonly kind: RuntimeKind | undefined;
+}
+
 export class RuntimeRouter implements ContainerRuntime {
   readonly #ports: RuntimeRouterPorts;
   readonly #loaded: ContainerRuntime[];
   readonly #loads = new Map<AdapterName, Promise<ContainerRuntime>>();
   /** The functions that unsubscribe each listener from the loaded adapters. */
   readonly #listeners = new Map<Listener, (() => void)[]>();
-  readonly #runtimeById = new Map<string, ContainerRuntime>();
+  readonly #routes = new Map<string, Route>();
 
   constructor(ports: RuntimeRouterPorts) {
     this.#ports = ports;
@@ -47,10 +73,16 @@ export class RuntimeRouter implements ContainerRuntime {
   }
 
   async create(spec: ContainerSpec): Promise<void> {
-    const runtime = await this.#adapter(runtimeOf(spec).adapter);
-    this.#runtimeById.set(spec.id, runtime);
-    await runtime.create(spec);
-    if (spec.replaces !== undefined) this.#runtimeById.delete(spec.replaces);
+    const kind = runtimeKindOf(spec);
+    const unsupported = unsupportedIn(spec, kind);
+    if (unsupported !== undefined) throw badSpec(spec.id, unsupported);
+    const { adapter, lacks } = runtimes[kind];
+    const runtime = await this.#adapter(adapter);
+    this.#routes.set(spec.id, { runtime, kind });
+    await runtime.create(
+      lacks.length === 0 ? spec : { ...spec, labels: { ...spec.labels, [kindLabel]: kind } },
+    );
+    if (spec.replaces !== undefined) this.#routes.delete(spec.replaces);
   }
 
   async start(id: string): Promise<void> {
@@ -74,19 +106,20 @@ export class RuntimeRouter implements ContainerRuntime {
   }
 
   async rewrite(id: string, index: number, file: FileSpec): Promise<void> {
-    await (await this.#runtimeOf(id)).rewrite(id, index, file);
+    await (await this.#runtimeOf(id, "rewrite")).rewrite(id, index, file);
   }
 
   async remove(id: string): Promise<void> {
     await (await this.#runtimeOf(id)).remove(id);
-    this.#runtimeById.delete(id);
+    this.#routes.delete(id);
   }
 
   async list(): Promise<readonly ContainerStatus[]> {
     const all = await this.#used();
     const lists = await Promise.all(all.map((runtime) => runtime.list()));
     for (const [at, runtime] of all.entries())
-      for (const { id } of lists[at] ?? []) this.#runtimeById.set(id, runtime);
+      for (const { id, labels } of lists[at] ?? [])
+        this.#routes.set(id, { runtime, kind: runtimeKinds.find((kind) => kind === labels[kindLabel]) });
     return lists.flat();
   }
 
@@ -104,19 +137,19 @@ export class RuntimeRouter implements ContainerRuntime {
   }
 
   async exec(id: string, request: ExecRequest): Promise<ExecSession> {
-    return (await this.#runtimeOf(id)).exec(id, request);
+    return (await this.#runtimeOf(id, "exec")).exec(id, request);
   }
 
   async attach(id: string, options?: AttachOptions): Promise<ExecSession> {
-    return (await this.#runtimeOf(id)).attach(id, options);
+    return (await this.#runtimeOf(id, "attach")).attach(id, options);
   }
 
   async copyOut(id: string, path: string): Promise<AsyncIterable<Uint8Array>> {
-    return (await this.#runtimeOf(id)).copyOut(id, path);
+    return (await this.#runtimeOf(id, "copy")).copyOut(id, path);
   }
 
   async copyIn(id: string, path: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
-    await (await this.#runtimeOf(id)).copyIn(id, path, archive);
+    await (await this.#runtimeOf(id, "copy")).copyIn(id, path, archive);
   }
 
   async usage(): Promise<readonly ContainerUsage[]> {
@@ -180,10 +213,13 @@ export class RuntimeRouter implements ContainerRuntime {
 
   /**
    * Returns the runtime that has the container. An unknown ID goes to the OCI runtime, which reports the
-   * error.
+   * error. Rejects if the runtime lacks `operation`.
    */
-  async #runtimeOf(id: string): Promise<ContainerRuntime> {
-    if (!this.#runtimeById.has(id)) await this.list();
-    return this.#runtimeById.get(id) ?? this.#ports.oci;
+  async #runtimeOf(id: string, operation?: Operation): Promise<ContainerRuntime> {
+    if (!this.#routes.has(id)) await this.list();
+    const { runtime = this.#ports.oci, kind } = this.#routes.get(id) ?? {};
+    if (operation === undefined || kind === undefined || hasOperation(kind, operation)) return runtime;
+    const detail = `${formatRuntime(kind)} does not support ${operationNames[operation]}`;
+    throw new RuntimeError(`container ${id}: ${detail}`, { code: "unsupported", id, detail });
   }
 }

@@ -18,21 +18,15 @@ import {
   type PortSpec,
   type ReplicaTemplate,
 } from "../../model/deployment/spec.ts";
-import {
-  requestsKey,
-  needsImages,
-  noImageName,
-  reservationOf,
-  sharedOf,
-  treeNeedsOf,
-} from "../../model/deployment/template.ts";
+import { requestsKey, needsImages, noImageName, reservationOf } from "../../model/deployment/template.ts";
 import { isPlaceFor, isSystemPath } from "../../model/container/system-paths.ts";
 import { isWithin } from "../../model/container/tree-path.ts";
 import { containerSharingConflicts, sharingConflicts } from "./sharing-conflicts.ts";
-import { allRows, containerRows } from "../tables/spec-fields.ts";
+import { containerRows } from "../tables/spec-fields.ts";
 import { socketDirectoryInside, socketName } from "../../model/permissions/program.ts";
 import { oneOffConflicts } from "../schemas/one-off-schema.ts";
 import { vmConflicts } from "../schemas/vm-schema.ts";
+import { runtimeConflicts } from "./runtime-conflicts.ts";
 
 export interface Conflict {
   readonly path: readonly (string | number)[];
@@ -65,6 +59,7 @@ export function conflictsOf(
       const own = [
         ...containerConflicts(container, template.stopTimeoutMs),
         ...(needsImages(template) ? [] : programConflicts(container)),
+        ...runtimeConflicts(template, { ...container, ...container.resources }),
         ...(template.extraHosts === undefined ? [] : hostsConflicts(container)),
         ...(template.api === undefined ? [] : socketConflicts(container)),
         ...containerSharingConflicts(container, template),
@@ -76,10 +71,9 @@ export function conflictsOf(
         );
       else conflicts.push(...initConflicts(container, path));
     });
-  const needs = needsImages(template) ? [] : treeNeedsOf(sharedOf(template));
   return [
     ...conflicts,
-    ...needs.map(treeConflict),
+    ...runtimeConflicts(template, template),
     ...sidecarConflicts(template, at("containers", 0)),
     ...sysctlConflicts(template),
     ...sharingConflicts(template),
@@ -89,7 +83,7 @@ export function conflictsOf(
   ];
 }
 
-/** Returns the fields that `runtime: process` cannot support, because it uses the host's file system. */
+/** Checks that a container of `runtime: process` has a command instead of an image. */
 function programConflicts(container: ContainerTemplate): readonly Conflict[] {
   const conflicts: Conflict[] = [];
   if (container.image !== noImageName)
@@ -99,12 +93,7 @@ function programConflicts(container: ContainerTemplate): readonly Conflict[] {
     });
   if ((container.entrypoint ?? container.command ?? []).length === 0)
     conflicts.push({ path: ["command"], message: "command is missing: the process runtime requires it" });
-  if (container.probes.asksImage === true)
-    conflicts.push({
-      path: ["probes"],
-      message: "the process runtime has no image to take a health check from",
-    });
-  return [...conflicts, ...treeNeedsOf({ ...container, ...container.resources }).map(treeConflict)];
+  return conflicts;
 }
 
 /**
@@ -124,14 +113,6 @@ function socketConflicts({ mounts, files }: ContainerTemplate): readonly Conflic
     ...mounts.flatMap(({ target }, at) => (taken.includes(target) ? { path: ["mounts", at], message } : [])),
     ...files.flatMap(({ path }, at) => (taken.includes(path) ? { path: ["files", at], message } : [])),
   ];
-}
-
-function treeConflict({ key, text }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
-  return {
-    // The disk limit has no row in the field tables, because it is nested in `resources`.
-    path: [allRows.find((row) => row.key === key)?.name ?? "resources"],
-    message: `the process runtime does not support ${text}: it runs programs in the host's file system`,
-  };
 }
 
 /**

@@ -1,14 +1,12 @@
 /** Validates fields that conflict with `network`, `pid` or `ipc` modes. */
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/deployment/spec.ts";
-import { machineNamespacesOf, needsImages } from "../../model/deployment/template.ts";
+import { machineNamespacesOf } from "../../model/deployment/template.ts";
 import type { Conflict } from "./conflicts.ts";
 
 export function sharingConflicts(template: ReplicaTemplate): readonly Conflict[] {
   const { networkMode, ipc, sharedMemoryBytes, sysctls = {}, resolvers } = template;
   const conflicts: Conflict[] = [];
   const refuse = (path: Conflict["path"], message: string): void => void conflicts.push({ path, message });
-  if (networkMode === "none" && !needsImages(template))
-    refuse(["network"], "the process runtime does not support network: none");
   if (networkMode === "none" && resolvers !== undefined)
     refuse(["dns"], "cannot be combined with network: none");
   if (networkMode === "internal" && resolvers?.servers !== undefined)

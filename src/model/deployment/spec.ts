@@ -434,37 +434,6 @@ export const deploymentSince: Since<DeploymentSpec> = {
   job: 3,
 };
 
-/** The runtime settings that a container can request. */
-export type Setting = keyof RuntimeSettings | keyof SharedSettings | "mounts" | "ephemeralBytes";
-
-/**
- * Describes each setting that needs a separate root file system. The runtime `process` has none, and refuses
- * these settings. Undefined marks a setting that this runtime supports. The type requires an entry for every
- * setting, so that none is silently ignored.
- */
-export const treeNeeds: Readonly<Record<Setting, string | undefined>> = {
-  mounts: "mounts",
-  files: "files",
-  readOnlyRoot: "a read-only root",
-  userNamespace: "a user namespace",
-  init: "an init",
-  terminal: "a terminal",
-  privileged: "a privileged container",
-  groups: "supplementary groups",
-  devices: "device mappings",
-  ephemeralBytes: "a disk limit",
-  sharedMemoryBytes: "a /dev/shm size",
-  extraHosts: "extra /etc/hosts entries",
-  sysctls: "sysctls",
-  resolvers: "custom DNS resolvers",
-  capabilities: undefined,
-  allowNewPrivileges: undefined,
-  stdin: undefined,
-  ulimits: undefined,
-  allSystemCalls: undefined,
-  logs: undefined,
-};
-
 /** Maximum number of replicas per deployment. */
 export const replicasMax = 10_000;
 

@@ -6,18 +6,17 @@ import type { PlacementRequest } from "../scheduling/offers.ts";
 import {
   deploymentName,
   ofMachine,
-  treeNeeds,
   type ContainerResources,
   type ContainerTemplate,
   type Mount,
   type PortSpec,
   type ReplicaTemplate,
   type Resources,
-  type Setting,
   type SharedSettings,
 } from "./spec.ts";
 import { formatCopy, isReloaded } from "../storage/config.ts";
 import { omitUndefined } from "../omit-undefined.ts";
+import { memoryLimitOf, memoryOverheadOf } from "../runtimes/vm.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
@@ -94,22 +93,31 @@ export function reservationOf({
 
 /**
  * Returns a replica's reservation: the sum over its containers, or the largest init container if that is
- * greater.
+ * greater. A VM's overhead comes on top.
  */
-export function requestOf({ containers, initContainers }: ReplicaTemplate): Resources {
+export function requestOf(template: ReplicaTemplate): Resources {
   let cpuMillis = 0;
   let memoryBytes = 0;
-  for (const { resources } of containers) {
-    const reserved = reservationOf(resources);
+  for (const container of template.containers) {
+    const reserved = reservationOf(effectiveResources(template, container));
     cpuMillis += reserved.cpuMillis;
     memoryBytes += reserved.memoryBytes;
   }
-  for (const { resources } of initContainers) {
-    const reserved = reservationOf(resources);
+  for (const container of template.initContainers) {
+    const reserved = reservationOf(effectiveResources(template, container));
     cpuMillis = Math.max(cpuMillis, reserved.cpuMillis);
     memoryBytes = Math.max(memoryBytes, reserved.memoryBytes);
   }
-  return { cpuMillis, memoryBytes };
+  return { cpuMillis, memoryBytes: memoryBytes + memoryOverheadOf(template) };
+}
+
+/** Returns a container's resources, with the default memory limit of its runtime. */
+export function effectiveResources(
+  template: ReplicaTemplate,
+  { resources }: ContainerTemplate,
+): ContainerResources {
+  const memoryBytes = memoryLimitOf(template, resources.memoryBytes);
+  return memoryBytes === resources.memoryBytes ? resources : { ...resources, memoryBytes };
 }
 
 /** Returns the ports of all containers, which share the replica's network. */
@@ -123,15 +131,6 @@ const defaults: Readonly<Record<string, unknown>> = { ...containerDefaults, ...c
 export function requestsKey(container: object, key: string): boolean {
   const value: unknown = Reflect.get(container, key);
   return value !== undefined && JSON.stringify(value) !== JSON.stringify(defaults[key]);
-}
-
-/** Returns the settings that the runtime `process` cannot support. */
-export function treeNeedsOf(
-  settings: Partial<Record<Setting, unknown>>,
-): readonly { readonly key: string; readonly text: string }[] {
-  return Object.entries(treeNeeds).flatMap(([key, text]) =>
-    text !== undefined && requestsKey(settings, key) ? [{ key, text }] : [],
-  );
 }
 
 /** Returns the settings for the runtime, without those that the agent handles itself. */

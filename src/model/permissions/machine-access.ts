@@ -1,6 +1,7 @@
 /** The ways in which a replica can request access beyond its containers, to the host or the agent. */
 import { defaultCapabilities } from "../container/capability.ts";
 import { ofMachine, type ReplicaTemplate } from "../deployment/spec.ts";
+import { runtimeOf } from "../runtimes/runtime-table.ts";
 
 export const machineAccesses = [
   "program",
@@ -19,18 +20,13 @@ export type MachineAccess = (typeof machineAccesses)[number];
 
 /** The runtime that runs host executables. Every other runtime runs images. */
 export const processRuntime = "process";
-/**
- * Runtimes that are known to isolate containers. Any other runtime name could be an arbitrary host
- * executable, which the agent runs as root.
- */
-const confiningRuntimes = ["runc", "crun", "runsc"];
 
 export function machineAccessOf(template: ReplicaTemplate): readonly MachineAccess[] {
   const { runtime, networkMode, pid, ipc } = template;
   const all = [...template.initContainers, ...template.containers];
   const isRequested: Readonly<Record<MachineAccess, boolean>> = {
     program: runtime === processRuntime,
-    runtime: runtime !== undefined && ![processRuntime, ...confiningRuntimes].includes(runtime),
+    runtime: runtime !== processRuntime && !runtimeOf(template).isConfining,
     privileged: all.some(({ privileged }) => privileged === true),
     // Adding a capability from the default set, as after dropping `ALL`, grants no extra access.
     capabilities: all.some(({ capabilities }) =>

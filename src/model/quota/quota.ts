@@ -4,10 +4,11 @@
  */
 import { replicasAtOnce } from "../jobs/job.ts";
 import type { Place } from "../scheduling/constraints.ts";
-import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate, Resources } from "../deployment/spec.ts";
-import { reservationOf } from "../deployment/template.ts";
+import type { ContainerResources, DeploymentSpec, ReplicaTemplate, Resources } from "../deployment/spec.ts";
+import { effectiveResources, reservationOf } from "../deployment/template.ts";
 import { isAutoscaled } from "../deployment/autoscaling.ts";
 import { omitUndefined } from "../omit-undefined.ts";
+import { memoryOverheadOf } from "../runtimes/vm.ts";
 
 /** The resources on which a container can have a limit. */
 export const limitedResources = ["cpuMillis", "memoryBytes"] as const;
@@ -98,19 +99,22 @@ export function isSameQuota(a: Quota, b: Quota): boolean {
 
 /**
  * Returns a replica's limits: the sum over its containers, or the largest init container if that is greater.
+ * A VM's overhead comes on top.
  */
-export function limitsOf({ containers, initContainers }: ReplicaTemplate): ReplicaLimits {
+export function limitsOf(template: ReplicaTemplate): ReplicaLimits {
+  const containers = template.containers.map((one) => effectiveResources(template, one));
+  const initContainers = template.initContainers.map((one) => effectiveResources(template, one));
   const amountOf = (resource: LimitedResource): number => {
-    const of = ({ resources }: ContainerTemplate): number =>
+    const of = (resources: ContainerResources): number =>
       Math.max(resources[resource], reservationOf(resources)[resource]);
     return Math.max(total(containers.map(of)), ...initContainers.map(of));
   };
   const unlimited = limitedResources.filter((resource) =>
-    [...containers, ...initContainers].some(({ resources }) => resources[resource] === 0),
+    [...containers, ...initContainers].some((resources) => resources[resource] === 0),
   );
   return {
     cpuMillis: amountOf("cpuMillis"),
-    memoryBytes: amountOf("memoryBytes"),
+    memoryBytes: amountOf("memoryBytes") + memoryOverheadOf(template),
     ...(unlimited.length === 0 ? {} : { unlimited }),
   };
 }

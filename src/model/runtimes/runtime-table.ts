@@ -1,4 +1,5 @@
-/** The table of runtimes: the adapter that runs each, and the operations that it lacks. */
+/** The table of runtimes: the adapter that runs each, what it cannot do, and who may choose it. */
+import type { Feature } from "./features.ts";
 
 /** The implementations of the container runtime port. */
 export type AdapterName = "oci" | "process" | "vm" | "containerd" | "docker" | "wasm";
@@ -6,29 +7,183 @@ export type AdapterName = "oci" | "process" | "vm" | "containerd" | "docker" | "
 /** The operations of the container runtime port that a runtime may lack. */
 export type Operation = "exec" | "attach" | "copy" | "rewrite";
 
-export interface Runtime {
-  readonly adapter: AdapterName;
-  readonly lacks: readonly Operation[];
+/** The runtimes that a node checks for, and advertises if it has them. */
+export const nodeRuntimes = [
+  "runc",
+  "crun",
+  "runsc",
+  "process",
+  "vm",
+  "unikernel",
+  "containerd",
+  "docker",
+  "wasm",
+] as const;
+export type NodeRuntime = (typeof nodeRuntimes)[number];
+
+export const runtimeKinds = [...nodeRuntimes, "executable", "shim"] as const;
+export type RuntimeKind = (typeof runtimeKinds)[number];
+
+interface Limitation {
+  readonly features: readonly Feature[];
+  /** Completes the message "the NAME runtime does not support FEATURE: ". */
+  readonly reason: string;
 }
 
-export const runtimes = {
-  runc: { adapter: "oci", lacks: [] },
-  crun: { adapter: "oci", lacks: [] },
-  runsc: { adapter: "oci", lacks: [] },
-  /** Any other executable that implements the OCI runtime command line. */
-  executable: { adapter: "oci", lacks: [] },
-  process: { adapter: "process", lacks: ["copy", "rewrite"] },
-  vm: { adapter: "vm", lacks: [] },
-  /** `runtime: vm` with `vm.boot`. */
-  unikernel: { adapter: "vm", lacks: ["exec", "copy", "rewrite"] },
-  containerd: { adapter: "containerd", lacks: [] },
-  /** A containerd shim, named as `io.containerd.NAME.vN`. */
-  shim: { adapter: "containerd", lacks: [] },
-  docker: { adapter: "docker", lacks: [] },
-  wasm: { adapter: "wasm", lacks: [] },
-} as const satisfies Readonly<Record<string, Runtime>>;
+export interface Runtime {
+  readonly adapter: AdapterName;
+  /** The protocol version that added the runtime. An older agent would execute the name as an OCI runtime. */
+  readonly since: number;
+  /** Whether the runtime is known to isolate a replica from the host. Only operators may choose the others. */
+  readonly isConfining: boolean;
+  readonly lacks: readonly Operation[];
+  readonly unsupported: readonly Limitation[];
+}
 
-export type RuntimeKind = keyof typeof runtimes;
+const ownKernel: Limitation = {
+  features: ["hostNetwork", "pid", "ipc", "devices", "privileged", "userNamespace", "propagation"],
+  reason: "the replica has its own kernel; remove the field, or use the runtime runc",
+};
+
+const ownVm: Limitation = {
+  features: ["secondContainer"],
+  reason: "a VM runs one container; give the others their own deployments",
+};
+
+const noSocket: Limitation = {
+  features: ["api"],
+  reason: "a Unix socket cannot cross into a VM; call the API over HTTPS with a token",
+};
+
+export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
+  runc: { adapter: "oci", since: 2, isConfining: true, lacks: [], unsupported: [] },
+  crun: { adapter: "oci", since: 2, isConfining: true, lacks: [], unsupported: [] },
+  runsc: {
+    adapter: "oci",
+    since: 2,
+    isConfining: true,
+    lacks: [],
+    unsupported: [{ ...ownKernel, features: [...ownKernel.features, "sysctls"] }],
+  },
+  /** Any other executable that implements the OCI runtime command line. */
+  executable: { adapter: "oci", since: 2, isConfining: false, lacks: [], unsupported: [] },
+  process: {
+    adapter: "process",
+    since: 2,
+    isConfining: false,
+    lacks: ["copy", "rewrite"],
+    unsupported: [
+      {
+        features: [
+          "mounts",
+          "files",
+          "readOnlyRoot",
+          "userNamespace",
+          "init",
+          "terminal",
+          "privileged",
+          "groups",
+          "devices",
+          "ephemeralBytes",
+          "sharedMemoryBytes",
+          "extraHosts",
+          "sysctls",
+          "resolvers",
+        ],
+        reason: "it runs programs in the host's file system",
+      },
+      { features: ["imageProbe"], reason: "it uses no image" },
+      { features: ["noNetwork"], reason: "use network: internal" },
+    ],
+  },
+  vm: {
+    adapter: "vm",
+    since: 4,
+    isConfining: true,
+    lacks: [],
+    unsupported: [ownKernel, ownVm, noSocket],
+  },
+  /** `runtime: vm` with `vm.boot`. */
+  unikernel: {
+    adapter: "vm",
+    since: 4,
+    isConfining: true,
+    lacks: ["exec", "copy", "rewrite"],
+    unsupported: [
+      ownVm,
+      noSocket,
+      {
+        features: [
+          "hostNetwork",
+          "pid",
+          "ipc",
+          "devices",
+          "privileged",
+          "userNamespace",
+          "mounts",
+          "files",
+          "readOnlyRoot",
+          "ephemeralBytes",
+          "sharedMemoryBytes",
+          "user",
+          "groups",
+          "workingDirectory",
+          "capabilities",
+          "allowNewPrivileges",
+          "allSystemCalls",
+          "ulimits",
+          "pids",
+          "sysctls",
+          "init",
+          "stdin",
+          "terminal",
+          "stopSignal",
+          "initContainers",
+        ],
+        reason: "it does not run on Linux; remove the field",
+      },
+      { features: ["env", "hostname", "extraHosts", "resolvers"], reason: "pass its settings in command" },
+      {
+        features: ["execProbe", "imageProbe", "execHook"],
+        reason: "it cannot run commands; use an HTTP request",
+      },
+    ],
+  },
+  containerd: {
+    adapter: "containerd",
+    since: 4,
+    isConfining: true,
+    lacks: [],
+    unsupported: [],
+  },
+  /** A containerd shim, named as `io.containerd.NAME.vN`. */
+  shim: {
+    adapter: "containerd",
+    since: 4,
+    isConfining: false,
+    lacks: [],
+    unsupported: [],
+  },
+  docker: {
+    adapter: "docker",
+    since: 4,
+    isConfining: true,
+    lacks: [],
+    unsupported: [
+      {
+        features: ["userNamespace"],
+        reason: "Docker maps users only for the whole daemon; use the runtime crun",
+      },
+    ],
+  },
+  wasm: {
+    adapter: "wasm",
+    since: 4,
+    isConfining: true,
+    lacks: [],
+    unsupported: [],
+  },
+};
 
 /** The fields of a template or container spec that select a row of the table. */
 export interface RuntimeChoice {
@@ -46,4 +201,17 @@ export function runtimeKindOf({ runtime = "runc", vm }: RuntimeChoice): RuntimeK
 
 export function runtimeOf(choice: RuntimeChoice): Runtime {
   return runtimes[runtimeKindOf(choice)];
+}
+
+export function supports(kind: RuntimeKind, feature: Feature): boolean {
+  return !runtimes[kind].unsupported.some(({ features }) => features.includes(feature));
+}
+
+export function hasOperation(kind: RuntimeKind, operation: Operation): boolean {
+  return !runtimes[kind].lacks.includes(operation);
+}
+
+/** Returns the runtime's name as the subject of a sentence. */
+export function formatRuntime(kind: RuntimeKind): string {
+  return kind === "unikernel" ? "a unikernel" : `the ${kind} runtime`;
 }

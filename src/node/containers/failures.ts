@@ -8,6 +8,7 @@ import { TransportError } from "../../ports/transport.ts";
 const codes: Readonly<Partial<Record<RuntimeErrorInfo["code"], Problem["code"]>>> = {
   "bad-command": "invalid-request",
   "bad-path": "invalid-request",
+  unsupported: "invalid-request",
   "no-such-container": "conflict",
   "not-running": "conflict",
 };

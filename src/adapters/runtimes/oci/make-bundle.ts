@@ -31,6 +31,7 @@ import { fillVolumes } from "./volumes/populate.ts";
 import { stageSubpaths } from "./volumes/subpaths.ts";
 import { IdMappedMounts, withUserNamespace } from "./mounts/id-mapped.ts";
 import { makeStaging, stagingDirectory } from "./mounts/staging.ts";
+import { unsupportedIn } from "../unsupported-spec.ts";
 
 export interface BundlePorts {
   readonly machine: Machine;
@@ -81,33 +82,25 @@ export function openBundle(
     grantable,
   );
   if (!capabilities.ok) throw badSpec(spec.id, capabilities.detail);
-  if (spec.sysctls !== undefined && !program.sharesKernel)
-    throw badSpec(spec.id, `${program.name} has its own kernel, which does not support sysctls`);
-  if (spec.machineNamespaces !== undefined && !program.sharesKernel)
-    throw badSpec(
-      spec.id,
-      `${program.name} has its own kernel, which cannot share namespaces with the machine`,
-    );
+  // gVisor can also be installed under another name.
+  const unsupported = program.sharesKernel ? undefined : unsupportedIn(spec, "runsc");
+  if (unsupported !== undefined) throw badSpec(spec.id, unsupported);
   const propagation = propagationProblem(spec, program);
   if (propagation !== undefined) throw badSpec(spec.id, propagation);
   const ulimits = rlimitsOf(spec.ulimits, machine.capabilities);
   if (!ulimits.ok) throw badSpec(spec.id, ulimits.detail);
   const isPrivileged = spec.privileged === true;
-  if ((spec.devices !== undefined || isPrivileged) && !program.sharesKernel)
-    throw badSpec(spec.id, `${program.name} has its own kernel, which cannot access the machine's devices`);
   const devices = devicesOf([...(isPrivileged ? everyDevice() : []), ...(spec.devices ?? [])]);
   if (!devices.ok) throw badSpec(spec.id, devices.detail);
-  const range = spec.userNamespace === true ? rangeFor(spec, program, metas) : undefined;
+  const range = spec.userNamespace === true ? rangeFor(spec, metas) : undefined;
   open({ runtime: program.name, ...(range === undefined ? {} : { idBase: range.base }) });
   return { capabilities: capabilities.names, rlimits: ulimits.limits, devices: devices.devices, range };
 }
 
 function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeFeatures): string | undefined {
-  const requested = new Set(mounts.map((mount) => (mount.kind === "bind" ? mount.propagation : undefined)));
-  if (requested.has("shared") && !program.canShareMounts)
-    return `the runtime ${program.name} does not support shared mount propagation on this node: use slave propagation, or the runtime runc`;
-  return requested.has("slave") && !program.sharesKernel
-    ? `${program.name} has its own kernel, which does not support slave mount propagation`
+  const isShared = mounts.some((mount) => mount.kind === "bind" && mount.propagation === "shared");
+  return isShared && !program.canShareMounts
+    ? `the runtime ${program.name} does not support shared mount propagation on this node: use slave propagation, or the runtime runc`
     : undefined;
 }
 
@@ -207,9 +200,7 @@ function chmodTmpfsTargets({ mounts = [] }: ContainerSpec, merged: string): void
  * Chooses the range of host uids and gids for the user namespace. Containers of one sandbox share a range, so
  * that shared resources have the same owners.
  */
-function rangeFor(spec: ContainerSpec, program: RuntimeFeatures, metas: BundleMetas): IdRange {
-  if (!program.sharesKernel)
-    throw badSpec(spec.id, `${program.name} isolates users itself and does not support user namespaces`);
+function rangeFor(spec: ContainerSpec, metas: BundleMetas): IdRange {
   const shifted = metas.all().filter(({ idBase }) => idBase !== undefined);
   const sibling = shifted.find(({ sandbox }) => sandbox !== undefined && sandbox === spec.sandbox);
   const used = new Set(shifted.flatMap(({ idBase }) => idBase ?? []));

@@ -3,7 +3,6 @@
  * message for the user.
  */
 import type { ExecRequest } from "../../../model/container/exec.ts";
-import { treeNeedsOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import { resolveImageUser } from "../monitored/process-config/image-user.ts";
@@ -19,13 +18,6 @@ import { findProgram, directoryProblem } from "./program-path.ts";
 
 export type LaunchPlan =
   { readonly ok: true; readonly request: LaunchRequest } | { readonly ok: false; readonly detail: string };
-
-export function refusedField(spec: ContainerSpec): string | undefined {
-  const [need] = treeNeedsOf(spec);
-  return need === undefined
-    ? undefined
-    : `the process runtime does not support ${need.text}, because it runs programs directly in the machine's file system`;
-}
 
 export function launchRequestOf(
   spec: ContainerSpec,

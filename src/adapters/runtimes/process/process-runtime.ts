@@ -22,9 +22,10 @@ import { monitoredContainersDefaults, type MonitoredContainersOptions } from "..
 import { hasThreads, livesInCgroup, livesWithArgument, sendSignal } from "../monitored/processes.ts";
 import { badCommand, failed } from "../monitored/runtime-failure.ts";
 import { openGate } from "./start-gate.ts";
-import { execRequestOf, launchRequestOf, refusedField } from "./launch-plan.ts";
+import { execRequestOf, launchRequestOf } from "./launch-plan.ts";
 import { launchRequestSchema, type LaunchRequest } from "./launch-request.ts";
 import { startExec } from "./process-exec.ts";
+import { unsupportedIn } from "../unsupported-spec.ts";
 
 export interface ProcessRuntimePorts {
   readonly clock: Clock;
@@ -68,7 +69,7 @@ class ProcessContainers implements ContainerKind {
   }
 
   async make({ id, spec, paths, cgroup, open, monitor }: NewContainer): Promise<ConmonResult> {
-    const refused = refusedField(spec);
+    const refused = unsupportedIn(spec, "process");
     if (refused !== undefined) throw badCommand(id, refused);
     const { launchCommand, pidsMax } = this.#options;
     const plan = launchRequestOf(spec, { gate: gatePath(paths), pidsMax });

@@ -88,6 +88,10 @@ function checkedBy(parse: (text: string) => Outcome<unknown, string>) {
   };
 }
 
+function parseAbsolutePath(text: string): Outcome<string, string> {
+  return isAbsolute(text) ? ok(resolve(text)) : refused("is not an absolute path");
+}
+
 function parseUsersDirectory(text: string): Outcome<string, string> {
   if (text === noUsersDirectory) return ok(text);
   return isAbsolute(text) ? ok(resolve(text)) : refused('is neither an absolute path nor "off"');
@@ -164,6 +168,18 @@ const entries = {
   cgroupParent: scalarSetting("a cgroup such as /muster", ok, {
     flag: "--cgroup-parent <path>",
     help: "parent cgroup of all containers (default: a systemd scope, or /muster/NODE)",
+  }),
+  vmDir: scalarSetting("an absolute path", parseAbsolutePath, {
+    flag: "--vm-dir <dir>",
+    help: "directory of the guest that muster vm prepare builds (default: vm-guest in the data directory)",
+  }),
+  containerdSocket: scalarSetting("an absolute path", parseAbsolutePath, {
+    flag: "--containerd-socket <path>",
+    help: "socket for the runtime containerd (default: /run/containerd/containerd.sock)",
+  }),
+  dockerSocket: scalarSetting("an absolute path", parseAbsolutePath, {
+    flag: "--docker-socket <path>",
+    help: "socket for the runtime docker (default: /run/docker.sock)",
   }),
   cniNetwork: scalarSetting("a path", ok, {
     flag: "--cni-network <file>",

@@ -3,6 +3,7 @@
  * is recorded.
  */
 import { hostname } from "node:os";
+import { join } from "node:path";
 import { formatBytes } from "../../../format/bytes.ts";
 import { formatCpu } from "../../../format/cpu.ts";
 import { formatIpv4Range } from "../../../model/network/ipv4-range.ts";
@@ -44,6 +45,9 @@ const defaults = () =>
     registryMirrors: [],
     imageDiskHigh: 95,
     imageDiskLow: 85,
+    // A lab machine has a private /run, so these defaults never reach the daemons of the lab's host.
+    containerdSocket: "/run/containerd/containerd.sock",
+    dockerSocket: "/run/docker.sock",
     encryption: "auto",
     recoverAfter: "5s",
     failureTimeoutFactor: 1,
@@ -125,6 +129,7 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
   return {
     ...same,
     dataDirectory,
+    vmDir: config.vmDir ?? join(dataDirectory, "vm-guest"),
     ...omitUndefined({ invite }),
     labels: labelsOf(config),
     ...omitUndefined({ cpuMillis: cpu, memoryBytes: memory }),

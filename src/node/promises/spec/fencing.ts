@@ -4,15 +4,15 @@
  */
 import { fencingToken } from "../../../model/cohort/lease.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
-import { needsImages } from "../../../model/deployment/template.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
+import { runtimeKindOf, supports } from "../../../model/runtimes/runtime-table.ts";
 
 export const tokenVariable = "MUSTER_FENCING_TOKEN";
 const tokenPath = "/run/muster/fencing-token";
 
 /**
- * Adds the token as an environment variable and as a file. A host process has no file system of its own, so
- * it gets only the variable.
+ * Adds the token as an environment variable and as a file. A runtime without files
+ * gets only the variable.
  */
 export function withFencingToken(spec: ContainerSpec, terms: PromiseTerms): ContainerSpec {
   if (terms.guarantee === undefined) return spec;
@@ -21,6 +21,6 @@ export function withFencingToken(spec: ContainerSpec, terms: PromiseTerms): Cont
   return {
     ...spec,
     env: [...spec.env.filter((line) => !line.startsWith(`${tokenVariable}=`)), `${tokenVariable}=${token}`],
-    ...(needsImages(terms.template) ? { files: [...(spec.files ?? []), file] } : {}),
+    ...(supports(runtimeKindOf(terms.template), "files") ? { files: [...(spec.files ?? []), file] } : {}),
   };
 }

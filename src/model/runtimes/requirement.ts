@@ -1,0 +1,16 @@
+/** The description of something that a runtime needs and a machine lacks. */
+
+export interface MissingRequirement {
+  /** A program, or a noun phrase such as `the socket /run/docker.sock`. */
+  readonly what: string;
+  /** A Debian package, or the guest that the machine has yet to prepare. */
+  readonly providedBy: { readonly package: string } | "vm-prepare";
+}
+
+/** The settings that locate the optional runtimes. All are absolute paths. */
+export interface RuntimePaths {
+  /** The directory of the prepared guest. */
+  readonly vmDir: string;
+  readonly containerdSocket: string;
+  readonly dockerSocket: string;
+}

@@ -1,0 +1,25 @@
+/** The memory of a VM, and how a VM runs. */
+import { runtimeKindOf, runtimeOf, type RuntimeChoice } from "./runtime-table.ts";
+
+const mebibyte = 1024 * 1024;
+
+/** The memory limit of a VM whose spec has none. A guest's size is fixed at its boot. */
+export const vmMemoryBytesDefault = 256 * mebibyte;
+
+/** The memory that a VM needs on top of its limit. A unikernel needs only `qemuBytes`. */
+export const vmOverhead = { guestBytes: 112 * mebibyte, qemuBytes: 80 * mebibyte } as const;
+
+export const accelerations = ["kvm", "emulated"] as const;
+export type Acceleration = (typeof accelerations)[number];
+
+/** Returns the memory limit in force, given the limit in the spec. 0 means unlimited. */
+export function memoryLimitOf(choice: RuntimeChoice, memoryBytes: number): number {
+  return memoryBytes === 0 && runtimeOf(choice).adapter === "vm" ? vmMemoryBytesDefault : memoryBytes;
+}
+
+/** Returns the memory that placement and quotas count on top of a replica's own. */
+export function memoryOverheadOf(choice: RuntimeChoice): number {
+  const kind = runtimeKindOf(choice);
+  if (kind === "vm") return vmOverhead.guestBytes + vmOverhead.qemuBytes;
+  return kind === "unikernel" ? vmOverhead.qemuBytes : 0;
+}
