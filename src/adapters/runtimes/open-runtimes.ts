@@ -28,7 +28,15 @@ export function openRuntimes(
     copyCommand: [...selfCommand, "internal-copy"],
     launchCommand: [...selfCommand, "internal-launch"],
   };
-  const loaders: readonly (readonly [AdapterName, (root: string) => Promise<ContainerRuntime>])[] = [];
+  const loaders: readonly (readonly [AdapterName, (root: string) => Promise<ContainerRuntime>])[] = [
+    [
+      "vm",
+      async (root) => {
+        const { VmRuntime, vmRuntimeDefaults } = await import("./vm/vm-runtime.ts");
+        return new VmRuntime(ports, { ...vmRuntimeDefaults, ...shared, root, guestDirectory: options.vmDir });
+      },
+    ],
+  ];
   return new RuntimeRouter({
     oci: ociRuntime(ports, { ...ociRuntimeDefaults, ...shared, root: join(dataDirectory, "containers") }),
     process: processRuntime(ports, {

@@ -3,7 +3,7 @@
  * `MonitoredContainers` implements the rest.
  */
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
-import type { ContainerSpec } from "../../../ports/container-runtime.ts";
+import type { ContainerSpec, ContainerStatus } from "../../../ports/container-runtime.ts";
 import type { CopyTarget } from "../copy/copy-process.ts";
 import type { BundleMetas } from "./bundle/metadata-cache.ts";
 import type { BundleMeta, BundlePaths, RuntimeDirectories } from "./bundle/layout.ts";
@@ -63,6 +63,8 @@ export interface ContainerKind {
    * idempotent.
    */
   release(container: MonitoredContainer): Promise<void>;
+  /** Returns the status of an exited container, with details that conmon cannot know. */
+  explainExit?(paths: BundlePaths, status: ContainerStatus): ContainerStatus;
   /** See `ContainerRuntime.prune`. */
   prune?(): Promise<void>;
   /** Closes this object and leaves the containers running. */

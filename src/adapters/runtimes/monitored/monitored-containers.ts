@@ -301,6 +301,12 @@ export class MonitoredContainers implements ContainerRuntime {
       removeNodeCgroup(opened.tree, this.#options.cgroupParent);
   }
 
+  /** Returns a container's place and status, for subclasses. A missing container has no status. */
+  protected inspect(id: string): MonitoredContainer & { readonly status: ContainerStatus | undefined } {
+    this.#open();
+    return { ...this.#container(id), status: this.#status(id) };
+  }
+
   /** Prepares the directories and inspects the host, on first use. */
   #open(): Opened {
     if (this.#opened !== undefined) return this.#opened;
@@ -440,7 +446,10 @@ export class MonitoredContainers implements ContainerRuntime {
 
   #status(id: string): ContainerStatus | undefined {
     if (this.#inTransition.has(id) || !isContainerId(id)) return undefined;
-    return this.#statuses.read(id, bundlePaths(this.#directories, id), this.#open().tree, this.#cgroupOf(id));
+    const { tree, kind } = this.#open();
+    const paths = bundlePaths(this.#directories, id);
+    const status = this.#statuses.read(id, paths, tree, this.#cgroupOf(id));
+    return status?.phase === "exited" ? (kind.explainExit?.(paths, status) ?? status) : status;
   }
 
   #cgroupOf(id: string): string {

@@ -38,7 +38,7 @@ function readerOf(tree: CgroupTree, group: string): Read {
 type Read = (controller: string, file: string) => string;
 type ControllerUsage = Omit<GroupUsage, "cpuMicros" | "pids" | "receivedBytes" | "sentBytes">;
 
-function readUnified(read: Read): ControllerUsage {
+export function readUnified(read: Read): ControllerUsage {
   const io = read("io", "io.stat");
   return {
     memoryBytes: memoryOf(
@@ -82,7 +82,7 @@ function numberIn(text: string): number {
 }
 
 /** Returns a value from a file of `name value` lines. */
-function fieldIn(text: string, name: string): number {
+export function fieldIn(text: string, name: string): number {
   const line = text.split("\n").find((one) => one.startsWith(`${name} `));
   return line === undefined ? 0 : numberIn(line.slice(name.length + 1));
 }
@@ -113,7 +113,8 @@ function parseNetwork(text: string): Pick<GroupUsage, "receivedBytes" | "sentByt
   let sentBytes = 0;
   for (const line of text.split("\n").slice(2)) {
     const [name, counters] = line.split(":");
-    if (counters === undefined || name?.trim() === "lo") continue;
+    // A VM's tap device repeats the traffic of the replica's interface.
+    if (counters === undefined || /^\s*(lo|vmtap\d+)$/.test(name ?? "")) continue;
     const fields = counters.trim().split(/\s+/);
     receivedBytes += numberIn(fields[0] ?? "");
     sentBytes += numberIn(fields[8] ?? "");

@@ -16,6 +16,8 @@ const names = [
   ...["WAKE_ALARM", "BLOCK_SUSPEND", "AUDIT_READ", "PERFMON", "BPF", "CHECKPOINT_RESTORE"],
 ] as const;
 
+export const allCapabilities: ReadonlySet<string> = new Set(names);
+
 const everything = "ALL";
 
 export type CapabilitiesResult =

@@ -7,6 +7,7 @@ import { runTool } from "./run-tool.ts";
 
 const moduleNames = [
   "virtio_mmio",
+  "virtio_pci",
   "virtio_blk",
   "virtio_console",
   "virtio_rng",

@@ -1,0 +1,57 @@
+/** The parts of QEMU's command line that every guest shares: the machine, its network and its output. */
+import type { Acceleration } from "../acceleration.ts";
+import type { GuestLink } from "./tap.ts";
+
+export interface QemuMachine {
+  readonly isArm: boolean;
+  /** Ignored on arm64, which always uses `virt`. */
+  readonly type: "microvm" | "pc";
+  readonly acceleration: Acceleration;
+  readonly cpus: number;
+  readonly memoryMebibytes: number;
+  /** The memory's QOM type and options. Defaults to private memory. */
+  readonly memoryBackend?: string | undefined;
+}
+
+/** Formats a QEMU option list. A comma in a value is doubled, so that it cannot begin another option. */
+export function optionList(head: string, options: Readonly<Record<string, string | number>>): string {
+  const pairs = Object.entries(options).map(
+    ([name, value]) => `${name}=${String(value).replaceAll(",", ",,")}`,
+  );
+  return [head, ...pairs].join(",");
+}
+
+export function machineArguments(machine: QemuMachine): readonly string[] {
+  const { isArm, type, acceleration, cpus, memoryBackend = "memory-backend-ram" } = machine;
+  const size = `${machine.memoryMebibytes}M`;
+  const board = isArm ? "virt,gic-version=max" : type === "pc" ? "pc,acpi=off" : "microvm";
+  return [
+    ["-M", `${board},memory-backend=memory`, "-smp", String(cpus), "-m", size],
+    ["-object", optionList(memoryBackend, { id: "memory", size })],
+    acceleration === "kvm"
+      ? ["-accel", "kvm", "-cpu", "host"]
+      : ["-accel", "tcg,tb-size=32", "-cpu", isArm ? "cortex-a72" : "max"],
+    ["-no-reboot", "-nodefaults", "-no-user-config", "-display", "none"],
+    ["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"],
+  ].flat();
+}
+
+export function networkArguments(
+  links: readonly GuestLink[],
+  device = "virtio-net-device",
+): readonly string[] {
+  return links.flatMap(({ tap, mac }) => [
+    ...["-netdev", optionList("tap", { id: tap, ifname: tap, script: "no", downscript: "no" })],
+    ...["-device", optionList(device, { netdev: tap, mac })],
+  ]);
+}
+
+/**
+ * Returns a character device that writes to the container's log. QEMU blocks on a `logfile`, whereas it
+ * would leave ordinary output queued in the guest, and drop that output at the exit.
+ */
+export function logChardev(id: string, stream: "stdout" | "stderr"): string {
+  // The launch script provides the container's stdout as descriptor 4.
+  const logfile = `/proc/self/fd/${stream === "stdout" ? 4 : 2}`;
+  return optionList("file", { id, path: "/dev/null", logfile, logappend: "on" });
+}

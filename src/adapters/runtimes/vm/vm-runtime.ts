@@ -1,0 +1,112 @@
+/** The runtime `vm`. This class redirects the operations that the host's kernel cannot perform to the guest. */
+import { join } from "node:path";
+import type { ExecSession } from "../../../model/container/exec.ts";
+import type { FileSpec } from "../../../model/deployment/spec.ts";
+import type { LimitCounts } from "../../../model/problems/limit-hits.ts";
+import type { AttachOptions, ContainerStatus, ContainerUsage } from "../../../ports/container-runtime.ts";
+import { declaredFilePath } from "../monitored/bundle/declared-file.ts";
+import { readMeta, runtimeDirectories } from "../monitored/bundle/layout.ts";
+import { writtenVolumes } from "../monitored/bundle/written-volumes.ts";
+import { MonitoredContainers } from "../monitored/monitored-containers.ts";
+import { monitoredContainersDefaults } from "../monitored/options.ts";
+import { asRuntimeError, attempting } from "../monitored/runtime-failure.ts";
+import type { Guest } from "./guest/guest.ts";
+import { resizeScript } from "./guest/program-lines.ts";
+import { vmPaths } from "./host/vm-paths.ts";
+import { copyFromGuest, copyToGuest } from "./sessions/guest-copy.ts";
+import { VmContainers, type VmRuntimeOptions, type VmRuntimePorts } from "./vm-containers.ts";
+
+export const vmRuntimeDefaults = {
+  ...monitoredContainersDefaults,
+  // A create includes the boot, and removals must not queue behind a few slow boots.
+  parallelMax: 16,
+} as const;
+
+export class VmRuntime extends MonitoredContainers {
+  readonly #opened: { kind?: VmContainers };
+  readonly #root: string;
+
+  constructor(ports: VmRuntimePorts, options: VmRuntimeOptions) {
+    const opened: { kind?: VmContainers } = {};
+    super(
+      { ...ports, openKind: (place) => (opened.kind = new VmContainers(place, ports, options)) },
+      options,
+    );
+    this.#opened = opened;
+    this.#root = options.root;
+  }
+
+  override async thaw(id: string): Promise<void> {
+    await super.thaw(id);
+    // A kill also thaws, and must not wait for the guest. After a failure, the next thaw or rewrite retries.
+    this.#guest(id)
+      ?.sendStaleFiles()
+      .catch(() => undefined);
+  }
+
+  override async rewrite(id: string, index: number, file: FileSpec): Promise<void> {
+    await super.rewrite(id, index, file);
+    const source = declaredFilePath(this.inspect(id).paths, index, file);
+    await attempting("rewrite a file of", id, async () =>
+      this.#guest(id, ["created", "running"])?.fileChanged(source),
+    );
+  }
+
+  override async attach(id: string, options: AttachOptions = {}): Promise<ExecSession> {
+    const session = await super.attach(id, options);
+    const guest = this.#guest(id, ["created", "running"]);
+    if (guest === undefined || options.terminal === undefined) return session;
+    guest.notify(resizeScript(options.terminal));
+    return { ...session, resize: (columns, rows) => guest.notify(resizeScript({ columns, rows })) };
+  }
+
+  override async copyOut(id: string, path: string): Promise<AsyncIterable<Uint8Array>> {
+    const guest = this.#guest(id);
+    if (guest === undefined || guest.isFrozen()) return super.copyOut(id, path);
+    return copyFromGuest(guest.sessions, { id, path }).catch((error: unknown) => {
+      throw asRuntimeError(id, "copy from", error);
+    });
+  }
+
+  override async copyIn(id: string, path: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
+    const guest = this.#guest(id);
+    if (guest === undefined || guest.isFrozen()) return super.copyIn(id, path, archive);
+    await attempting("copy into", id, () => copyToGuest(guest.sessions, { id, path }, archive));
+  }
+
+  override async usage(): Promise<readonly ContainerUsage[]> {
+    const withGuest = async (host: ContainerUsage): Promise<ContainerUsage> => {
+      const counters = this.#guest(host.id)?.counters;
+      if (counters === undefined) return host;
+      await counters.refresh();
+      const usage = { ...host, ...counters.sample?.usage, cpuMicros: counters.cpuMicros };
+      return { ...usage, memoryBytes: Math.min(usage.memoryBytes, host.memoryBytes) };
+    };
+    return Promise.all((await super.usage()).map(withGuest));
+  }
+
+  override async cpuMicros(id: string): Promise<number> {
+    await this.#guest(id)?.counters.refresh();
+    return this.#guest(id, ["created", "running", "exited"])?.counters.cpuMicros ?? super.cpuMicros(id);
+  }
+
+  override async limitCounts(id: string): Promise<LimitCounts> {
+    const counters = this.#guest(id)?.counters;
+    await counters?.refresh();
+    return counters?.sample?.limits ?? super.limitCounts(id);
+  }
+
+  override async writtenVolumes(id: string): Promise<readonly string[]> {
+    const { paths } = this.inspect(id);
+    const volumes = join(runtimeDirectories(this.#root).volumes, readMeta(paths)?.volumes ?? id);
+    return writtenVolumes(vmPaths(paths).guestConfig, volumes);
+  }
+
+  /** Returns the Linux guest of a container in one of the phases. */
+  #guest(id: string, phases: readonly ContainerStatus["phase"][] = ["running"]): Guest | undefined {
+    const { status, ...container } = this.inspect(id);
+    return status !== undefined && phases.includes(status.phase)
+      ? this.#opened.kind?.guestOf(container)
+      : undefined;
+  }
+}
