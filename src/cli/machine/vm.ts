@@ -10,6 +10,7 @@ import { groups } from "../usage/groups.ts";
 import { dataDirectoryOf, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
+import { settingsOf } from "./agent/up.ts";
 
 export const vmCommand: CommandEntry = {
   name: "vm",
@@ -28,6 +29,7 @@ function registerVm(program: Program, context: CliContext): void {
       "Debian kernel package, or a directory with its files (default: download with apt)",
     )
     .option("--vm-dir <directory>", "directory for the guest (default: the agent's setting)")
+    .option("--config <file>", "the agent's settings file, used to find its vm-dir")
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
       const kernel = flags.kernel === undefined ? undefined : resolve(flags.kernel);
@@ -40,7 +42,7 @@ function registerVm(program: Program, context: CliContext): void {
           next: "run sudo muster vm prepare",
         });
       const dataDirectory = dataDirectoryOf(flags, context);
-      const configured = flags.vmDir;
+      const configured = flags.vmDir ?? (await settingsOf(flags, {}, context)).config.vmDir;
       if (configured === undefined) claimDataDirectory(dataDirectory);
       const prepared = await prepareVms({
         directory: resolve(configured ?? join(dataDirectory, "vm-guest")),
