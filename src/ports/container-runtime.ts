@@ -16,6 +16,7 @@ import type {
   FileSpec,
   ContainerResources,
   Propagation,
+  Protocol,
   RuntimeSettings,
   SharedSettings,
   Unikernel,
@@ -176,6 +177,11 @@ export interface ContainerUsage extends ContainerCounters {
   readonly atMs: number;
 }
 
+export interface ListeningSocket {
+  readonly port: number;
+  readonly protocol: Protocol;
+}
+
 export interface AttachOptions {
   readonly terminal?: TerminalSize | undefined;
   /**
@@ -271,6 +277,8 @@ export interface ContainerRuntime {
    * unusable. The container keeps running in every case.
    */
   snapshot?(id: string): Promise<void>;
+  /** Returns the ports on which a running VM accepts clients. The fabric cannot see a VM's sockets. */
+  listeners?(id: string): Promise<readonly ListeningSocket[]>;
   /** Removes the files that the runtime derived from images whose layers no longer exist. */
   prune?(): Promise<void>;
   /** Stops watching. Containers keep running. */

@@ -22,6 +22,7 @@ import {
   type ContainerSpec,
   type ContainerStatus,
   type ContainerUsage,
+  type ListeningSocket,
   type LogReadOptions,
   type AttachOptions,
 } from "../../ports/container-runtime.ts";
@@ -168,6 +169,10 @@ export class RuntimeRouter implements ContainerRuntime {
     const runtime = await this.#runtimeOf(id);
     // A process has no image, and therefore no volumes that an image declares.
     return runtime === this.#ports.process ? [] : runtime.writtenVolumes(id);
+  }
+
+  async listeners(id: string): Promise<readonly ListeningSocket[]> {
+    return (await this.#runtimeOf(id)).listeners?.(id) ?? [];
   }
 
   async snapshot(id: string): Promise<void> {

@@ -24,7 +24,6 @@ import { Bundles } from "../oci/bundles.ts";
 import { copyLocation } from "../oci/copy-location.ts";
 import { mountProblem } from "../oci/mounts/validation.ts";
 import { planBoot, type PlanContext } from "./guest/boot-plan.ts";
-import { bootGuest } from "./guest/boot.ts";
 import { Guest } from "./guest/guest.ts";
 import { signalScript } from "./guest/program-lines.ts";
 import { QemuLauncher } from "./host/qemu-launcher.ts";
@@ -32,6 +31,7 @@ import { crashExitCode } from "./host/sandbox-config.ts";
 import { vmPaths } from "./host/vm-paths.ts";
 import { missingForVm } from "./requirements.ts";
 import { badPath } from "./sessions/guest-copy.ts";
+import { WarmStarts } from "./snapshots/warm-starts.ts";
 
 export interface VmRuntimePorts {
   readonly clock: Clock;
@@ -46,6 +46,7 @@ export interface VmRuntimeOptions extends MonitoredContainersOptions {
 }
 
 export class VmContainers implements ContainerKind {
+  readonly warmStarts: WarmStarts;
   readonly #place: HostState;
   readonly #clock: Clock;
   readonly #options: VmRuntimeOptions;
@@ -66,6 +67,11 @@ export class VmContainers implements ContainerKind {
       guestDirectory: options.guestDirectory,
       pidsMax: options.pidsMax,
     };
+    this.warmStarts = new WarmStarts(
+      { clock, log, directories, mounts: this.#context.bundles.machine.mounts },
+      join(options.root, "snapshots"),
+    );
+    this.warmStarts.recover();
     // An earlier agent died during these boots. Without a pid file, a container counts as partly created.
     for (const id of listIds(directories.containers)) {
       const paths = bundlePaths(directories, id);
@@ -80,7 +86,7 @@ export class VmContainers implements ContainerKind {
     const links = await this.#launcher.open(container);
     writeFileSync(vmPaths(paths).booting, "");
     const plan = await planBoot(container, links, this.#context);
-    const pid = await bootGuest(container, plan, {
+    const pid = await this.warmStarts.launch(container, plan, {
       clock: this.#clock,
       tree,
       mounts: this.#context.bundles.machine.mounts,
@@ -95,7 +101,8 @@ export class VmContainers implements ContainerKind {
   async begin(container: MonitoredContainer): Promise<void> {
     if (existsSync(vmPaths(container.paths).booting))
       throw failed(container.id, "start", "the VM's boot was interrupted");
-    await this.#guest(container).start();
+    const guest = this.#guest(container);
+    if (!(await this.warmStarts.startClone(container, guest.control))) await guest.start();
   }
 
   async signal(container: MonitoredContainer, pid: number, signal: number): Promise<void> {
@@ -146,6 +153,7 @@ export class VmContainers implements ContainerKind {
     this.#guests.get(id)?.close();
     this.#guests.delete(id);
     await this.#launcher.release(container);
+    await this.warmStarts.release(container);
     bundles.machine.mounts.unmount(vmPaths(paths).image);
     await bundles.release(container);
   }

@@ -3,9 +3,15 @@ import { join } from "node:path";
 import type { ExecSession } from "../../../model/container/exec.ts";
 import type { FileSpec } from "../../../model/deployment/spec.ts";
 import type { LimitCounts } from "../../../model/problems/limit-hits.ts";
-import type { AttachOptions, ContainerStatus, ContainerUsage } from "../../../ports/container-runtime.ts";
+import type {
+  AttachOptions,
+  ContainerSpec,
+  ListeningSocket,
+  ContainerStatus,
+  ContainerUsage,
+} from "../../../ports/container-runtime.ts";
 import { declaredFilePath } from "../monitored/bundle/declared-file.ts";
-import { readMeta, runtimeDirectories } from "../monitored/bundle/layout.ts";
+import { bundlePaths, readMeta, runtimeDirectories } from "../monitored/bundle/layout.ts";
 import { writtenVolumes } from "../monitored/bundle/written-volumes.ts";
 import { MonitoredContainers } from "../monitored/monitored-containers.ts";
 import { monitoredContainersDefaults } from "../monitored/options.ts";
@@ -14,6 +20,9 @@ import type { Guest } from "./guest/guest.ts";
 import { resizeScript } from "./guest/program-lines.ts";
 import { vmPaths } from "./host/vm-paths.ts";
 import { copyFromGuest, copyToGuest } from "./sessions/guest-copy.ts";
+import { guestListeners } from "./guest/listeners.ts";
+import { isPausedClone, readRecord } from "./snapshots/warm-record.ts";
+import { RestoreError } from "./snapshots/warm-starts.ts";
 import { VmContainers, type VmRuntimeOptions, type VmRuntimePorts } from "./vm-containers.ts";
 
 export const vmRuntimeDefaults = {
@@ -36,6 +45,37 @@ export class VmRuntime extends MonitoredContainers {
     this.#root = options.root;
   }
 
+  override async create(spec: ContainerSpec): Promise<void> {
+    try {
+      await super.create(spec);
+    } catch (error) {
+      if (!(error instanceof Error && error.cause instanceof RestoreError)) throw error;
+      await super.create(spec);
+    }
+  }
+
+  override async list(): Promise<readonly ContainerStatus[]> {
+    const directories = runtimeDirectories(this.#root);
+    return (await super.list()).map((status) =>
+      readRecord(bundlePaths(directories, status.id))?.stage === "clone"
+        ? { ...status, fromSnapshot: true }
+        : status,
+    );
+  }
+
+  async snapshot(id: string): Promise<void> {
+    const control = this.#guest(id)?.control;
+    if (control === undefined) return;
+    await attempting("snapshot", id, async () =>
+      this.#opened.kind?.warmStarts.snapshot(this.inspect(id), control),
+    );
+  }
+
+  async listeners(id: string): Promise<readonly ListeningSocket[]> {
+    const guest = this.#guest(id);
+    return guest === undefined || guest.isFrozen() ? [] : guestListeners(guest.control);
+  }
+
   override async thaw(id: string): Promise<void> {
     await super.thaw(id);
     // A kill also thaws, and must not wait for the guest. After a failure, the next thaw or rewrite retries.
@@ -46,6 +86,8 @@ export class VmRuntime extends MonitoredContainers {
 
   override async rewrite(id: string, index: number, file: FileSpec): Promise<void> {
     await super.rewrite(id, index, file);
+    await this.#opened.kind?.warmStarts.fileChanged(this.inspect(id).paths);
+    if (isPausedClone(this.inspect(id).paths)) return;
     const source = declaredFilePath(this.inspect(id).paths, index, file);
     await attempting("rewrite a file of", id, async () =>
       this.#guest(id, ["created", "running"])?.fileChanged(source),

@@ -37,6 +37,15 @@ test("a replica whose snapshot failed is ready, and reports the reason", () => {
   expect(harness.report).toMatchObject({ ready: true, message: "warm start failed: no memory" });
 });
 
+test("only the first replica of a version reserves memory for the snapshot", () => {
+  const harness = warm();
+  const terms = [1, 2].map((replica) => ({ ...harness.terms, id: `g/${replica + 1}`, replica }));
+  harness.feed({ kind: "admit", terms, cohort, wallMs: 0 });
+  const [first, second = 0, third] = harness.machine.summary().map(({ resources }) => resources.memoryBytes);
+  expect(first).toBeGreaterThan(second);
+  expect(third).toBe(second);
+});
+
 test.each([
   ["is ready", (harness: Harness) => harness.probed("app", "port", true)],
   ["is released", (harness: Harness) => harness.release()],

@@ -2,6 +2,10 @@
  * The supervisor's part of `warm`. The snapshot is taken between the probe that makes a container ready and that
  * probe's result, so the program has started and has no client yet.
  */
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import { effectiveResources, mainContainer } from "../../../model/deployment/template.ts";
+import { vmOverhead } from "../../../model/runtimes/vm.ts";
+import type { HeldPromise } from "../protocol.ts";
 import type { Instant } from "../../machine.ts";
 import { entryOf, type Instance } from "../promises/instance.ts";
 import type { Part, ProbeRun } from "./part.ts";
@@ -11,6 +15,22 @@ export const warmWaitMs = 120_000;
 
 export function isWarm({ entry }: Instance, part: Part): boolean {
   return entry.terms.template.warm === true && !part.isInit;
+}
+
+/**
+ * Adds a snapshot, which can grow to the guest's size, to the reservation of the first promise of each warm
+ * version. `counted` collects those versions.
+ */
+export function withSnapshotMemory(
+  held: HeldPromise,
+  { deployment, templateHash, template }: PromiseTerms,
+  counted: Set<string>,
+): HeldPromise {
+  if (template.warm !== true || counted.has(deployment + templateHash)) return held;
+  counted.add(deployment + templateHash);
+  const guestBytes =
+    effectiveResources(template, mainContainer(template)).memoryBytes + vmOverhead.guestBytes;
+  return { ...held, resources: { ...held.resources, memoryBytes: held.resources.memoryBytes + guestBytes } };
 }
 
 /** Returns true if one more success of this probe makes a warm container ready. */

@@ -5,6 +5,7 @@
 import { compareRanks } from "../../../model/cohort/charter.ts";
 import type { GroupId, PromiseId } from "../../../model/ids.ts";
 import { haltCause, moveCause, type CohortRef, type PromiseTerms } from "../../../model/cohort/promise.ts";
+import { withSnapshotMemory } from "../containers/warm-start.ts";
 import type { Instant } from "../../machine.ts";
 import type { Effects } from "../effects.ts";
 import {
@@ -344,8 +345,10 @@ export class PromiseTable {
 
   summary(): readonly HeldPromise[] {
     const held: HeldPromise[] = [];
+    const snapshots = new Set<string>();
     for (const { entry } of this.#instances.values())
-      if (entry.phase !== "stopped") held.push(heldPromise(entry));
+      if (entry.phase !== "stopped")
+        held.push(withSnapshotMemory(heldPromise(entry), entry.terms, snapshots));
     return held;
   }
 

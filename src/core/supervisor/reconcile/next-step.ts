@@ -2,6 +2,7 @@
  * Decides the supervisor's next action ("move") for each container of a replica, and for its network. A
  * "step" is one operation, such as pulling an image or starting a container.
  */
+import { runtimeOf } from "../../../model/runtimes/runtime-table.ts";
 import type { Instant } from "../../machine.ts";
 import { entryOf, isCompleted, type Instance } from "../promises/instance.ts";
 import type { StepName } from "../protocol.ts";
@@ -63,11 +64,18 @@ function startMove(
   if (!part.hasImage && state.kind !== "created") return step("ensure-image");
   if (instance.endpoint !== "ready" || instance.inFlight !== undefined) return idle;
   if (!mayStart || isStoppingForSleep(instance)) return idle;
-  // A sleeping replica's next containers are created in advance, so that a wake only has to start them.
-  if (instance.sleep?.stage === "asleep")
-    return state.kind === "created" || instance.parts.some(mayRun) ? idle : step("create");
+  if (instance.sleep?.stage === "asleep") return sleepingMove(instance, part);
   if (!isTurnOf(instance, part) || awaitsClient(instance, part)) return idle;
   return step(state.kind === "created" ? "start" : "create");
+}
+
+/**
+ * A sleeping replica's next containers are created in advance, so that a wake only has to start them. A VM is
+ * not, because a created VM already has its memory.
+ */
+function sleepingMove({ entry, parts }: Instance, { state }: Part): Move {
+  const isVm = runtimeOf(entry.terms.template).adapter === "vm";
+  return isVm || state.kind === "created" || parts.some(mayRun) ? idle : step("create");
 }
 
 /**

@@ -15,7 +15,7 @@ import type { InstanceProbes } from "./probes.ts";
 import { failureOf } from "./steps.ts";
 
 export interface SleepStepsPorts {
-  readonly runtime: Pick<ContainerRuntime, "freeze" | "thaw" | "reclaim" | "cpuMicros">;
+  readonly runtime: Pick<ContainerRuntime, "freeze" | "thaw" | "reclaim" | "cpuMicros" | "listeners">;
   readonly fabric: Pick<Fabric, "holds" | "listeners">;
   readonly probes: Pick<InstanceProbes, "probe">;
   readonly logger: Logger;
@@ -152,9 +152,17 @@ export class SleepSteps {
     return after < idleMs ? { usedMsAgo: after } : { ports };
   }
 
-  async #listeningPorts({ terms, endpointId }: SleepStepEffect): Promise<readonly ListeningPort[]> {
-    const { fabric, probes } = this.#ports;
-    const listeners = await fabric.listeners(endpointId);
+  async #listeningPorts({
+    terms,
+    endpointId,
+    containerIds,
+  }: SleepStepEffect): Promise<readonly ListeningPort[]> {
+    const { fabric, probes, runtime } = this.#ports;
+    const declared = portsOf(terms.template).filter(({ protocol }) => protocol === "tcp");
+    const listeners: ListeningPort[] = [...(await fabric.listeners(endpointId))];
+    // A query costs a starting VM far more CPU time than the connections below do.
+    if (declared.length === 0)
+      for (const id of containerIds) listeners.push(...((await runtime.listeners?.(id)) ?? []));
     const distinct = new Map(
       listeners.map(({ port, protocol }) => [`${port}/${protocol}`, { port, protocol }]),
     );
@@ -162,7 +170,6 @@ export class SleepSteps {
     if (this.#visible.has(endpointId)) return [...distinct.values()];
     // The sockets of a runtime with its own network stack, such as gVisor, show only by accepting connections.
     const target = { endpointId, containerId: "", timeoutMs: connectTimeoutMs };
-    const declared = portsOf(terms.template).filter(({ protocol }) => protocol === "tcp");
     const open: ListeningPort[] = [];
     for (const { container: port, protocol } of declared.slice(0, connectedPortsMax))
       if ((await probes.probe({ kind: "tcp", port }, target)).isHealthy) open.push({ port, protocol });

@@ -20,6 +20,8 @@ export interface QemuLaunch {
   readonly args: readonly string[];
   /** Host files by name, which QEMU sees at `sandboxFile(name)`. Their modes must admit `qemuUid`. */
   readonly files: Readonly<Record<string, { readonly source: string; readonly isWritable?: boolean }>>;
+  /** An addition to the sandbox's memory limit. */
+  readonly extraMebibytes?: number;
   /** The initial CPU limit. 0 means unlimited. */
   readonly cpuMillis: number;
 }
@@ -32,6 +34,7 @@ export const crashExitCode = 255;
  * status there. With a terminal, the guest does the line editing.
  */
 export const launchScript: string = `[ ! -t 0 ] || stty raw -echo
+[ ! -e ${sandboxFile("state")} ] || exec 5<${sandboxFile("state")}
 "$@" 4>&1 >/dev/null || exit
 [ -e code ] || exit 0
 read -r code _ <code
@@ -71,7 +74,9 @@ export function sandboxConfig(
       readOnlyRoot: true,
       cpuMillis: launch.cpuMillis,
       reservedCpuMillis: spec.reservedCpuMillis ?? spec.cpuMillis,
-      memoryBytes: Math.ceil(machine.memoryMebibytes * 1.01 + overheadMebibytes) * 2 ** 20,
+      memoryBytes:
+        Math.ceil(machine.memoryMebibytes * 1.01 + overheadMebibytes + (launch.extraMebibytes ?? 0)) *
+        2 ** 20,
     },
     root: sandboxRoot,
     mounts: [

@@ -1,0 +1,43 @@
+/**
+ * The guest's side of a snapshot. The program is frozen in the snapshot, so it never runs in a clone before the
+ * clone has its own identity.
+ */
+import { randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import type { BundlePaths } from "../../monitored/bundle/layout.ts";
+import type { BootPlan } from "../guest/boot-plan.ts";
+import { guestCgroup, guestFilePath } from "../guest/guest-config.ts";
+import { identityLines, networkLines } from "../guest/setup-lines.ts";
+import { allOf, printBytes, quote, sh } from "../guest/shell.ts";
+
+const freezer = `/sys/fs/cgroup${guestCgroup}/cgroup.freeze`;
+
+export const freezeScript: string = `echo 1 >${freezer}`;
+
+/** Sets the clock, which stands still while a VM is paused, and the host name. Then lets the program continue. */
+export function thawScript(hostname: string, wallMs: number): string {
+  return allOf([...identityLines(hostname, wallMs), `echo 0 >${freezer}`]);
+}
+
+/** Returns the host paths of the generated files that differ between replicas. */
+export function identityFiles({ directory }: BundlePaths): readonly string[] {
+  return ["hosts", "hostname"].map((name) => join(directory, name));
+}
+
+/** Replaces the snapshot's addresses and generated files with those of this container. */
+export function cloneLines(paths: BundlePaths, { links, config }: BootPlan): readonly string[] {
+  return [
+    ...networkLines(links, true),
+    ...identityFiles(paths)
+      .filter((path) => config.files.includes(path))
+      .map((path) => `${printBytes(readFileSync(path))} >${quote(guestFilePath(paths, path))}`),
+  ];
+}
+
+/** Reseeds the kernel's random number generator, and runs `lines`. A repeated script has no effect. */
+export function cloneScript(lines: readonly string[]): string {
+  // Opening /dev/snapshot counts as a resume from hibernation, after which the kernel reseeds from its pool.
+  const reseed = [sh`echo ${randomBytes(32).toString("hex")} >/dev/urandom`, "true >/dev/snapshot"];
+  return `[ "$cloned" ] || { ${allOf([...reseed, ...lines, "cloned=1"])}; }`;
+}
