@@ -133,6 +133,7 @@ if [ "${with_tests:-no}" = yes ]; then
   need mkfs.erofs erofs-utils
   need mkfs.ext4 e2fsprogs
   need lz4 lz4
+  need as binutils
   need xz xz-utils
   need openssl openssl
   # The image for examples/outages is built from Debian's Python.

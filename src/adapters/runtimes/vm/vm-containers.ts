@@ -29,9 +29,10 @@ import { signalScript } from "./guest/program-lines.ts";
 import { QemuLauncher } from "./host/qemu-launcher.ts";
 import { crashExitCode } from "./host/sandbox-config.ts";
 import { vmPaths } from "./host/vm-paths.ts";
-import { missingForVm } from "./requirements.ts";
+import { missingForUnikernel, missingForVm } from "./requirements.ts";
 import { badPath } from "./sessions/guest-copy.ts";
 import { WarmStarts } from "./snapshots/warm-starts.ts";
+import { unikernelLaunch } from "./unikernel/unikernel-launch.ts";
 
 export interface VmRuntimePorts {
   readonly clock: Clock;
@@ -84,6 +85,11 @@ export class VmContainers implements ContainerKind {
     const { tree } = this.#place;
     this.#check(spec);
     const links = await this.#launcher.open(container);
+    if (spec.vm !== undefined)
+      return this.#launcher.create(
+        container,
+        await unikernelLaunch(container, spec.vm, links, this.#context),
+      );
     writeFileSync(vmPaths(paths).booting, "");
     const plan = await planBoot(container, links, this.#context);
     const pid = await this.warmStarts.launch(container, plan, {
@@ -101,13 +107,15 @@ export class VmContainers implements ContainerKind {
   async begin(container: MonitoredContainer): Promise<void> {
     if (existsSync(vmPaths(container.paths).booting))
       throw failed(container.id, "start", "the VM's boot was interrupted");
-    const guest = this.#guest(container);
-    if (!(await this.warmStarts.startClone(container, guest.control))) await guest.start();
+    const guest = this.guestOf(container);
+    if (guest === undefined) await this.#launcher.start(container);
+    else if (!(await this.warmStarts.startClone(container, guest.control))) await guest.start();
   }
 
   async signal(container: MonitoredContainer, pid: number, signal: number): Promise<void> {
-    if (signal === SIGKILL || !existsSync(container.paths.started)) sendSignal(pid, SIGKILL);
-    else this.#guest(container).notify(signalScript(signal));
+    const guest = existsSync(container.paths.started) ? this.guestOf(container) : undefined;
+    if (signal === SIGKILL || guest === undefined) sendSignal(pid, SIGKILL);
+    else guest.notify(signalScript(signal));
   }
 
   exec(container: MonitoredContainer, request: ExecRequest): Promise<ExecSession> {
@@ -175,11 +183,13 @@ export class VmContainers implements ContainerKind {
 
   #check(spec: ContainerSpec): void {
     const { id } = spec;
-    const [missing] = missingForVm(this.#options.guestDirectory);
+    const [missing] =
+      spec.vm === undefined ? missingForVm(this.#options.guestDirectory) : missingForUnikernel();
     if (missing !== undefined) throw unavailable("a VM", `this machine lacks ${missing.what}`);
     if (spec.layers.length === 0)
       throw failed(id, "create", "the image has no layers, and so no root filesystem");
-    if (spec.args.length === 0) throw badCommand(id, "neither the spec nor the image specifies a command");
+    if (spec.args.length === 0 && spec.vm === undefined)
+      throw badCommand(id, "neither the spec nor the image specifies a command");
     if (spec.machineNamespaces !== undefined || spec.devices !== undefined || spec.userNamespace === true)
       throw badSpec(id, "a VM cannot use the machine's namespaces or devices, or a user namespace");
     const problem = mountProblem(spec);

@@ -24,7 +24,7 @@ export function optionList(head: string, options: Readonly<Record<string, string
 export function machineArguments(machine: QemuMachine): readonly string[] {
   const { isArm, type, acceleration, cpus, memoryBackend = "memory-backend-ram" } = machine;
   const size = `${machine.memoryMebibytes}M`;
-  const board = isArm ? "virt,gic-version=max" : type === "pc" ? "pc,acpi=off" : "microvm";
+  const board = isArm ? "virt,gic-version=max" : type;
   return [
     ["-M", `${board},memory-backend=memory`, "-smp", String(cpus), "-m", size],
     ["-object", optionList(memoryBackend, { id: "memory", size })],
