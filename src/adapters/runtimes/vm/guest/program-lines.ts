@@ -12,7 +12,7 @@ export const nap = "read -r -t 0.02 _ <>/run/never";
  * Lets the program's output flow. Send this after the reply to `startScript`: an attached client reads only
  * after the start, and until then its unread output could block QEMU.
  */
-export const releaseScript = ": >/run/released";
+export const releaseScript = "exec 7<>/run/released";
 
 /** Stores crun's configuration, and the script that runs the program and then stops the guest. */
 export function programLines(config: string, input: "none" | "pipe" | "terminal"): readonly string[] {
@@ -23,7 +23,7 @@ export function programLines(config: string, input: "none" | "pipe" | "terminal"
     terminal: programTerminal,
   };
   // The program gets pipes, because a port can be opened only once, which would break /dev/stdout.
-  const script = `relay() { until [ -e /run/released ]; do ${nap}; done; exec cat >$1; }
+  const script = `relay() { : </run/released; exec cat >$1; }
 {
   { ${crun} < ${stdin[input]} 2>&1 >&3 3>&-; echo $? >/run/code; } | relay ${portDevice(ports.stderr)}
 } 3>&1 | relay ${portDevice(ports.stdout)}
@@ -41,7 +41,7 @@ reboot -nf`;
 /** Starts the program unless it has been started. Fails with crun's message if the program cannot run. */
 export const startScript: string = `[ "$started" ] || { started=1; . /b/run >/dev/null 2>&1 8>&- & }
 until [ -s ${programPidFile} ] || [ -s /run/code ]; do ${nap}; done
-[ -s ${programPidFile} ] || ! cut -d ' ' -f 2- /run/error`;
+[ -s ${programPidFile} ] || ! cat /run/error`;
 
 export function signalScript(signal: number): string {
   return sh`read -r pid <${programPidFile}; kill -${signal} $pid`;

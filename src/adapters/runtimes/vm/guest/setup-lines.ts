@@ -24,7 +24,7 @@ export function deviceLines({ hasShares, hasInit, hasTerminal }: GuestDevices): 
     "mkdir /rw/upper /rw/work",
     "mount -t overlay -o lowerdir=/lower,upperdir=/rw/upper,workdir=/rw/work overlay /root",
     "mount -t tmpfs -o mode=755 files /s",
-    "mkfifo /run/never",
+    "mkfifo /run/never /run/released",
     "ln -s /proc/self/fd /dev/fd",
     "ip link set lo up",
     ...(hasShares ? ["mount -t virtiofs shares /v"] : []),

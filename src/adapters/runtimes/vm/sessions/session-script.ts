@@ -36,11 +36,16 @@ export function sessionScript(
         ? `open 6 ${portDevice(slot.stdin ?? 0)}; echo >&6; exec < <(cat <&6; read -r _ <&5 || read -r _ <>/run/never)`
         : ""
       : `exec <>${slot.terminal}; ${sh`stty raw -echo rows ${terminal.rows} cols ${terminal.columns}`}`;
-  // The slot's previous session may still hold the ports. A write blocks until the host has connected.
+  // The slot's previous session misses a disconnection that a new connection follows at once, so the new
+  // session ends it and waits for the ports. A write blocks until the host has connected.
   const session = `open() { until eval "command exec $1<>$2"; do ${nap}; done; }
 running() { until [ -s pid ] || [ -e ended ]; do ${nap}; done; [ ! -e ended ] && { read -r pid <pid || :; }; }
 stop() { running && kill -9 -$pid $pid; }
+finish() { [ ! "$launched" ] || stop; rm -r ${directory} $0; kill -9 0; }
+trap finish TERM
 mkdir ${directory} && cd ${directory} || exit
+read -r leader previous </run/slot-${slot.stdout} && [ -d $previous ] && kill $leader
+echo $$ $PWD >/run/slot-${slot.stdout}
 open 4 ${portDevice(slot.stdout)}; open 5 ${portDevice(slot.stderr)}
 ${input}
 ${mark} >&4; ${mark} >&5
@@ -51,13 +56,14 @@ exec 7<&0
   code=$?; : >ended
   ${mark}; printf %03d $code; ${mark} >&2; printf %03d $code >&2
 } &
+launched=1
 while read -r command rows columns; do
   case $command in
     kill) stop ;;
     resize) running && stty -F /proc/$pid/fd/0 rows $rows cols $columns ;;
   esac
 done <&4
-stop; rm -r ${directory} $0; kill -9 0`;
+finish`;
   // `jobs` makes the shell forget finished sessions. The script is in a file, because arguments are limited.
   return `${printBytes(session)} >${directory}.sh
 setsid sh ${directory}.sh </dev/null >/dev/null 2>&1 8>&- & jobs >/dev/null`;
@@ -69,7 +75,6 @@ export function execScript(process: string, hasTerminal: boolean): string {
 crun --log error exec ${hasTerminal ? "--tty" : ""} --process process.json --pid-file pid program
 code=$?
 if [ ! -s pid ]; then
-  cut -d ' ' -f 2- error >&2
   grep -qiE 'not found|no such file' error && code=127 || code=126
 fi
 status() { return $code; }; status`;
