@@ -188,6 +188,17 @@ has docker-registry || unpack_program docker-registry docker-registry
 [ "${with_tests:-no}" = no ] || has prometheus || unpack_program prometheus prometheus
 [ "${with_tests:-no}" = no ] || has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter
 [ "${with_tests:-no}" = no ] || has nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
+# The tests start containerd and Docker only in private namespaces.
+if [ "${with_tests:-no}" = yes ]; then
+  has containerd || unpack_program containerd containerd usr/bin/{containerd,containerd-shim-runc-v2,ctr}
+  if ! has dockerd; then
+    unpack_program docker.io dockerd usr/sbin/{dockerd,docker-proxy} usr/bin/docker
+    # shellcheck disable=SC2046
+    install_packages iptables $(LC_ALL=C apt-cache depends docker.io | sed -n 's/^ *Depends: \(libdevmapper[^ ]*\)$/\1/p')
+  fi
+  # From Debian 13, the client is a separate package.
+  has docker || unpack_program docker-cli docker
+fi
 # Installing the package would create an account, host keys and a service. The tests run sshd only inside lab machines.
 if [ "${with_tests:-no}" = yes ] && ! has sshd; then
   unpack_program openssh-server sshd usr/sbin/sshd usr/lib/openssh/sshd-session usr/lib/openssh/sshd-auth

@@ -24,7 +24,7 @@ export interface OciRig {
   dispose(): Promise<void>;
 }
 
-export function makeOciRig(changes: Partial<OciRuntimeOptions> = {}): OciRig {
+export function makeOciRig(changes: Partial<OciRuntimeOptions> = {}, adapter = ociRuntime): OciRig {
   const directory = mkdtempSync(join(tmpdir(), "muster-oci-"));
   const layer = makeBusyboxLayer(join(directory, "layer"));
   const options: OciRuntimeOptions = {
@@ -37,7 +37,7 @@ export function makeOciRig(changes: Partial<OciRuntimeOptions> = {}): OciRig {
     ...changes,
   };
   const open = (other: Partial<OciRuntimeOptions> = {}): ContainerRuntime =>
-    ociRuntime({ clock: new SystemClock(), log: silentLogger }, { ...options, ...other });
+    adapter({ clock: new SystemClock(), log: silentLogger }, { ...options, ...other });
   return {
     directory,
     layer,

@@ -5,6 +5,7 @@ import type { AdapterName } from "../../model/runtimes/runtime-table.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
+import type { DaemonOptions } from "./daemon/daemon.ts";
 import { ociRuntime, ociRuntimeDefaults } from "./oci/oci-runtime.ts";
 import { processRuntime, processRuntimeDefaults } from "./process/process-runtime.ts";
 import { RuntimeRouter } from "./runtime-router.ts";
@@ -28,7 +29,25 @@ export function openRuntimes(
     copyCommand: [...selfCommand, "internal-copy"],
     launchCommand: [...selfCommand, "internal-launch"],
   };
+  const daemonOptions = async (root: string, socket: string): Promise<DaemonOptions> => {
+    const { daemonDefaults } = await import("./daemon/daemon.ts");
+    return { ...daemonDefaults, ...shared, root, socket };
+  };
   const loaders: readonly (readonly [AdapterName, (root: string) => Promise<ContainerRuntime>])[] = [
+    [
+      "containerd",
+      async (root) => {
+        const { ContainerdRuntime } = await import("./containerd/containerd-runtime.ts");
+        return new ContainerdRuntime(ports, await daemonOptions(root, options.containerdSocket));
+      },
+    ],
+    [
+      "docker",
+      async (root) => {
+        const { DockerRuntime } = await import("./docker/docker-runtime.ts");
+        return new DockerRuntime(ports, await daemonOptions(root, options.dockerSocket));
+      },
+    ],
     [
       "vm",
       async (root) => {

@@ -5,6 +5,7 @@
  */
 import { readdirSync, writeFileSync } from "node:fs";
 import { isErrno, readIfExists } from "../../../linux/files.ts";
+import { dockerIdPattern, dockerScope } from "../docker/cgroup-names.ts";
 import { killCgroup, readCgroupTree, type CgroupTree } from "../monitored/cgroups/cgroups.ts";
 import { sinceBootMs } from "../../../linux/since-boot.ts";
 import { isGuarded, readLeases } from "./lease-file.ts";
@@ -51,11 +52,20 @@ function disableOomKill(): void {
 
 function killAll(instances: readonly string[], parent: string): void {
   const tree = readCgroupTree();
-  for (const id of containersIn(tree, parent))
-    if (instances.some((instance) => id.startsWith(`${instance}-`))) killCgroup(tree, `${parent}/${id}`);
+  for (const id of childrenOf(tree, parent))
+    if (instances.some((instance) => id.startsWith(`${instance}-`))) killContainer(tree, `${parent}/${id}`);
 }
 
-function containersIn({ mounts }: CgroupTree, parent: string): ReadonlySet<string> {
+function killContainer(tree: CgroupTree, group: string): void {
+  for (const child of childrenOf(tree, group)) {
+    if (!dockerIdPattern.test(child)) continue;
+    killCgroup(tree, dockerScope(child));
+    killCgroup(tree, `${group}/${child}`);
+  }
+  killCgroup(tree, group);
+}
+
+function childrenOf({ mounts }: CgroupTree, parent: string): ReadonlySet<string> {
   const ids = new Set<string>();
   for (const mount of mounts)
     try {

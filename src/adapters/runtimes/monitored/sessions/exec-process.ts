@@ -65,7 +65,11 @@ export function spawnWithPipes(
   };
   void child.exited.then(closeInput);
   return {
-    output: mergeStreams(child, () => hasEnded(child) || hasProgramEnded()),
+    output: mergeStreams(
+      child,
+      () => hasEnded(child) || hasProgramEnded(),
+      () => endRelay(child),
+    ),
     write: async (data) => input?.write(data),
     closeInput,
     guardInput: (killCommand) =>
@@ -135,8 +139,24 @@ function hasEnded({ exitCode, signalCode }: Bun.Subprocess): boolean {
   return exitCode !== null || signalCode !== null;
 }
 
-/** Merges stdout and stderr in arrival order, reading at most one chunk ahead on each. */
-async function* mergeStreams(child: PipedChild, isOver: () => boolean): AsyncIterable<OutputChunk> {
+function endRelay(child: PipedChild): void {
+  // Make `runc exec` exit by failing its next write (exec-relay.ts). Repeat until runc has exited, because
+  // a cancelled stream still accepts writes for a while.
+  const waking = setInterval(() => {
+    if (hasEnded(child)) clearInterval(waking);
+    else wakeRelay(child.pid);
+  }, pollIntervalMs);
+}
+
+/**
+ * Merges stdout and stderr in arrival order, reading at most one chunk ahead on each. Cancels streams that stay
+ * open and idle after `isOver` has become true.
+ */
+export async function* mergeStreams(
+  child: Readonly<Record<OutputChunk["stream"], ReadableStream<Uint8Array>>>,
+  isOver: () => boolean,
+  onCancel?: () => void,
+): AsyncIterable<OutputChunk> {
   const readers = { stdout: child.stdout.getReader(), stderr: child.stderr.getReader() };
   const read = (stream: OutputChunk["stream"]) =>
     readers[stream].read().then(({ value }) => ({ stream, data: value }));
@@ -151,12 +171,7 @@ async function* mergeStreams(child: PipedChild, isOver: () => boolean): AsyncIte
     if (emptyPolls !== emptyPollsMax) return;
     void readers.stdout.cancel();
     void readers.stderr.cancel();
-    // Make `runc exec` exit by failing its next write (exec-relay.ts). Repeat until runc has exited, because
-    // a cancelled stream still accepts writes for a while.
-    const waking = setInterval(() => {
-      if (hasEnded(child)) clearInterval(waking);
-      else wakeRelay(child.pid);
-    }, pollIntervalMs);
+    onCancel?.();
   };
   while (pending.size > 0) {
     // Poll only while there is nothing to read, so that a slow reader loses no output.
