@@ -9,6 +9,8 @@ export interface QemuMachine {
   readonly acceleration: Acceleration;
   readonly cpus: number;
   readonly memoryMebibytes: number;
+  /** The size of the emulator's cache of translated code, which QEMU empties when it is full. */
+  readonly codeCacheMebibytes?: number;
   /** The memory's QOM type and options. Defaults to private memory. */
   readonly memoryBackend?: string | undefined;
 }
@@ -30,7 +32,7 @@ export function machineArguments(machine: QemuMachine): readonly string[] {
     ["-object", optionList(memoryBackend, { id: "memory", size })],
     acceleration === "kvm"
       ? ["-accel", "kvm", "-cpu", "host"]
-      : ["-accel", "tcg,tb-size=32", "-cpu", isArm ? "cortex-a72" : "max"],
+      : ["-accel", `tcg,tb-size=${machine.codeCacheMebibytes ?? 32}`, "-cpu", isArm ? "cortex-a72" : "max"],
     ["-no-reboot", "-nodefaults", "-no-user-config", "-display", "none"],
     ["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"],
   ].flat();

@@ -13,7 +13,14 @@ import { allOf, printBytes, quote, sh } from "../guest/shell.ts";
 
 const freezer = `/sys/fs/cgroup${guestCgroup}/cgroup.freeze`;
 
-export const freezeScript: string = `echo 1 >${freezer}`;
+/** Freezes the program, and records which `cloneLines` describe this guest. */
+export function freezeScript(lines: readonly string[]): string {
+  return `identity=${digestOf(lines)}; echo 1 >${freezer}`;
+}
+
+function digestOf(lines: readonly string[]): string {
+  return Bun.hash(allOf(lines)).toString(16);
+}
 
 /** Sets the clock, which stands still while a VM is paused, and the host name. Then lets the program continue. */
 export function thawScript(hostname: string, wallMs: number): string {
@@ -35,9 +42,10 @@ export function cloneLines(paths: BundlePaths, { links, config }: BootPlan): rea
   ];
 }
 
-/** Reseeds the kernel's random number generator, and runs `lines`. A repeated script has no effect. */
+/** Reseeds the kernel's random number generator, and runs `lines` unless they already describe the guest. */
 export function cloneScript(lines: readonly string[]): string {
   // Opening /dev/snapshot counts as a resume from hibernation, after which the kernel reseeds from its pool.
   const reseed = [sh`echo ${randomBytes(32).toString("hex")} >/dev/urandom`, "true >/dev/snapshot"];
-  return `[ "$cloned" ] || { ${allOf([...reseed, ...lines, "cloned=1"])}; }`;
+  const digest = digestOf(lines);
+  return allOf([...reseed, `[ $identity = ${digest} ] || { ${allOf([...lines, `identity=${digest}`])}; }`]);
 }

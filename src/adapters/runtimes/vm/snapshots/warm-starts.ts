@@ -40,6 +40,8 @@ export class RestoreError extends Error {
   override readonly name = "RestoreError";
 }
 
+/** A Node server's first request translates 35 MB of code. A flush on the way costs a fifth more CPU time. */
+const cloneCodeCacheMebibytes = 48;
 const failuresMax = 256;
 
 export class WarmStarts {
@@ -183,7 +185,7 @@ export class WarmStarts {
   async #save(paths: BundlePaths, record: WarmRecord, control: ControlChannel): Promise<void> {
     const { run, disk } = vmPaths(paths);
     await this.#store.save(record, async (files) => {
-      await control.run(freezeScript);
+      await control.run(freezeScript(record.cloneLines));
       await withQmp(run, (qmp) => saveState(qmp, files.state));
       await copySparsely(`/proc/${readPid(paths.pid)}/root${sandboxFile("memory")}`, files.memory);
       await copySparsely(disk, files.disk);
@@ -239,7 +241,11 @@ function withMemoryFile(
   const memoryBackend = `memory-backend-file,mem-path=${sandboxFile("memory")},share=${isClone ? "off" : "on"}`;
   const launch = {
     ...plan.launch,
-    machine: { ...machine, memoryBackend },
+    machine: {
+      ...machine,
+      memoryBackend,
+      ...(isClone ? { codeCacheMebibytes: cloneCodeCacheMebibytes } : {}),
+    },
     args: [...qmpArguments, ...args, ...(isClone ? ["-S", "-incoming", "defer"] : [])],
     files: {
       ...files,
