@@ -1,4 +1,5 @@
-/** The memory of a VM, and how a VM runs. */
+/** The memory and probe timeouts of a VM, and how a VM runs. */
+import type { Probe } from "../container/probe.ts";
 import { runtimeKindOf, runtimeOf, type RuntimeChoice } from "./runtime-table.ts";
 
 const mebibyte = 1024 * 1024;
@@ -22,4 +23,11 @@ export function memoryOverheadOf(choice: RuntimeChoice): number {
   const kind = runtimeKindOf(choice);
   if (kind === "vm") return vmOverhead.guestBytes + vmOverhead.qemuBytes;
   return kind === "unikernel" ? vmOverhead.qemuBytes : 0;
+}
+
+/** Time for a guest to start a process. Under emulation, that alone can exceed a probe's default timeout. */
+const execStartMs = 10_000;
+
+export function probeTimeoutOf(choice: RuntimeChoice, { action, timeoutMs }: Probe): number {
+  return timeoutMs + (action.kind === "exec" && choice.runtime === "vm" ? execStartMs : 0);
 }

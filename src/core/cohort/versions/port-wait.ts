@@ -30,7 +30,8 @@ export function portWaitOf(
     if (other.templateHash === templateHash && hasClosedPort(other)) return {};
   // Wait for at most half of `readyWithin`, so that a closed port does not fail the version.
   const halfMs = Math.floor((spec.update?.readyWithinMs ?? readyWithinMsDefault) / 2);
-  return { portWaitMs: Math.min(portWaitMsMax, halfMs) };
+  // An emulated program can take many times longer to open its port.
+  return { portWaitMs: spec.template.runtime === "vm" ? halfMs : Math.min(portWaitMsMax, halfMs) };
 }
 
 /**

@@ -2,6 +2,7 @@
  * One reconciliation pass over the promise table, oldest promise first. The pass derives each promise's next
  * steps from the current state, and skips promises that are unchanged and have no timer due.
  */
+import { probeTimeoutOf } from "../../../model/runtimes/vm.ts";
 import { isPlannedEnd } from "../../../model/cohort/promise.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
@@ -237,7 +238,7 @@ export class ReconcilePass {
         endpointId: instance.endpointId,
         purpose: run.purpose,
         action: run.probe.action,
-        timeoutMs: run.probe.timeoutMs,
+        timeoutMs: probeTimeoutOf(instance.entry.terms.template, run.probe),
         ...(precedesSnapshot(instance, part, run) ? { takesSnapshot: true } : {}),
       });
     }
