@@ -16,13 +16,13 @@ import type {
   FileSpec,
   ContainerResources,
   Propagation,
-  Protocol,
   RuntimeSettings,
   SharedSettings,
   Unikernel,
 } from "../model/deployment/spec.ts";
 import type { MachineNamespace } from "../model/deployment/template.ts";
 import type { ContainerCounters } from "../model/usage/usage.ts";
+import type { Listener } from "./fabric.ts";
 import type { Acceleration } from "../model/runtimes/vm.ts";
 
 /** A mount in the container's file system. The caller has already resolved volumes to host directories. */
@@ -177,10 +177,7 @@ export interface ContainerUsage extends ContainerCounters {
   readonly atMs: number;
 }
 
-export interface ListeningSocket {
-  readonly port: number;
-  readonly protocol: Protocol;
-}
+export type ListeningSocket = Listener;
 
 export interface AttachOptions {
   readonly terminal?: TerminalSize | undefined;
@@ -278,7 +275,7 @@ export interface ContainerRuntime {
    */
   snapshot?(id: string): Promise<void>;
   /** Returns the ports on which a running VM accepts clients. The fabric cannot see a VM's sockets. */
-  listeners?(id: string): Promise<readonly ListeningSocket[]>;
+  listeners?(id: string, timeoutMs?: number): Promise<readonly ListeningSocket[]>;
   /** Removes the files that the runtime derived from images whose layers no longer exist. */
   prune?(): Promise<void>;
   /** Stops watching. Containers keep running. */

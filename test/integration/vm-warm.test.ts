@@ -62,7 +62,7 @@ describe.skipIf(!canRun)("warm VMs", () => {
   });
 
   test("a guest lists the ports that clients can reach", async () => {
-    expect(await runtime.listeners?.("first")).toEqual([{ port: 80, protocol: "tcp" }]);
+    expect(await runtime.listeners?.("first")).toMatchObject([{ port: 80, protocol: "tcp" }]);
   });
 
   test("a new agent resumes a VM that was paused for a snapshot, and can take the snapshot", async () => {

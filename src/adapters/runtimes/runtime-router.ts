@@ -171,8 +171,8 @@ export class RuntimeRouter implements ContainerRuntime {
     return runtime === this.#ports.process ? [] : runtime.writtenVolumes(id);
   }
 
-  async listeners(id: string): Promise<readonly ListeningSocket[]> {
-    return (await this.#runtimeOf(id)).listeners?.(id) ?? [];
+  async listeners(id: string, timeoutMs?: number): Promise<readonly ListeningSocket[]> {
+    return (await this.#runtimeOf(id)).listeners?.(id, timeoutMs) ?? [];
   }
 
   async snapshot(id: string): Promise<void> {

@@ -70,6 +70,7 @@ export interface NetworkPorts extends Omit<OverlayMembershipPorts, "syncRules"> 
   readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow">;
   readonly promiseTable: ListenedFamiliesPorts["promiseTable"] & Pick<PromiseTableDriver, "endpointsChanged">;
   readonly fabric: ListenedFamiliesPorts["fabric"];
+  readonly runtime: ListenedFamiliesPorts["runtime"];
   readonly namespaces: Pick<Namespaces, "has" | "isInUse" | "ensureLoaded" | "open" | "listen">;
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
   /** If undefined, replicas use the host's resolvers. */

@@ -71,9 +71,9 @@ export class VmRuntime extends MonitoredContainers {
     );
   }
 
-  async listeners(id: string): Promise<readonly ListeningSocket[]> {
+  async listeners(id: string, timeoutMs?: number): Promise<readonly ListeningSocket[]> {
     const guest = this.#guest(id);
-    return guest === undefined || guest.isFrozen() ? [] : guestListeners(guest.control);
+    return guest === undefined || guest.isFrozen() ? [] : guestListeners(guest.control, timeoutMs);
   }
 
   override async thaw(id: string): Promise<void> {

@@ -13,6 +13,7 @@ import type { PromiseId } from "../../../model/ids.ts";
 import type { PortSpec } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import type { Clock } from "../../../ports/clock.ts";
+import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
 import type { Fabric, Listener } from "../../../ports/fabric.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
@@ -21,11 +22,14 @@ export interface ListenedFamiliesPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly fabric: Pick<Fabric, "listeners" | "families">;
+  readonly runtime: Pick<ContainerRuntime, "listeners">;
   readonly promiseTable: Pick<PromiseTableDriver, "entries" | "get" | "familiesSeen">;
 }
 
 const firstIntervalMs = 100;
 const maxIntervalMs = 30_000;
+/** Replicas are polled in turn, so a silent VM must not hold up the others. */
+const guestTimeoutMs = 2_000;
 /**
  * A replica whose poll is due within this fraction of its interval is polled early, together with the other
  * replicas, so that an idle node wakes up less often.
@@ -98,7 +102,7 @@ export class ListenedFamilies {
         // The sockets can mislead, because binding to the IPv6 wildcard succeeds even without an IPv6
         // address.
         const families =
-          held.length === 1 ? held : familiesOf(await fabric.listeners(watched.endpoint), watched.ports);
+          held.length === 1 ? held : familiesOf(await this.#listeners(promise, watched), watched.ports);
         this.#record(promise, watched, families);
       } catch (error) {
         this.#ports.logger.debug("failed to list a replica's listening sockets", {
@@ -108,6 +112,14 @@ export class ListenedFamilies {
       }
     }
     this.#schedule();
+  }
+
+  #listeners(promise: PromiseId, { endpoint }: Watched): Promise<readonly Listener[]> {
+    const { fabric, runtime, promiseTable } = this.#ports;
+    const entry = promiseTable.get(promise);
+    // A VM has one container, which follows the init containers.
+    const vm = entry?.terms.template.runtime === "vm" ? entry.containers.at(-1) : undefined;
+    return (vm && runtime.listeners?.(vm.id, guestTimeoutMs)) ?? fabric.listeners(endpoint);
   }
 
   #record(promise: PromiseId, watched: Watched, families: readonly AddressFamily[] | undefined): void {
