@@ -4,8 +4,10 @@ import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { qemuProgram } from "../../src/adapters/runtimes/vm/prepare/trial-boot.ts";
 import type { VmRuntimeOptions } from "../../src/adapters/runtimes/vm/vm-containers.ts";
 import { VmRuntime, vmRuntimeDefaults } from "../../src/adapters/runtimes/vm/vm-runtime.ts";
+import type { ExecRequest, ExecSession } from "../../src/model/container/exec.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { vmGuest } from "../vm-guest.ts";
+import { waitFor } from "../wait-for.ts";
 import { containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, silentLogger, type OciRig } from "./oci-rig.ts";
 
@@ -35,4 +37,39 @@ export async function makeVmRig(): Promise<VmRig> {
       await rig.dispose();
     },
   };
+}
+
+export interface SessionResult {
+  readonly stdout: string;
+  readonly stderr: string;
+  readonly exitCode: number;
+}
+
+/** Reads a session to its end. The texts have one character per byte. */
+export async function resultOf(session: ExecSession): Promise<SessionResult> {
+  const texts = { stdout: "", stderr: "" };
+  for await (const { stream, data } of session.output) texts[stream] += Buffer.from(data).toString("latin1");
+  return { ...texts, exitCode: await session.exitCode };
+}
+
+export async function execShell(
+  runtime: ContainerRuntime,
+  id: string,
+  script: string,
+  changes: Partial<ExecRequest> = {},
+): Promise<SessionResult> {
+  return resultOf(
+    await runtime.exec(id, { args: ["/bin/sh", "-c", script], env: [], hasInput: false, ...changes }),
+  );
+}
+
+export function logOf(runtime: ContainerRuntime, id: string): Promise<readonly string[]> {
+  return Array.fromAsync(
+    runtime.logs(id, { follow: false, signal: new AbortController().signal }),
+    ({ text }) => text,
+  );
+}
+
+export async function untilLogged(runtime: ContainerRuntime, id: string, line: string): Promise<void> {
+  await waitFor(`${id} prints ${line}`, async () => (await logOf(runtime, id)).includes(line));
 }

@@ -70,10 +70,15 @@ export class GuestCounters {
     const { clock, control, hostCpuMicros } = this.#ports;
     const sentMs = clock.wallMs();
     const sample = parseSample(await control.run(script));
-    this.#cpuMicros += Math.max(this.#silentMicros, sample.cpuMicros - (this.#sample?.cpuMicros ?? 0));
-    this.#cpuMicros = Math.min(this.#cpuMicros, countMax);
+    // A guest also counts the time in which the host did not run it, so the VM's time is an upper bound.
+    const hostMicros = hostCpuMicros();
+    const usedMicros =
+      this.#sample === undefined
+        ? Math.min(sample.cpuMicros, hostMicros)
+        : Math.min(sample.cpuMicros - this.#sample.cpuMicros, hostMicros - (this.#hostMicros ?? 0));
+    this.#cpuMicros += Math.max(this.#silentMicros, usedMicros);
     this.#silentMicros = 0;
-    this.#hostMicros = hostCpuMicros();
+    this.#hostMicros = hostMicros;
     this.#sample = sample;
     // The guest has no NTP client. The correction is relative, so it stays right if it runs late.
     const behindMs = Math.min(Math.max(sample.wallMs, sentMs), clock.wallMs()) - sample.wallMs;

@@ -1,4 +1,5 @@
 /** The size of a Linux guest, and the QEMU arguments for its kernel, disks and serial ports. */
+import { vmMemoryBytesDefault, vmOverhead } from "../../../../model/runtimes/vm.ts";
 import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
 import type { Acceleration } from "../acceleration.ts";
 import { logChardev, optionList, type QemuMachine } from "../host/qemu-command.ts";
@@ -16,13 +17,11 @@ export interface GuestDevices {
 }
 
 const mebibyte = 2 ** 20;
-const defaultMemoryBytes = 512 * mebibyte;
-const kernelMebibytes = 120;
 const defaultCpus = { kvm: 4, emulated: 1 };
 
 /** Returns the program's memory limit. A VM has a fixed size, so there always is a limit. */
 export function memoryLimitOf({ memoryBytes }: Pick<ContainerSpec, "memoryBytes">): number {
-  return memoryBytes > 0 ? memoryBytes : defaultMemoryBytes;
+  return memoryBytes > 0 ? memoryBytes : vmMemoryBytesDefault;
 }
 
 export function guestSize(
@@ -33,7 +32,8 @@ export function guestSize(
     spec.cpuMillis || Math.max(spec.reservedCpuMillis ?? 0, 1_000 * defaultCpus[host.acceleration]);
   const cpus = Math.min(host.cpus, Math.ceil(millis / 1_000));
   // The kernel's tables grow with the memory, and above 3 GiB it reserves bounce buffers.
-  const memoryMebibytes = Math.ceil((1.05 * memoryLimitOf(spec)) / mebibyte) + kernelMebibytes + 2 * cpus;
+  const memoryMebibytes =
+    Math.ceil((1.05 * memoryLimitOf(spec) + vmOverhead.guestBytes) / mebibyte) + 2 * cpus;
   return { cpus, memoryMebibytes };
 }
 

@@ -33,7 +33,7 @@ export const crashExitCode = 255;
  * Runs QEMU, and exits with its status. If the file `code` exists, a successful QEMU's guest reports the
  * status there. With a terminal, the guest does the line editing.
  */
-export const launchScript: string = `[ ! -t 0 ] || stty raw -echo
+export const launchScript: string = `[ ! -t 0 ] || stty raw -echo -onlcr
 [ ! -e ${sandboxFile("state")} ] || exec 5<${sandboxFile("state")}
 "$@" 4>&1 >/dev/null || exit
 [ -e code ] || exit 0
