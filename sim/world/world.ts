@@ -59,6 +59,9 @@ import {
 } from "./agent-run.ts";
 import { DriftingClock } from "./drifting-clock.ts";
 import { VirtualClock } from "./virtual-clock.ts";
+import type { RuntimeLabel } from "../../src/model/runtimes/advertised.ts";
+import type { NodePolicy } from "../../src/model/fleet/node-policy.ts";
+import { omitUndefined } from "../../src/model/omit-undefined.ts";
 
 /**
  * Test doubles that wrap or replace a node's adapters, for example to verify that the checkers detect a bug.
@@ -157,6 +160,9 @@ export interface SimulatedNode {
   networks: readonly Ipv4Range[];
   /** The range from which the next agent allocates its address block. */
   replicaRange?: Ipv4Range;
+  /** The installed runtimes. If undefined at its start, the agent advertises none and tries any. */
+  runtimes?: readonly RuntimeLabel[];
+  policy?: NodePolicy;
   /** Counts of the messages sent since the node was created. */
   readonly traffic: Traffic;
 }
@@ -297,6 +303,7 @@ export class World {
         transport: doubles?.transport?.(mortal, node) ?? mortal,
         store: doubles?.store?.(store, node) ?? store,
         runtime: doubles?.runtime?.(runtime, node) ?? runtime,
+        ...(node.runtimes === undefined ? {} : { detectRuntimes: () => node.runtimes ?? [] }),
         guard: node.guard,
         images: doubles?.images?.(images, node) ?? images,
         fabric: doubles?.fabric?.(fabric, node) ?? fabric,
@@ -357,7 +364,7 @@ export class World {
         pid: node.index,
         failureTimeoutFactor: this.options.failureTimeoutFactor,
         protocolVersions: node.protocolVersions,
-        ...(node.replicaRange === undefined ? {} : { replicaRange: node.replicaRange }),
+        ...omitUndefined({ replicaRange: node.replicaRange, policy: node.policy }),
         ...(this.options.recoverAfterMs === undefined ? {} : { recoverAfterMs: this.options.recoverAfterMs }),
       },
     );

@@ -13,7 +13,7 @@ import { usersSchema, quotasSchema, type SavedDeployment } from "../node/identit
 import { sha256Hex } from "../wire/encoding/digest.ts";
 import { keyChainSchema } from "../wire/membership/key-chain.ts";
 import { pinsSchema } from "../wire/schemas/domain.ts";
-import { specSchema } from "../server/requests/request-schemas.ts";
+import { storedSpecSchema } from "../server/requests/request-schemas.ts";
 import { closedObject } from "../manifest/validation/check.ts";
 import { checkDocument } from "../manifest/validation/errors.ts";
 import { formatPath, type PathKey } from "../manifest/field-path.ts";
@@ -79,7 +79,7 @@ const contentSchema = closedObject({
   deployments: v.array(
     closedObject({
       epoch: v.pipe(v.number(), v.safeInteger(), v.minValue(1)),
-      spec: specSchema,
+      spec: storedSpecSchema,
       pins: v.exactOptional(pinsSchema),
       lastRun: v.exactOptional(v.object(runFields)),
       isClosed: v.exactOptional(v.literal(true)),

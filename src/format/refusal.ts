@@ -9,7 +9,7 @@ import { createRewording, type Table } from "./rewording.ts";
 /** The kinds of host access, as `accessRules` in model/fleet/node-policy.ts stores them. */
 export const hostAccess: Table = {
   "program of the machine": "a host process",
-  "runtime but runc, crun and runsc": "a runtime other than runc, crun or runsc",
+  "runtime but runc, crun and runsc": "a custom runtime executable or shim",
   "privileged container": "a privileged container",
   "container with added capabilities": "a container with added capabilities",
   "container with all system calls": "a container without a system call filter",

@@ -15,8 +15,9 @@ import type { DeploymentSpec, PortSpec, Resources } from "./deployment/spec.ts";
 import type { OpenEnum } from "./open-enum.ts";
 import type { ScaleView } from "./deployment/autoscaling.ts";
 import type { SleepStatus } from "./deployment/sleep.ts";
+import type { RuntimesView } from "./runtimes/advertised.ts";
 
-export interface NodeView {
+export interface NodeView extends RuntimesView {
   readonly id: NodeId;
   readonly name: string;
   /**

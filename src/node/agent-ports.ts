@@ -4,7 +4,7 @@ import type { ExecSession } from "../model/container/exec.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { MachineUsage } from "../model/usage/usage.ts";
-import type { ContainerRuntime } from "../ports/container-runtime.ts";
+import type { ContainerRuntime, DetectRuntimes } from "../ports/container-runtime.ts";
 import type { Entropy } from "../ports/entropy.ts";
 import type { Fabric } from "../ports/fabric.ts";
 import type { Guard } from "../ports/guard.ts";
@@ -26,6 +26,8 @@ export interface AgentPorts {
   readonly transport: Transport;
   readonly store: Store;
   readonly runtime: ContainerRuntime;
+  /** Undefined if the node advertises no runtimes, and tries any. */
+  readonly detectRuntimes?: DetectRuntimes;
   readonly guard: Guard;
   readonly images: ImageStore & ImageExchange;
   readonly fabric: Fabric;

@@ -100,6 +100,7 @@ export class Agent implements NodeApi {
     await renewOwnImages(modules.promiseTable, this.#ports.images);
     await modules.groups.load();
     await modules.condition.start();
+    modules.runtimes.refresh();
     const handlers: TransportHandlers = {
       datagram: (from, payload) => modules.membership.receiveDatagram(from, payload),
       post: (from, channel, payload) => this.#receivePost(from, channel, payload),
@@ -132,6 +133,7 @@ export class Agent implements NodeApi {
     this.containers.outputSweep.close();
     const networkClosed = modules.network?.close();
     modules.condition.close();
+    modules.runtimes.close();
     for (const part of [modules.recovery, modules.enteredVolumes, modules.moving, modules.following])
       part.close();
     modules.groups.close();

@@ -68,6 +68,9 @@ import { logDefaults } from "./log-options.ts";
 import { defaultWireguardPort } from "../adapters/fabrics/host/wireguard/wireguard-port.ts";
 import { wireguardProblem } from "../adapters/fabrics/host/wireguard/preflight.ts";
 import { startProblem } from "./start-problem.ts";
+import { runtimeDetector } from "../adapters/runtimes/detect-runtimes.ts";
+
+export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
 
 export interface RunningNode {
   readonly api: NodeApi;
@@ -217,7 +220,7 @@ interface Parts extends Omit<OwnIdentity, "isFounder"> {
 function compose(options: NodeOptions, parts: Parts): Agent {
   const replicaRange = parseIpv4Range(options.replicaRange ?? "");
   const { clock, logger, store, identity, seeds, processMetrics, cgroupParent } = parts;
-  const { dataDirectory } = options;
+  const { dataDirectory, refuseImages, refuseNamespaces, refuseAccess, refuseRuntimes } = options;
   const entropy = new SystemEntropy();
   // The transport needs the agent to answer join requests, but is created before it. `agent` is set below.
   const lateBound: { agent?: Agent } = {};
@@ -235,6 +238,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       entropy,
       logger,
       runtime,
+      detectRuntimes: runtimeDetector(logger, options),
       guard: new ProcessGuard(
         { log: logger },
         {
@@ -285,11 +289,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       labels: options.labels,
       ...omitUndefined({ recoverAfterMs: options.recoverAfterMs }),
       failureTimeoutFactor: options.failureTimeoutFactor,
-      policy: {
-        refuseImages: options.refuseImages,
-        refuseNamespaces: options.refuseNamespaces,
-        refuseAccess: options.refuseAccess,
-      },
+      policy: { refuseImages, refuseNamespaces, refuseAccess, refuseRuntimes },
       addresses:
         options.advertise === undefined ? reachableAt(options.listen, interfacePrefix) : [options.advertise],
       ...omitUndefined({ metricsListen: options.metricsListen }),

@@ -11,7 +11,7 @@ import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
 import type { Charter } from "../model/cohort/charter.ts";
-import { reportedProblemsSince } from "../model/fleet/protocol.ts";
+import { reportedProblemsSince, runtimeBitsSince } from "../model/fleet/protocol.ts";
 import type { Address } from "../ports/transport.ts";
 import { leaseRequests } from "./promises/leases/lease-requests.ts";
 import { PromiseTableDriver } from "./promises/promise-table-driver.ts";
@@ -50,6 +50,8 @@ import { ConfigRepository } from "./configs/config-repository.ts";
 import { ConfigValues } from "./configs/config-values.ts";
 import { Configs } from "./configs/configs.ts";
 import { withFirstCopies } from "./configs/initial-copies.ts";
+import { OwnRuntimes } from "./fleet/node-settings/own-runtimes.ts";
+import { runtimeBitsOf } from "../model/runtimes/advertised.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -65,6 +67,7 @@ export class Modules {
   /** The ports, wrapped for metrics. */
   readonly ports: AgentPorts;
   readonly condition: OwnCondition;
+  readonly runtimes: OwnRuntimes;
   readonly turn: Turn;
   readonly membership: Membership;
   readonly transport: RelayTransport;
@@ -100,6 +103,7 @@ export class Modules {
     this.#options = options;
     const { clock, logger, entropy } = ports;
     this.condition = new OwnCondition({ ...ports, changed: agent.conditionChanged }, options);
+    this.runtimes = new OwnRuntimes({ ...ports, changed: () => this.metaGossip.changed() }, options.policy);
     const { availability, labelsAndTaints } = this.condition;
     this.turn = new Turn({ ...ports, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
@@ -109,11 +113,8 @@ export class Modules {
       seed: seed(),
       membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
     });
-    const transport = (this.transport = new RelayTransport({
-      ...ports,
-      through: (id) => this.membership.through(id),
-    }));
-    const peerPorts = { transport, clock, fleet: this.membership };
+    this.transport = new RelayTransport({ ...ports, through: (id) => this.membership.through(id) });
+    const peerPorts = { transport: this.transport, clock, fleet: this.membership };
     const peers = (this.peers = new Peers(peerPorts, { self: options.id }));
     const view: FleetView = {
       fleetPrefix: options.fleetPrefix,
@@ -164,7 +165,7 @@ export class Modules {
       membership: this.membership,
       promiseTable: this.promiseTable,
       groups,
-      ...{ availability, labelsAndTaints },
+      ...{ availability, labelsAndTaints, runtimes: this.runtimes },
     };
     const isSearching = (): boolean => this.membership.isSearching;
     const bootstrapPorts = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
@@ -211,6 +212,10 @@ export class Modules {
     return fleetSnapshot(this.membership.members(), localState);
   }
 
+  #isSupportedByAll(version: number): boolean {
+    return outdatedNodeNames(fleetOf(this.fleetSnapshot()), version).length === 0;
+  }
+
   #createTable(
     dependencies: Pick<PromiseTableDriverPorts, "volumes" | "volumeHomes" | "portsOfOthers" | "charterOf">,
   ): PromiseTableDriver {
@@ -230,8 +235,8 @@ export class Modules {
         sharesPorts: () => this.network?.block !== undefined,
         namesAt: async () => this.network?.dnsServerAddress(),
         hasEditor: (namespace) => this.access.hasEditor(namespace),
-        mayReportProblems: () =>
-          outdatedNodeNames(fleetOf(this.fleetSnapshot()), reportedProblemsSince).length === 0,
+        mayReportProblems: () => this.#isSupportedByAll(reportedProblemsSince),
+        runtimes: this.runtimes,
         isClosed: () => availability.current !== "open",
         labelsAndTaints: () => labelsAndTaints.current,
         report: (report, cohort) => this.reporter.submit(this.meters.restarts.observe(report), cohort),
@@ -281,6 +286,12 @@ export class Modules {
         free: () => freeOf(this.promiseTable.summary()),
         promises: () => this.promiseTable.summary().lines.length,
         labelsAndTaints: () => this.condition.labelsAndTaints.current,
+        runtimeBits: () => {
+          const { current } = this.runtimes;
+          return current !== undefined && this.#isSupportedByAll(runtimeBitsSince)
+            ? runtimeBitsOf(current)
+            : undefined;
+        },
         // Membership emits no event for this node's own metadata changes, so notify the agent explicitly: the
         // local cohorts also depend on this node's load.
         gossip: (meta) => this.membership.updateMeta(meta, this.#agent.scheduleFleetChanged),

@@ -24,6 +24,7 @@ import type { MachineNamespace } from "../model/deployment/template.ts";
 import type { ContainerCounters } from "../model/usage/usage.ts";
 import type { Listener } from "./fabric.ts";
 import type { Acceleration } from "../model/runtimes/vm.ts";
+import type { RuntimeLabel } from "../model/runtimes/advertised.ts";
 
 /** A mount in the container's file system. The caller has already resolved volumes to host directories. */
 export type ContainerMount =
@@ -281,6 +282,12 @@ export interface ContainerRuntime {
   /** Stops watching. Containers keep running. */
   close(): Promise<void>;
 }
+
+/**
+ * Returns the runtimes that the machine has now, from file checks alone. The KVM trial runs in the background,
+ * and calls `changed` if it has a new result.
+ */
+export type DetectRuntimes = (changed: () => void) => readonly RuntimeLabel[];
 
 export type RuntimeErrorInfo =
   | { readonly code: "no-such-container"; readonly id: string }

@@ -77,3 +77,15 @@ test("an unknown container fails with no-such-container", async () => {
 });
 
 async function* nothing(): AsyncGenerator<Uint8Array> {}
+
+test("a field or an operation that the table lists is refused, also after an agent restart", async () => {
+  const first = open();
+  await expect(first.create({ ...spec("a", "runsc"), machineNamespaces: ["pid"] })).rejects.toThrow(
+    "the runsc runtime does not support pid: host",
+  );
+  await first.create(spec("b", "process"));
+  for (const router of [first, open()])
+    await expect(router.copyOut("b", "/etc")).rejects.toMatchObject({
+      info: { code: "unsupported", detail: "the process runtime does not support copying files" },
+    });
+});

@@ -11,6 +11,9 @@ import { defaultPort, flag, parseAddress } from "../terminal/flags.ts";
 import { dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";
 import { settingsOf } from "./agent/up.ts";
+import { nodeOptions } from "./agent/up-settings.ts";
+import { runtimeFindings } from "../../doctor/runtime-findings.ts";
+import { missingByRuntime } from "../../node/compose.ts";
 
 /** The output of `--json`. */
 interface Examination {
@@ -33,7 +36,7 @@ const agentTimeoutMs = 3_000;
 export function registerDoctor(program: Program, context: CliContext): void {
   program
     .command("doctor")
-    .option("--config <file>", "the agent's settings file, used to find its listen address")
+    .option("--config <file>", "the agent's settings file, used to find its listen address and runtimes")
     .option(
       "--listen <address>",
       `address that the agent will listen on (default: from the settings, or [::]:${defaultPort})`,
@@ -57,12 +60,15 @@ async function examineHere(
   flags: DoctorFlags,
   context: CliContext,
 ): Promise<{ examination: Examination; isAgentRunning: boolean }> {
+  const { listen } = flags;
+  const { config } = await settingsOf(flags, listen === undefined ? {} : { listen }, context);
+  const options = nodeOptions(config, dataDirectoryOf(flags, context));
   const facts = await gatherFacts({
-    dataDirectory: dataDirectoryOf(flags, context),
-    port: await portOf(flags, context),
+    dataDirectory: options.dataDirectory,
+    port: Number(/:(\d+)$/.exec(options.listen)?.[1] ?? defaultPort),
     ...(await queryAgent(socketOf(flags, context))),
   });
-  const findings = examine(facts);
+  const findings = [...examine(facts), ...runtimeFindings(missingByRuntime(options), options.refuseRuntimes)];
   const ok = findings.every(({ status }) => status !== "failed");
   return { examination: { ok, findings }, isAgentRunning: facts.agentPid !== undefined };
 }
@@ -97,13 +103,6 @@ function remoteDoctor({ config, listen }: DoctorFlags): RemoteCommand<Examinatio
       return read.success ? read.output : undefined;
     },
   };
-}
-
-/** Returns the port that `up` would listen on. */
-async function portOf(flags: DoctorFlags, context: CliContext): Promise<number> {
-  const { listen } = flags;
-  const { config } = await settingsOf(flags, listen === undefined ? {} : { listen }, context);
-  return Number(/:(\d+)$/.exec(config.listen ?? "")?.[1] ?? defaultPort);
 }
 
 async function queryAgent(socketPath: string): Promise<Pick<MachineFacts, "agentPid" | "network">> {

@@ -87,6 +87,7 @@ function isOpened(then: Candidate, now: Candidate): boolean {
   const takes = ({ isClosed, isLeaving }: Candidate): boolean => isClosed !== true && isLeaving !== true;
   return (
     (takes(now) && !takes(then)) ||
+    now.runtimes?.join() !== then.runtimes?.join() ||
     JSON.stringify(now.labelsAndTaints) !== JSON.stringify(then.labelsAndTaints)
   );
 }

@@ -18,6 +18,7 @@ import type { CohortState, WriteReceipt } from "./state.ts";
 import type { ReportedVersion } from "../../model/deployment/update-order.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";
 import type { ConfigCopy } from "../../model/storage/config.ts";
+import type { RuntimeLabel } from "../../model/runtimes/advertised.ts";
 
 /** A node of the fleet, with the name to use in messages. */
 export interface NamedNode {
@@ -47,6 +48,8 @@ export interface Candidate extends NamedNode {
   readonly architecture?: string;
   /** Labels and taints, or undefined while unknown. */
   readonly labelsAndTaints?: LabelsAndTaints;
+  /** The advertised runtimes, or undefined while unknown. */
+  readonly runtimes?: readonly RuntimeLabel[];
   /**
    * The node is leaving the fleet or being drained. Other nodes take over its replicas and its places in Raft
    * groups.

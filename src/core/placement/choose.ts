@@ -6,6 +6,7 @@ import type { Resources } from "../../model/deployment/spec.ts";
 import type { Rng } from "../rng.ts";
 import { shuffled } from "../rng.ts";
 import { resourceRefusal } from "./quote.ts";
+import { isVm, lacksRuntime } from "../../model/runtimes/advertised.ts";
 
 export interface Hint extends Omit<Site, "runs"> {
   /** Free resources as gossiped, which may be stale. */
@@ -36,15 +37,17 @@ export const queriedMax = 500;
 export function sample(candidates: readonly Hint[], request: PlacementRequest, rng: Rng): Sample {
   const likely: NodeId[] = [];
   const unlikely: NodeId[] = [];
-  const { place, resources } = request;
+  const { place, resources, runtime } = request;
   const drawn = shuffled(candidates, rng);
   const liked =
-    place?.prefer === undefined
+    place?.prefer === undefined && !isVm(runtime)
       ? drawn
-      : drawn.toSorted((a, b) => preference(place, b) - preference(place, a));
+      : drawn.toSorted((a, b) => preference(place, b, runtime) - preference(place, a, runtime));
   for (const site of liked) {
     const fits =
-      misfit(place, site) === undefined && resourceRefusal(site.id, site.free, resources) === undefined;
+      !lacksRuntime(site, runtime) &&
+      misfit(place, site, runtime) === undefined &&
+      resourceRefusal(site.id, site.free, resources) === undefined;
     (fits ? likely : unlikely).push(site.id);
   }
   const firstSize = Math.min(2 * request.count + 3, queriedMax);

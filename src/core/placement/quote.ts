@@ -31,6 +31,8 @@ import { displacedBy } from "./preemption.ts";
 import { freeOf, isFixed, portsInUse, promisesMax, type PromiseTableSummary } from "./promise-table.ts";
 import { needsOf, type PortNeeds } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { formatMissingRuntime, lacksRuntime } from "../../model/runtimes/advertised.ts";
+import type { RuntimeKind } from "../../model/runtimes/runtime-table.ts";
 
 /**
  * Adds preemption details to a refusal: how many replicas would have to be evicted, their highest priority,
@@ -56,6 +58,7 @@ interface Need extends PortNeeds {
   readonly resources: Resources;
   readonly images: readonly string[];
   readonly access?: readonly string[];
+  readonly runtime?: RuntimeKind;
 }
 
 /**
@@ -72,7 +75,7 @@ export function quote(
     closedRefusal(table) ?? unableRefusal(table, request.deployment) ?? refusalOf(table, free, request);
   if (refusal !== undefined) return { kind: "refusal", refusal: withDisplacement(table, refusal, request) };
   const held = heldOf(table, request);
-  const preferred = preference(request.place, siteOf(table));
+  const preferred = preference(request.place, siteOf(table), request.runtime);
   const { zone } = table.site;
   return {
     kind: "offer",
@@ -125,7 +128,14 @@ function heldOf({ lines }: PromiseTableSummary, { deployment }: Need): number {
 }
 
 function siteOf({ node, site, lines }: PromiseTableSummary): Site {
-  return { ...site, id: node, runs: (deployment) => lines.some(({ holder }) => holder === deployment) };
+  // A node does not promise KVM before its trial has succeeded.
+  const { runtimes = [] } = site;
+  return {
+    ...site,
+    runtimes: runtimes.includes("kvm") ? runtimes : [...runtimes, "emulated"],
+    id: node,
+    runs: (deployment) => lines.some(({ holder }) => holder === deployment),
+  };
 }
 
 /**
@@ -135,7 +145,7 @@ function siteOf({ node, site, lines }: PromiseTableSummary): Site {
 function placeRefusal(table: PromiseTableSummary, need: Need): Refusal | undefined {
   const refuse = (detail: string): Refusal => ({ node: table.node, reason: "place", detail });
   const { name = "", place } = need;
-  const why = misfit(place, siteOf(table));
+  const why = misfit(place, siteOf(table), need.runtime);
   if (why !== undefined) return refuse(why);
   const other = table.lines.find((line) => line.deployment !== need.deployment && isApart(line.place, name));
   // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
@@ -169,8 +179,11 @@ function refusalOf(table: PromiseTableSummary, free: Resources, need: Need): Ref
   if (table.isStopping) return { node, reason: "stopping", detail: "the node is leaving" };
   if (!table.hasDisk) return { node, reason: "busy", detail: "its disk is full" };
   const namespace = need.name?.split("/")[0] ?? "";
-  const objection = table.policy && policyRefusal(table.policy, { ...need, namespace });
+  const objection = table.policy && policyRefusal(table.policy, { ...need, namespace }, table.site.runtimes);
   if (objection !== undefined) return { node, reason: "policy", detail: objection };
+  // The reason is `policy` because a refused award enters the Raft log, where 0.2.0 cannot read a new reason.
+  if (need.runtime !== undefined && lacksRuntime(table.site, need.runtime))
+    return { node, reason: "policy", detail: formatMissingRuntime(need.runtime) };
   const unfit = placeRefusal(table, need);
   if (unfit !== undefined) return unfit;
   const port = portRefusal(table, need);

@@ -279,6 +279,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const found = this.#takeInFlight(input);
     if (found === undefined) return;
     const { instance, part } = found;
+    if (part !== undefined && input.vm !== undefined) updateContainerEntry(instance, part, input.vm);
     if (part === undefined) networkStepDone(instance, input);
     else partStepDone(instance, part, input, now, this.#options);
   }

@@ -23,9 +23,10 @@ import type { PortNeeds } from "../../model/deployment/template.ts";
 import type { ConfigCopy } from "../../model/storage/config.ts";
 import { formatSleep, type SleepStatus } from "../../model/deployment/sleep.ts";
 import type { ListeningPort, SleepInput, SleepStepEffect } from "./sleep/protocol.ts";
+import type { VmStart } from "../../model/runtimes/vm.ts";
 
 /** The stored state of one container of a promise. */
-export interface ContainerEntry {
+export interface ContainerEntry extends VmStart {
   /** The highest attempt for which a container may have been created. Each run is a new attempt. */
   readonly attempt: number;
   /** The last attempt that is known to have started; -1 before the first. */
@@ -268,6 +269,8 @@ export type SupervisorInput =
       readonly pin?: Pin;
       /** Set by `ensure-image` if the template asks for the image's health check and the image has one. */
       readonly imageProbe?: Probe;
+      /** Set by `create` and `start` for a VM. */
+      readonly vm?: VmStart;
       /** Set by `attach`. */
       readonly networkNamespace?: string;
       readonly chosenPorts?: readonly PortSpec[];

@@ -24,6 +24,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { hasReplicasWithScale } from "./scale-schema.ts";
 import { warmConflict } from "../validation/warm-conflicts.ts";
 import { sleepConflicts, type SleepConflictFields } from "../../model/deployment/sleep-conflicts.ts";
+import { runtimeConflicts } from "../validation/runtime-conflicts.ts";
 
 /** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
@@ -132,7 +133,12 @@ function addConflicts(spec: SleepConflictFields, at: At, addIssue: AddIssue): vo
   }));
   const warm = warmConflict(spec);
   const withWarm = warm === undefined ? [] : [{ path: ["warm"], message: warm }];
-  for (const { path, message } of [...conflictsOf(spec.template, at), ...withSleep, ...withWarm]) {
+  for (const { path, message } of [
+    ...conflictsOf(spec.template, at),
+    ...runtimeConflicts(spec, at),
+    ...withSleep,
+    ...withWarm,
+  ]) {
     const items = issuePath(spec, path);
     addIssue({ message, ...omitUndefined({ path: items }) });
   }

@@ -95,7 +95,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(parsedText("a runtime", parseRuntime)),
     type: "name, or absolute path",
     meaning:
-      "Container runtime: the name of one installed on the node, such as `runc`, or its path. The value `process` runs a program directly on the host.",
+      "Container runtime: `runc`, `crun`, `runsc`, `vm`, `wasm`, `containerd`, `docker`, a containerd shim (`io.containerd.NAME.vN`), or the name or path of another OCI runtime. The value `process` runs a program directly on the host.",
     example: "crun",
     absent: "the node's default",
     flags: [

@@ -26,7 +26,6 @@ import { containerRows } from "../tables/spec-fields.ts";
 import { socketDirectoryInside, socketName } from "../../model/permissions/program.ts";
 import { oneOffConflicts } from "../schemas/one-off-schema.ts";
 import { vmConflicts } from "../schemas/vm-schema.ts";
-import { runtimeConflicts } from "./runtime-conflicts.ts";
 
 export interface Conflict {
   readonly path: readonly (string | number)[];
@@ -59,7 +58,6 @@ export function conflictsOf(
       const own = [
         ...containerConflicts(container, template.stopTimeoutMs),
         ...(needsImages(template) ? [] : programConflicts(container)),
-        ...runtimeConflicts(template, { ...container, ...container.resources }),
         ...(template.extraHosts === undefined ? [] : hostsConflicts(container)),
         ...(template.api === undefined ? [] : socketConflicts(container)),
         ...containerSharingConflicts(container, template),
@@ -73,7 +71,6 @@ export function conflictsOf(
     });
   return [
     ...conflicts,
-    ...runtimeConflicts(template, template),
     ...sidecarConflicts(template, at("containers", 0)),
     ...sysctlConflicts(template),
     ...sharingConflicts(template),

@@ -21,6 +21,7 @@ import { describe } from "../validation/check.ts";
 import { namePattern } from "./fields.ts";
 import { nearest } from "../validation/nearest.ts";
 import { parseSize } from "./quantity.ts";
+import { runtimeKindOf } from "../../model/runtimes/runtime-table.ts";
 
 /** PATH_MAX of Linux, minus the terminating NUL. */
 export const pathLengthMax = 4_095;
@@ -99,7 +100,7 @@ export function parseHostname(text: string): Outcome<string, string> {
 /** Parses a runtime name or the path of a runtime executable. */
 export function parseRuntime(text: string): Outcome<string, string> {
   if (text.startsWith("/")) return parseTarget(text);
-  return namePattern.test(text)
+  return namePattern.test(text) || runtimeKindOf({ runtime: text }) === "shim"
     ? ok(text)
     : refused("is not a runtime name such as runc, or an absolute path to a runtime");
 }

@@ -9,6 +9,7 @@ import type { Place } from "../scheduling/constraints.ts";
 import type { ReportedProblem } from "../problems/reported-problems.ts";
 import type { PortSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import type { SleepPolicy, SleepStatus } from "../deployment/sleep.ts";
+import type { VmStart } from "../runtimes/vm.ts";
 
 /** The terms that a leader awards and a node records in its promise table. */
 export interface PromiseTerms {
@@ -94,7 +95,7 @@ export function isPlannedEnd(cause: string | undefined): boolean {
   return cause === haltCause || cause === moveCause || cause === sidecarStopCause;
 }
 
-export interface ContainerReport {
+export interface ContainerReport extends VmStart {
   /** The container's name in the template. */
   readonly name: string;
   /** Whether this is an init container, which runs to completion before the others start. */

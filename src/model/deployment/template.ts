@@ -17,6 +17,7 @@ import {
 import { formatCopy, isReloaded } from "../storage/config.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import { memoryLimitOf, memoryOverheadOf } from "../runtimes/vm.ts";
+import { neededRuntime } from "../runtimes/advertised.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
@@ -258,13 +259,14 @@ export function portNeedsOf(template: ReplicaTemplate): PortNeeds {
 /** Returns a replica's requirements on its node. */
 export function needsOf(
   template: ReplicaTemplate,
-): PortNeeds & Pick<PlacementRequest, "resources" | "images" | "access"> {
+): PortNeeds & Pick<PlacementRequest, "resources" | "images" | "access" | "runtime"> {
   const access = machineAccessOf(template);
   return {
     resources: requestOf(template),
     ...portNeedsOf(template),
     images: imagesOf(template),
     ...(access.length === 0 ? {} : { access }),
+    ...omitUndefined({ runtime: neededRuntime(template) }),
   };
 }
 

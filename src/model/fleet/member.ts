@@ -44,6 +44,8 @@ export interface MemberMeta {
   /** `labels` is gossiped even if empty. `taints` is omitted if empty. */
   readonly labels?: LabelsAndTaints["labels"];
   readonly taints?: LabelsAndTaints["taints"];
+  /** The node's runtimes (runtimes/advertised.ts). Gossiped only while every node supports the field. */
+  readonly runtimeBits?: number;
   /** The agent's version, for display. */
   readonly version?: string;
   readonly capacityCpuMillis?: number;

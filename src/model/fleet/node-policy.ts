@@ -2,15 +2,22 @@
 import { imageAsWritten, ownImage } from "../images/own-image.ts";
 import { pulledName, splitRegistry, splitVersion } from "../images/image-name.ts";
 import { machineAccesses, type MachineAccess } from "../permissions/machine-access.ts";
+import { isVm, type RuntimeLabel } from "../runtimes/advertised.ts";
+import { runtimeKinds, runtimes, type RuntimeKind } from "../runtimes/runtime-table.ts";
 
 export const accessKinds = ["privileged", "paths", "api"] as const;
 export type AccessKind = (typeof accessKinds)[number];
+
+/** `emulated` stands for VMs without KVM. */
+export const refusableRuntimes = [...runtimeKinds, "emulated"] as const;
+export type RefusableRuntime = (typeof refusableRuntimes)[number];
 
 export interface NodePolicy {
   /** Image name patterns, where `*` matches any text: `docker.io/*`, `*:latest`. */
   readonly refuseImages: readonly string[];
   readonly refuseNamespaces: readonly string[];
   readonly refuseAccess: readonly AccessKind[];
+  readonly refuseRuntimes?: readonly RefusableRuntime[] | undefined;
 }
 
 /**
@@ -37,14 +44,19 @@ interface Workload {
   readonly images: readonly string[];
   readonly namespace: string;
   readonly access?: readonly string[] | undefined;
+  readonly runtime?: RuntimeKind;
 }
 
 /** Returns the human-readable reason why the policy refuses the workload, or undefined if it allows it. */
 export function policyRefusal(
-  { refuseImages, refuseNamespaces, refuseAccess }: NodePolicy,
-  { images, namespace, access = [] }: Workload,
+  { refuseImages, refuseNamespaces, refuseAccess, refuseRuntimes = [] }: NodePolicy,
+  { images, namespace, access = [], runtime = "runc" }: Workload,
+  own: readonly RuntimeLabel[] = [],
 ): string | undefined {
   if (refuseNamespaces.includes(namespace)) return `takes nothing of the namespace ${namespace}`;
+  const refused = refusingEntry(refuseRuntimes, runtime, own);
+  if (refused !== undefined)
+    return `does not accept ${refused === "emulated" ? "emulated VMs" : `the runtime ${refused}`}`;
   const rule = machineAccesses
     .filter((one) => access.includes(one))
     .map((one) => accessRules[one])
@@ -52,6 +64,29 @@ export function policyRefusal(
   if (rule !== undefined) return `takes no ${rule.what}`;
   const image = images.find((name) => refuseImages.some((pattern) => isNamedBy(pattern, name)));
   return image === undefined ? undefined : `takes no image ${image}`;
+}
+
+/** Returns the labels without the runtimes that the policy refuses. */
+export function acceptedRuntimes(
+  refused: readonly RefusableRuntime[],
+  own: readonly RuntimeLabel[],
+): readonly RuntimeLabel[] {
+  return own.filter(
+    (label) => label === "kvm" || label === "emulated" || refusingEntry(refused, label, own) === undefined,
+  );
+}
+
+/** Returns the entry that refuses a runtime. `vm` covers unikernels, and `containerd` covers its shims. */
+function refusingEntry(
+  refused: readonly RefusableRuntime[],
+  kind: RuntimeKind,
+  own: readonly RuntimeLabel[],
+): RefusableRuntime | undefined {
+  return refused.find((entry) =>
+    entry === "emulated"
+      ? isVm(kind) && !own.includes("kvm")
+      : entry === kind || entry === runtimes[kind].adapter,
+  );
 }
 
 function isNamedBy(pattern: string, image: string): boolean {

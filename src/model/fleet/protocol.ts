@@ -20,6 +20,7 @@ import {
   type DeploymentSpec,
   type ReplicaTemplate,
 } from "../deployment/spec.ts";
+import { runtimeOf } from "../runtimes/runtime-table.ts";
 
 /**
  * The oldest protocol version that can share a fleet with this release. Every node in the fleet supports this
@@ -57,6 +58,9 @@ export const wildcardQuotaSince = 4;
 /** The protocol version that added problems reported by programs. */
 export const reportedProblemsSince = 4;
 
+/** The protocol version that added the gossip field `runtimeBits`. */
+export const runtimeBitsSince = 4;
+
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.
@@ -89,6 +93,7 @@ function protocolOf(template: ReplicaTemplate): number {
   const all = [...template.initContainers, ...template.containers];
   return Math.max(
     newestIn(template, replicaSince),
+    runtimeOf(template).since,
     protocolOfCopies(template.configs ?? []),
     ...all.map(protocolOfContainer),
   );

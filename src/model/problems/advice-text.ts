@@ -182,3 +182,5 @@ function inNamespace(deployment: DeploymentName | undefined, flag = "-n"): reado
   const [namespace, name] = deployment?.split("/") ?? [];
   return namespace === undefined || name === undefined ? [] : [name, flag, namespace];
 }
+
+export const prepareVmsCommand = "muster vm prepare";

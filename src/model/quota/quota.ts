@@ -124,9 +124,15 @@ export function limitsOf(template: ReplicaTemplate): ReplicaLimits {
  * leader scales without a quota check. A job counts its maximum parallelism.
  */
 export function demandOf(spec: DeploymentSpec): Demand {
-  const { name, template, place } = spec;
+  const { name, template } = spec;
+  const place = template.runtime === "vm" ? withoutKvm(spec.place) : spec.place;
   const replicas = isAutoscaled(spec) ? spec.scale.max : replicasAtOnce(spec);
   return { name, replicas, limits: limitsOf(template), ...omitUndefined({ place }) };
+}
+
+/** Drops the constraints on KVM. A demand names no runtime, so they would be taken for labels that no node has. */
+function withoutKvm(place: Place | undefined): Place | undefined {
+  return place?.on === undefined ? place : { ...place, on: place.on.filter((one) => !/^!?kvm$/.test(one)) };
 }
 
 export function useOf({ name, replicas, limits }: Demand): DeploymentUse {

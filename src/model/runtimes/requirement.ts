@@ -1,4 +1,5 @@
 /** The description of something that a runtime needs and a machine lacks. */
+import type { NodeRuntime } from "./runtime-table.ts";
 
 export interface MissingRequirement {
   /** A program, or a noun phrase such as `the socket /run/docker.sock`. */
@@ -6,6 +7,8 @@ export interface MissingRequirement {
   /** A Debian package, or the guest that the machine has yet to prepare. */
   readonly providedBy: { readonly package: string } | "vm-prepare";
 }
+
+export type MissingByRuntime = Readonly<Record<NodeRuntime, readonly MissingRequirement[]>>;
 
 /** The settings that locate the optional runtimes. All are absolute paths. */
 export interface RuntimePaths {

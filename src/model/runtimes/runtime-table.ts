@@ -7,7 +7,7 @@ export type AdapterName = "oci" | "process" | "vm" | "containerd" | "docker" | "
 /** The operations of the container runtime port that a runtime may lack. */
 export type Operation = "exec" | "attach" | "copy" | "rewrite";
 
-/** The runtimes that a node checks for, and advertises if it has them. */
+/** The runtimes that a node checks for, and advertises by position. Add new ones at the end. */
 export const nodeRuntimes = [
   "runc",
   "crun",
@@ -192,7 +192,7 @@ export interface RuntimeChoice {
 }
 
 const named = ["runc", "crun", "runsc", "process", "vm", "containerd", "docker", "wasm"] as const;
-const shimName = /^io\.containerd\.[a-z0-9][a-z0-9_-]*\.v\d+$/;
+const shimName = /^io\.containerd\.[a-z0-9][a-z0-9_-]{0,39}\.v\d{1,3}$/;
 
 export function runtimeKindOf({ runtime = "runc", vm }: RuntimeChoice): RuntimeKind {
   if (runtime === "vm" && vm !== undefined) return "unikernel";

@@ -1,17 +1,12 @@
 /** The comparison of a spec with its runtime's row, for both validation and the adapters. */
-import type {
-  ContainerResources,
-  ContainerTemplate,
-  DeploymentSpec,
-  ReplicaTemplate,
-} from "../deployment/spec.ts";
+import type { ContainerResources, ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
 import { containerDefaults, containerResourcesDefault, templateDefaults } from "../deployment/template.ts";
 import { fieldFeatures, valueFeatures, type Feature } from "./features.ts";
 import { formatRuntime, runtimes, type RuntimeKind } from "./runtime-table.ts";
 
 /** Any fields of a container, of its resources, of its replica or of its deployment. */
 export type Fields = Partial<
-  ContainerTemplate & ContainerResources & ReplicaTemplate & Pick<DeploymentSpec, "guarantee">
+  ContainerTemplate & ContainerResources & ReplicaTemplate & { readonly guarantee: string }
 >;
 
 type Path = readonly [key: string, ...rest: (string | number)[]];
@@ -38,7 +33,7 @@ const valueUses: Readonly<Record<keyof typeof valueFeatures, (fields: Fields) =>
       .map((name) => ["probes", name]),
   imageProbe: ({ probes }) => (probes?.asksImage === true ? [["probes"]] : []),
   execHook: ({ preStop }) => (preStop?.kind === "exec" ? [["preStop"]] : []),
-  exclusive: ({ guarantee }) => (guarantee === undefined ? [] : [["guarantee"]]),
+  exclusive: ({ guarantee }) => (guarantee === "exclusive" ? [["guarantee"]] : []),
 };
 
 /** Returns each use of a feature that the runtime cannot honour. Does not descend into `containers` or `resources`. */

@@ -31,3 +31,9 @@ const execStartMs = 10_000;
 export function probeTimeoutOf(choice: RuntimeChoice, { action, timeoutMs }: Probe): number {
   return timeoutMs + (action.kind === "exec" && choice.runtime === "vm" ? execStartMs : 0);
 }
+
+/** The way in which a container's VM last started. Both fields are absent for other runtimes. */
+export interface VmStart {
+  readonly acceleration?: Acceleration;
+  readonly fromSnapshot?: boolean;
+}

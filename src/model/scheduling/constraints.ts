@@ -5,10 +5,13 @@
 import type { DeploymentName } from "../ids.ts";
 import { isSameName } from "../fleet/member.ts";
 import type { LabelsAndTaints } from "../fleet/labels-and-taints.ts";
+import { isVm, neededRuntime, type RuntimeLabel } from "../runtimes/advertised.ts";
+import type { RuntimeChoice, RuntimeKind } from "../runtimes/runtime-table.ts";
 
 /**
  * A condition on a node's labels: `disk=ssd`, `disk!=hdd`, `gpu`, `!gpu`. The built-in labels are `node`,
  * `zone`, `arch` and `runs`. `runs=shop/db` holds if a replica of that deployment is on the node.
+ * For VMs, `kvm` is built in too. For other runtimes it is an ordinary label, which users may have set.
  */
 export type Constraint = string;
 
@@ -45,6 +48,8 @@ export interface Site {
   readonly architecture?: string;
   /** If undefined, the labels and taints are unknown, and do not disqualify the node. */
   readonly labelsAndTaints?: LabelsAndTaints;
+  /** If undefined, the runtimes are unknown, and do not disqualify the node. */
+  readonly runtimes?: readonly RuntimeLabel[];
   /**
    * Returns whether the node runs a replica of the deployment. Available only when a node evaluates itself,
    * because no other node knows which replicas it runs.
@@ -66,12 +71,18 @@ export function constraintParts(text: Constraint): Parts | undefined {
 }
 
 /** Returns whether the node meets the constraint, or undefined if that is unknown. */
-function holds(constraint: Constraint, site: Site): boolean | undefined {
+function holds(constraint: Constraint, site: Site, runtime: RuntimeKind | undefined): boolean | undefined {
   const parts = constraintParts(constraint);
   // A constraint that cannot be parsed, such as one with syntax from a newer release, never holds.
   if (parts === undefined) return false;
-  const has = hasLabel(site, parts);
+  const isKvm = isVm(runtime) && parts.name === "kvm" && parts.value === undefined;
+  const has = isKvm ? hasKvm(site) : hasLabel(site, parts);
   return has === undefined ? undefined : has === parts.isWanted;
+}
+
+function hasKvm({ runtimes = [] }: Site): boolean | undefined {
+  if (runtimes.includes("kvm")) return true;
+  return runtimes.includes("emulated") ? false : undefined;
 }
 
 function hasLabel(
@@ -99,10 +110,10 @@ function hasLabel(
  * Returns the human-readable reason why the node does not match the placement rules, or undefined if no
  * reason is known.
  */
-export function misfit(place: Place | undefined, site: Site): string | undefined {
+export function misfit(place: Place | undefined, site: Site, runtime?: RuntimeKind): string | undefined {
   const taint = site.labelsAndTaints?.taints.find((word) => place?.tolerate?.includes(word) !== true);
   if (taint !== undefined) return `tainted ${taint}`;
-  const broken = place?.on?.find((constraint) => holds(constraint, site) === false);
+  const broken = place?.on?.find((constraint) => holds(constraint, site, runtime) === false);
   return broken === undefined ? undefined : formatUnmetConstraint(broken);
 }
 
@@ -112,8 +123,22 @@ function formatUnmetConstraint(constraint: Constraint): string {
 }
 
 /** Returns the node's score, where higher is better. Each preference outweighs all later ones together. */
-export function preference(place: Place | undefined, site: Site): number {
-  return (place?.prefer ?? []).reduce((sum, one) => 2 * sum + (holds(one, site) === true ? 1 : 0), 0);
+export function preference(place: Place | undefined, site: Site, runtime?: RuntimeKind): number {
+  const preferences = [...(place?.prefer ?? []), ...(isVm(runtime) ? ["kvm"] : [])];
+  return preferences.reduce((sum, one) => 2 * sum + (holds(one, site, runtime) === true ? 1 : 0), 0);
+}
+
+interface PlacedSpec {
+  readonly place?: Place;
+  readonly template: RuntimeChoice;
+}
+
+export function specMisfit({ place, template }: PlacedSpec, site: Site): string | undefined {
+  return misfit(place, site, neededRuntime(template));
+}
+
+export function specPreference({ place, template }: PlacedSpec, site: Site): number {
+  return preference(place, site, neededRuntime(template));
 }
 
 /** Returns whether the placement forbids sharing a node with `other`. */

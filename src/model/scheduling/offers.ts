@@ -4,6 +4,7 @@ import type { DeploymentId, DeploymentName, NodeId } from "../ids.ts";
 import type { Place } from "./constraints.ts";
 import type { Resources } from "../deployment/spec.ts";
 import type { PortNeeds, SharedVolume } from "../deployment/template.ts";
+import type { RuntimeKind } from "../runtimes/runtime-table.ts";
 
 /** A request for offers for `count` replicas, each with these requirements. */
 export interface PlacementRequest extends PortNeeds {
@@ -20,6 +21,8 @@ export interface PlacementRequest extends PortNeeds {
   readonly paths?: readonly string[];
   /** `MachineAccess` values. Undefined if there are none. */
   readonly access?: readonly string[];
+  /** Undefined for the node's default runtime, and in a request from 0.2.0. */
+  readonly runtime?: RuntimeKind;
   /** The deployment's name. Undefined in a request from an earlier release. */
   readonly name?: DeploymentName;
   readonly place?: Place;

@@ -34,9 +34,10 @@ export function unplaceableProblem(
 ): Problem {
   const { lines } = policy.explain(refusals, [], placementRequestFor(requested.deployment, requested.spec));
   const isMisplaced = refusals.some(({ reason }) => reason === "place");
+  const isRefusedByAll = refusals.every(({ reason }) => reason === "policy");
   const next = isMisplaced
     ? advise`check ${{ kind: "list-nodes" }}, and change a node's labels with ${{ kind: "label-node" }} or its taints`
-    : "free resources, request less, or add a node";
+    : `${isRefusedByAll ? "change a node or the spec" : "free resources, request less"}, or add a node`;
   return {
     code: "unplaceable",
     message: `no node can run ${deploymentName(requested.spec)}: ${lines.map(formatShortage).join("; ")}`,

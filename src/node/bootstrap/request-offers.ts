@@ -16,6 +16,7 @@ import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Peers } from "../peers/peers.ts";
+import { advertisedBy, lacksRuntime } from "../../model/runtimes/advertised.ts";
 
 export interface OfferRequestPorts {
   readonly peers: Peers;
@@ -107,12 +108,16 @@ export async function requestOffers(
  * Returns true if the node would be suitable once it is back. The check uses the node's full capacity,
  * because the replicas that it ran may have moved elsewhere by then.
  */
-function wouldFit({ id, name, status, meta }: MemberRecord, { place, resources }: PlacementRequest): boolean {
+function wouldFit(
+  { id, name, status, meta }: MemberRecord,
+  { place, resources, runtime }: PlacementRequest,
+): boolean {
   const { condition, labels, taints = [] } = meta;
   if (status === "left" || condition === "leaving" || condition === "cordoned" || condition === "draining")
     return false;
   const site = {
     ...meta,
+    ...advertisedBy(meta),
     id,
     name,
     ...(labels === undefined ? {} : { labelsAndTaints: { labels, taints } }),
@@ -121,5 +126,9 @@ function wouldFit({ id, name, status, meta }: MemberRecord, { place, resources }
     cpuMillis: meta.capacityCpuMillis ?? meta.freeCpuMillis,
     memoryBytes: meta.capacityMemoryBytes ?? meta.freeMemoryBytes,
   };
-  return misfit(place, site) === undefined && resourceRefusal(id, capacity, resources) === undefined;
+  return (
+    !lacksRuntime(site, runtime) &&
+    misfit(place, site, runtime) === undefined &&
+    resourceRefusal(id, capacity, resources) === undefined
+  );
 }

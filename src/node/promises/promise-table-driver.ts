@@ -178,7 +178,12 @@ export class PromiseTableDriver {
     }));
     return {
       node,
-      site: { name, labelsAndTaints: labelsAndTaints(), ...omitUndefined({ zone }), architecture },
+      site: {
+        name,
+        labelsAndTaints: labelsAndTaints(),
+        ...omitUndefined({ zone, runtimes: this.#ports.runtimes.current }),
+        architecture,
+      },
       ...omitUndefined({ policy }),
       capacity,
       lines,

@@ -13,6 +13,7 @@ import type { InstanceLeasePorts } from "./leases/instance-leases.ts";
 import type { AwardPorts } from "./admission/awards.ts";
 import type { Turn } from "../turn/turn.ts";
 import type { ProblemLeasePorts } from "./leases/problem-leases.ts";
+import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
 
 export interface PromiseTableDriverPorts
   extends AwardPorts, InstanceLeasePorts, CrashOutputPorts, ProblemLeasePorts {
@@ -30,6 +31,7 @@ export interface PromiseTableDriverPorts
   readonly sharesPorts: () => boolean;
   /** Returns whether the node is cordoned. */
   readonly isClosed: () => boolean;
+  readonly runtimes: Pick<OwnRuntimes, "current" | "refresh">;
   /** Returns the node's labels and taints. */
   readonly labelsAndTaints: () => LabelsAndTaints;
   /** Sends a replica's status report to the cohort's leader. */

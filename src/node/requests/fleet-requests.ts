@@ -34,6 +34,8 @@ import type { Membership } from "../fleet/membership/membership.ts";
 import type { OwnLabels } from "../fleet/node-settings/own-labels.ts";
 import { isStore } from "../../model/storage/store.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
+import { advertisedBy, runtimesView } from "../../model/runtimes/advertised.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
   readonly membership: Pick<
@@ -57,6 +59,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly keyring: Keyring;
   readonly availability: OwnAvailability;
   readonly labelsAndTaints: OwnLabels;
+  readonly runtimes: Pick<OwnRuntimes, "current">;
   readonly deployments: {
     giveUpNode: ForgottenNodesPorts["giveUp"];
   } & ScrapedDeploymentsPorts["deployments"];
@@ -151,12 +154,13 @@ export class FleetRequests implements FleetApi {
 
   nodes(): readonly NodeView[] {
     const { id } = this.#options;
-    const { labelsAndTaints, membership } = this.#ports;
+    const { labelsAndTaints, membership, runtimes } = this.#ports;
     return this.#members()
       .map((member) => {
         const { condition, hasFirewall } = member.meta;
         const view = {
           ...nodeView(withEffectiveStatus(member, id), id, labelsAndTaints.current),
+          ...runtimesView(member.id === id ? runtimes.current : advertisedBy(member.meta).runtimes),
           ...(hasFirewall && { hasFirewall }),
           ...membership.deaths.of(member.id),
         };

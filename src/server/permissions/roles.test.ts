@@ -224,7 +224,7 @@ test.each<[string, DeploymentSpec]>([
     specOf("new", { mounts: [{ kind: "bind", source: "/srv", target: "/srv", readOnly: true }] }),
   ],
   ["host networking", specOf("new", {}, { networkMode: "host" })],
-  ["runtime other than runc", specOf("new", {}, { runtime: "/opt/runtime" })],
+  ["custom runtime executable", specOf("new", {}, { runtime: "/opt/runtime" })],
   ["the priority critical", { ...specOf("new"), place: { priority: "critical" } }],
   ["port 22/tcp", specOf("new", { ports: [{ container: 22, published: 22, protocol: "tcp" }] })],
   ["ulimit rtprio", specOf("new", { ulimits: { rtprio: "99:99" } })],

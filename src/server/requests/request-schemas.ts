@@ -32,6 +32,7 @@ import { parsed, templateSchema } from "./template-body.ts";
 import { cpuPercentMax, scaleConflict } from "../../model/deployment/autoscaling.ts";
 import { warmConflict } from "../../manifest/validation/warm-conflicts.ts";
 import { sleepSchema, sleepValidationErrors } from "./sleep-body.ts";
+import { runtimeCheck } from "./runtime-check.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -83,7 +84,7 @@ const updateSchema = closedObject({
 });
 
 /** A deployment spec in its stored JSON form, as `muster inspect` prints it, not in manifest syntax. */
-export const specSchema = v.pipe(
+export const storedSpecSchema = v.pipe(
   closedObject({
     namespace: nameSchema,
     name: nameSchema,
@@ -133,6 +134,9 @@ export const specSchema = v.pipe(
     }),
   ),
 );
+
+/** A spec that is being applied. Unlike a spec in a backup, it must suit its runtime. */
+export const specSchema = v.pipe(storedSpecSchema, runtimeCheck());
 
 export const scaleSchema = closedObject({ replicas: integerInRange(0, replicasMax) });
 export const recoverySchema = closedObject({ mayRunTwice: v.optional(flag, false) });

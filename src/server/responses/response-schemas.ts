@@ -25,7 +25,7 @@ import { runsViewOf } from "../../wire/schemas/job.ts";
 import { apiScopes } from "../../model/permissions/program.ts";
 import { roles, type SelfView } from "../../model/permissions/caller.ts";
 import { historyKinds, type HistoryEvent } from "../../model/cohort/event.ts";
-import { availabilities, memberConditions, memberStatuses } from "../../model/fleet/member.ts";
+import { availabilities } from "../../model/fleet/member.ts";
 import type { NamespaceChange, NamespaceView, NetworkView } from "../../model/network/network-views.ts";
 import type { ResolvedTag } from "../../model/images/pin.ts";
 import { problemCodes, type Problem } from "../../model/problems/problem.ts";
@@ -53,6 +53,7 @@ import { problemSchema } from "./deployment-problems.ts";
 import { volumeResponsesOf } from "./volumes.ts";
 import { storeResponses } from "./stores.ts";
 import { watchResponsesOf } from "./watch.ts";
+import { nodeViewOf } from "./node.ts";
 
 /** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {
@@ -144,37 +145,7 @@ const image = {
 
 const stored = { ...image, pulledAtMs: count, isInUse: boolean(), isReplaced: boolean() };
 
-const node: Checked<NodeView> = strictObject({
-  id: string(),
-  name: string(),
-  status: picklist(memberStatuses),
-  condition: exactOptional(
-    described(
-      picklist(memberConditions),
-      "The condition that the node reports, such as that it is about to leave, or that writes to its local database are failing or have failed for a long time.",
-    ),
-  ),
-  addresses: texts,
-  version: string(),
-  architecture: string(),
-  capacity: resources,
-  free: resources,
-  zone: exactOptional(string()),
-  labels: record(string(), string()),
-  taints: exactOptional(described(texts, "Taints, which keep away replicas that do not tolerate them.")),
-  protocol: exactOptional(described(count, "The highest protocol version that the node supports.")),
-  heardMs: exactOptional(
-    described(count, "For a dead node, the time of its last contact with the responding node."),
-  ),
-  returnedMs: exactOptional(
-    described(count, "When the responding agent last saw the node return after being dead."),
-  ),
-  life: exactOptional(described(count, "A boot id, which changes each time the node's agent starts.")),
-  hasFirewall: exactOptional(
-    described(literal(true), "A firewall on the machine drops forwarded replica traffic."),
-  ),
-  self: described(boolean(), "True for the responding node."),
-});
+const node = nodeViewOf(count, resources);
 
 const namespace: Checked<NamespaceView> = strictObject({
   name: string(),

@@ -14,6 +14,7 @@ import {
 import { countSchema, millisSchema, promiseIdSchema, textSchema } from "../schemas/scalars.ts";
 import { portsSchema, probeSchema } from "../schemas/template.ts";
 import { protocols } from "../../model/deployment/spec.ts";
+import { accelerations } from "../../model/runtimes/vm.ts";
 
 const containerEntrySchema = v.object({
   attempt: countSchema,
@@ -29,6 +30,8 @@ const containerEntrySchema = v.object({
   exitCode: v.exactOptional(v.number()),
   oomKilled: v.exactOptional(v.boolean()),
   limitHits: v.exactOptional(limitHitsSchema),
+  acceleration: v.exactOptional(v.picklist(accelerations)),
+  fromSnapshot: v.exactOptional(v.boolean()),
   lastEnd: v.exactOptional(textSchema),
   needsChange: v.exactOptional(v.literal(true)),
   message: v.exactOptional(textSchema),

@@ -41,6 +41,7 @@ export const memberMetaSchema = v.object({
   architecture: v.exactOptional(v.pipe(v.string(), v.maxLength(32))),
   labels: v.exactOptional(labelsSchema),
   taints: v.exactOptional(taintsSchema),
+  runtimeBits: v.exactOptional(countSchema),
   version: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
   capacityCpuMillis: v.exactOptional(countSchema),
   capacityMemoryBytes: v.exactOptional(countSchema),

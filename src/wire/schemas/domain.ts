@@ -29,6 +29,8 @@ import {
 } from "./scalars.ts";
 import { portsSchema, resourcesSchema, templateSchema, type FieldsOf } from "./template.ts";
 import { sleepModes, sleepStatuses } from "../../model/deployment/sleep.ts";
+import { runtimeKinds } from "../../model/runtimes/runtime-table.ts";
+import { accelerations } from "../../model/runtimes/vm.ts";
 
 const updateSchema = v.object({
   parallel: v.exactOptional(v.pipe(countSchema, v.minValue(1))),
@@ -112,6 +114,8 @@ const containerReportSchema = v.object({
   exitCode: v.exactOptional(v.pipe(v.number(), v.integer())),
   oomKilled: v.exactOptional(v.boolean()),
   limitHits: v.exactOptional(limitHitsSchema),
+  acceleration: v.exactOptional(v.picklist(accelerations)),
+  fromSnapshot: v.exactOptional(v.boolean()),
   lastEnd: v.exactOptional(textSchema),
   needsChange: v.exactOptional(v.literal(true)),
   message: v.exactOptional(textSchema),
@@ -186,6 +190,7 @@ export const placementRequestSchema = v.object({
   holdsPorts: v.exactOptional(v.literal(true)),
   paths: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(1_024))),
   access: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(64))),
+  runtime: v.exactOptional(v.picklist(runtimeKinds)),
   name: v.exactOptional(deploymentNameSchema),
   place: v.exactOptional(placeSchema),
 });

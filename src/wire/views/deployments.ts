@@ -36,6 +36,7 @@ import { specSchema } from "../schemas/domain.ts";
 import { limitFieldsOf } from "../schemas/quota.ts";
 import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "../schemas/template.ts";
 import { sleepStatuses, type SleepStatus } from "../../model/deployment/sleep.ts";
+import { accelerations } from "../../model/runtimes/vm.ts";
 
 export interface ViewRules {
   readonly object: TemplateRules["object"];
@@ -95,6 +96,12 @@ function containerViewOf(is: ViewRules): Checked<ContainerView> {
         is.object({ oomKills: is.count, refusedForks: is.count, atMs: is.count }),
         "Number of OOM kills and of forks denied by the pids limit since the container last started, and the time of the latest.",
       ),
+    ),
+    acceleration: optional(
+      described(v.picklist(accelerations), "Whether the VM uses KVM. Absent for other runtimes."),
+    ),
+    fromSnapshot: optional(
+      described(flag, "Whether the VM last started from a snapshot. Absent for other runtimes."),
     ),
     lastEnd: optional(text),
     message: optional(text),

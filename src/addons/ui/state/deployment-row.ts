@@ -30,6 +30,7 @@ import { jobRow, type JobRow } from "./job-row.ts";
 import type { DashboardState } from "./dashboard-state.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
+import { formatVmStarts } from "../../../format/runtimes.ts";
 
 /** Resource usage. Undefined means unknown. */
 export interface ResourceUsage {
@@ -122,6 +123,8 @@ export interface ReplicaRow extends ResourceUsage {
   readonly restarts: number;
   /** The status message from the replica's node. May be empty. */
   readonly message: string;
+  /** The way in which a VM runs, such as `kvm, snapshot`. Empty for other runtimes. */
+  readonly vm: string;
   /** The container names, with init containers first. */
   readonly containers: readonly string[];
 }
@@ -291,6 +294,7 @@ function replicaRow(
     age: formatPhaseAge(view, nowMs),
     restarts,
     message: sanitize(formatReason(view.message ?? "")),
+    vm: formatVmStarts(view.containers),
     containers: view.containers.map(({ name }) => sanitize(name)),
     ...usageOf(
       rates.filter((one) => one.replica === replica && one.node === nodeName),

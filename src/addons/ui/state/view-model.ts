@@ -17,6 +17,7 @@ import {
 } from "./deployment-row.ts";
 import { ingressViewModel, withIngress, type IngressViewModel } from "./ingress-view-model.ts";
 import type { DashboardState } from "./dashboard-state.ts";
+import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 
 export interface FleetViewModel {
   readonly isSynced: boolean;
@@ -53,6 +54,8 @@ export interface NodeRow extends ResourceUsage {
   /** A note such as `last seen 3m ago`, or empty. */
   readonly note: string;
   readonly zone: string;
+  /** The runtimes, such as `runc,vm(kvm)`. Empty while unknown. */
+  readonly runtimes: string;
   readonly version: string;
   readonly labels: readonly string[];
   readonly capacity: Resources;
@@ -167,6 +170,7 @@ function nodeRow(
     isUnresponsive,
     status: sanitize(is.condition ?? status),
     note: status === "dead" && heardMs !== undefined ? `last seen ${formatAge(nowMs - heardMs)} ago` : "",
+    runtimes: sanitize(formatNodeRuntimes(is)),
     zone: sanitize(is.zone ?? ""),
     version: sanitize(is.version),
     labels: Object.entries(is.labels).map((pair) => pair.map(sanitize).join("=")),

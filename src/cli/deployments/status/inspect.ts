@@ -28,6 +28,7 @@ import { kindOf, formatDeclinedCopies } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
+import { formatVmStarts } from "../../../format/runtimes.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -95,6 +96,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   for (const port of portsOf(template))
     facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
   const { allow, aliases, application, after, update, place, guarantee } = view.spec;
+  if (template.runtime !== undefined) facts.push(["runtime", template.runtime]);
   facts.push(...scaleFacts(view));
   if (aliases !== undefined) facts.push(["aliases", aliases.join(", ")]);
   if (allow !== undefined) facts.push(["allow", allow.join(", ")]);
@@ -170,12 +172,14 @@ function limitFacts({ containers }: ReplicaTemplate): readonly [string, string][
 function formatReplicas(view: DiagnosedDeployment): string {
   const nowMs = Date.now();
   const hasChosen = view.replicas.some(({ chosenPorts }) => chosenPorts !== undefined);
+  const hasVms = view.replicas.some(({ containers }) => formatVmStarts(containers) !== "");
   const hasIpv4 = view.replicas.some(({ ipv4 }) => ipv4 !== undefined);
   return formatTable(
     [
       ...["REPLICA", "PHASE", "NODE", "FOR", "RESTARTS", "ADDRESS"],
       ...(hasIpv4 ? ["IPV4"] : []),
       ...(hasChosen ? ["PORTS"] : []),
+      ...(hasVms ? ["VM"] : []),
       "MESSAGE",
     ],
     view.replicas.map((replica) => [
@@ -187,6 +191,7 @@ function formatReplicas(view: DiagnosedDeployment): string {
       replica.address,
       ...(hasIpv4 ? [replica.ipv4 ?? ""] : []),
       ...(hasChosen ? [(replica.chosenPorts ?? []).map(writtenPort).join(", ")] : []),
+      ...(hasVms ? [formatVmStarts(replica.containers)] : []),
       waitsFor(view, replica) ?? "",
     ]),
   );

@@ -11,6 +11,7 @@ import { formatTable } from "../../terminal/table.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { formatDeclinedCopies } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
+import { formatVmStarts } from "../../../format/runtimes.ts";
 
 export function registerPs(program: Program, context: CliContext): void {
   program
@@ -62,6 +63,10 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
   const restarts = views.map(({ replicas }) => replicas.reduce((sum, one) => sum + one.restarts, 0));
   const hasRestarts = restarts.some((count) => count > 0);
   const hasScale = views.some((view) => scaleCell(view) !== "");
+  const vms = views.map(({ replicas }) =>
+    formatVmStarts(replicas.flatMap(({ phase, containers }) => (phase === "broken" ? [] : containers))),
+  );
+  const hasVms = vms.some((text) => text !== "");
   return formatTable(
     [
       "NAMESPACE",
@@ -70,6 +75,7 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
       ...(hasScale ? ["SCALE"] : []),
       "IMAGE",
       "NODES",
+      ...(hasVms ? ["VM"] : []),
       ...(hasPorts ? ["PORTS"] : []),
       ...(hasRestarts ? ["RESTARTS"] : []),
       "STATUS",
@@ -81,6 +87,7 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
       ...(hasScale ? [scaleCell(view)] : []),
       runningImages(view).join(","),
       [...new Set(view.replicas.map((replica) => replica.nodeName))].toSorted().join(","),
+      ...(hasVms ? [vms[at] ?? ""] : []),
       ...(hasPorts ? [ports[at] ?? ""] : []),
       ...(hasRestarts ? [`${restarts[at]}`] : []),
       // The status is the last column because it can be long.

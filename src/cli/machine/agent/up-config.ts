@@ -36,6 +36,7 @@ import {
   parseRegistry,
 } from "../../terminal/flags.ts";
 import { parseReplicaRange, parseServiceRange } from "./address-ranges.ts";
+import { refusableRuntimes, type RefusableRuntime } from "../../../model/fleet/node-policy.ts";
 
 /** The `muster up` flag for a setting. */
 interface FlagDefinition {
@@ -86,6 +87,11 @@ function checkedBy(parse: (text: string) => Outcome<unknown, string>) {
     const parsed = parse(text);
     return parsed.ok ? ok(text) : parsed;
   };
+}
+
+function parseRefusedRuntime(text: string): Outcome<RefusableRuntime, string> {
+  const name = refusableRuntimes.find((known) => known === text);
+  return name === undefined ? refused(`is not one of ${refusableRuntimes.join(", ")}`) : ok(name);
 }
 
 function parseAbsolutePath(text: string): Outcome<string, string> {
@@ -146,6 +152,10 @@ const entries = {
   refuseAccess: listSetting("privileged, paths or api", parseAccessWord, {
     flag: "--refuse-access <kind>",
     help: "deny replicas this access on this machine: privileged (extra privileges), paths (host paths) or api (a socket to the agent); may be repeated",
+  }),
+  refuseRuntimes: listSetting("runtimes", parseRefusedRuntime, {
+    flag: "--refuse-runtime <name>",
+    help: "never use this runtime on this machine, such as docker, or emulated for VMs without KVM; may be repeated",
   }),
   cpu: scalarSetting("an amount of CPU such as 2", parseCpu, {
     flag: "--cpu <amount>",

@@ -7,6 +7,7 @@ import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { connect, show, type Program } from "../../root.ts";
 import { formatTable } from "../../terminal/table.ts";
+import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 
 export function registerNodes(program: Program, context: CliContext): void {
   program.command("nodes").action(async (_options, command) => {
@@ -30,11 +31,13 @@ function needsUpgrade({ status, protocol }: NodeView): boolean {
 
 function formatNodes(nodes: readonly NodeView[]): string {
   const areTainted = nodes.some(({ taints }) => taints !== undefined);
+  const hasRuntimes = nodes.some(({ runtimes }) => runtimes !== undefined);
   return formatTable(
     [
       ...["NAME", "ID", "STATUS", "ADDRESS", "CPU FREE", "MEMORY FREE", "ZONE", "LABELS"],
       ...(areTainted ? ["TAINTS"] : []),
       "VERSION",
+      ...(hasRuntimes ? ["RUNTIMES"] : []),
     ],
     nodes.map((node) => [
       node.self ? `${node.name} *` : node.name,
@@ -47,6 +50,7 @@ function formatNodes(nodes: readonly NodeView[]): string {
       formatLabels(node.labels),
       ...(areTainted ? [(node.taints ?? []).join(",")] : []),
       node.version,
+      ...(hasRuntimes ? [formatNodeRuntimes(node)] : []),
     ]),
   );
 }

@@ -7,7 +7,12 @@
  * files. The leader asks the replica's node about such files just before each move.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { isEverywhere, misfit, mostPerNode, preference } from "../../../model/scheduling/constraints.ts";
+import {
+  isEverywhere,
+  specMisfit,
+  mostPerNode,
+  specPreference,
+} from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { canOverlap, requestOf } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
@@ -16,6 +21,7 @@ import { heldInZones } from "./misplaced.ts";
 import { wantedSlots } from "../slots.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
+import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 
 export interface Move {
   readonly promise: PromiseId;
@@ -142,7 +148,8 @@ function bestMove(
     (node) =>
       node.isLeaving !== true &&
       node.isClosed !== true &&
-      misfit(spec.place, node) === undefined &&
+      specMisfit(spec, node) === undefined &&
+      !lacksRuntime(node, neededRuntime(spec.template)) &&
       held(node.id) < most &&
       node.free.cpuMillis >= needs.cpuMillis &&
       node.free.memoryBytes >= needs.memoryBytes,
@@ -155,7 +162,7 @@ function bestMove(
       if (to.id === from.id || to.promises === undefined) continue;
       const spread = held(from.id) - held(to.id);
       const isWorseSpread = to.zone !== from.zone && (zones.get(from.zone) ?? 0) <= (zones.get(to.zone) ?? 0);
-      const isWorse = preference(spec.place, to) < preference(spec.place, from);
+      const isWorse = specPreference(spec, to) < specPreference(spec, from);
       if (spread < 1 || isWorseSpread || isWorse) continue;
       const surplus = from.promises - to.promises;
       const isSurplus = surplus >= Math.max(surplusMin, from.promises * surplusShare);

@@ -13,25 +13,26 @@ import type { Candidate } from "../messages.ts";
 import { closedExcept, wantedSlots } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
+import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
+import type { RuntimeChoice } from "../../../model/runtimes/runtime-table.ts";
+
+/** Without `template`, as in a quota, nodes count whatever their runtimes. */
+type Spread = Pick<DeploymentSpec, "place" | "replicas"> & { readonly template?: RuntimeChoice };
 
 /** Returns the nodes that are known to be eligible. */
-function nodesFor(
-  { place }: Pick<DeploymentSpec, "place">,
-  alive: Iterable<Candidate>,
-): readonly Candidate[] {
+function nodesFor({ place, template = {} }: Spread, alive: Iterable<Candidate>): readonly Candidate[] {
+  const runtime = neededRuntime(template);
   return [...alive]
     .filter((node) => node.isLeaving !== true && node.isClosed !== true)
-    .filter((node) => node.labelsAndTaints !== undefined && misfit(place, node) === undefined)
+    .filter((node) => node.labelsAndTaints !== undefined && misfit(place, node, runtime) === undefined)
+    .filter((node) => !lacksRuntime(node, runtime))
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
 }
 
 /**
  * Sets the initial replica count, which the user does not specify, to the current number of eligible nodes.
  */
-export function spreadOver<Spec extends Pick<DeploymentSpec, "place" | "replicas">>(
-  spec: Spec,
-  alive: Iterable<Candidate>,
-): Spec {
+export function spreadOver<Spec extends Spread>(spec: Spec, alive: Iterable<Candidate>): Spec {
   if (!isEverywhere(spec.place) || isStopped(spec)) return spec;
   return { ...spec, replicas: Math.max(1, nodesFor(spec, alive).length) };
 }

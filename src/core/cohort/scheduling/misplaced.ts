@@ -4,7 +4,7 @@
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import { misfit, mostPerNode } from "../../../model/scheduling/constraints.ts";
+import { specMisfit, mostPerNode } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { KnownFleet } from "../fleet.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
@@ -26,7 +26,7 @@ function misplaced({ spec, promises }: CohortState, fleet: KnownFleet): Readonly
     if (site === undefined) continue;
     const count = (counts.get(node) ?? 0) + 1;
     counts.set(node, count);
-    const why = misfit(spec.place, site);
+    const why = specMisfit(spec, site);
     if (why !== undefined) found.set(id, `${site.name} is ${why}`);
     else if (count > most) found.set(id, `${site.name} has as many others as may be on a machine`);
   }

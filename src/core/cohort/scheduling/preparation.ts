@@ -12,17 +12,18 @@ import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { storedWaitingUpdateText } from "../../../model/scheduling/unschedulable.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
-import { isEverywhere, misfit, preference } from "../../../model/scheduling/constraints.ts";
+import { isEverywhere, specMisfit, specPreference } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
-import { nodeName } from "../fleet.ts";
+import { nodeName, type KnownFleet } from "../fleet.ts";
 import type { PreparationResponse } from "../messages.ts";
 import { heldInZones, isFull } from "./misplaced.ts";
 import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
 import { isServing, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
+import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 
 interface PrepareRequest {
   readonly promise: PromiseId;
@@ -57,6 +58,15 @@ export class Preparation {
   /** Asks the node again immediately, because the user may have fixed the problem. */
   reconsider(now: Instant): void {
     if (this.#request !== undefined) this.#request = { ...this.#request, isDoubted: true, requestAt: now };
+  }
+
+  /** Starts a refused preparation again when a node's runtimes change, because refusals are otherwise kept. */
+  fleetChanged(before: KnownFleet | undefined, after: KnownFleet): void {
+    if (this.#request === undefined || this.#request.refusedBy.size === 0) return;
+    const hasChanged = after.alive
+      .values()
+      .some(({ id, runtimes }) => runtimes?.join() !== before?.alive.get(id)?.runtimes?.join());
+    if (hasChanged) this.cancel();
   }
 
   deadline(): Instant | undefined {
@@ -176,16 +186,19 @@ function nextOf(
   return [...fleet.alive.values()]
     .filter((one) => !refusedBy.has(one.id) && one.isLeaving !== true)
     .filter((one) => (isBound ? one.id === own : one.isClosed !== true))
-    .filter((one) => misfit(place, one) === undefined)
+    .filter((one) => specMisfit(state.spec, one) === undefined)
     .map((one) => ({
       ...one,
-      preferred: preference(place, one),
+      // A node without the runtime is still asked last, so that its refusal explains the wait.
+      isLacking: Number(lacksRuntime(one, neededRuntime(state.spec.template))),
+      preferred: specPreference(state.spec, one),
       inZone: heldIn.get(one.zone) ?? 0,
       beside: beside(one.id),
       isOther: Number((one.id !== own) !== isLast),
     }))
     .toSorted(
       (a, b) =>
+        a.isLacking - b.isLacking ||
         b.preferred - a.preferred ||
         a.inZone - b.inZone ||
         a.beside - b.beside ||

@@ -27,7 +27,7 @@ import { heldInZones } from "./misplaced.ts";
 import type { CohortOptions } from "../options.ts";
 import type { PlacementPolicy } from "./placement-policy.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import { isNearOthers, misfit } from "../../../model/scheduling/constraints.ts";
+import { isNearOthers, specMisfit } from "../../../model/scheduling/constraints.ts";
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
@@ -446,7 +446,7 @@ function isStillServed({ state, fleet }: StewardStep, successor: number): boolea
     (one) => isServing(one) && state.replacements.get(one.replica) === successor,
   );
   const site = old === undefined ? undefined : fleet.alive.get(old.node);
-  return site !== undefined && site.isLeaving !== true && misfit(state.spec.place, site) === undefined;
+  return site !== undefined && site.isLeaving !== true && specMisfit(state.spec, site) === undefined;
 }
 
 function requestFor(state: CohortState, count: number): PlacementRequest {

@@ -66,6 +66,8 @@ function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
       exitCode: container.exitCode,
       oomKilled: container.oomKilled,
       limitHits: container.limitHits,
+      acceleration: container.acceleration,
+      fromSnapshot: container.fromSnapshot,
       lastEnd: container.lastEnd,
       message: container.message,
       needsChange: container.needsChange,

@@ -18,7 +18,7 @@ import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
 import { withCurrentReplicaCount } from "../../../model/deployment/autoscaling.ts";
 import { demandOf, limitsOf } from "../../../model/quota/quota.ts";
-import { constraintParts, misfit } from "../../../model/scheduling/constraints.ts";
+import { constraintParts, specMisfit } from "../../../model/scheduling/constraints.ts";
 import type {
   CohortView,
   DeploymentView,
@@ -41,6 +41,7 @@ import {
 } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
+import { advertisedBy } from "../../../model/runtimes/advertised.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
@@ -124,10 +125,11 @@ function isOfLostNode(state: CohortState, promise: PromiseRecord, fleet: FleetVi
 function misfitOf({ spec }: CohortState, member: MemberRecord | undefined): string | undefined {
   if (member === undefined) return undefined;
   const { zone, architecture, labels, taints = [] } = member.meta;
-  return misfit(spec.place, {
+  return specMisfit(spec, {
     id: member.id,
     name: member.name,
     ...omitUndefined({ zone, architecture }),
+    ...advertisedBy(member.meta),
     ...(labels === undefined ? {} : { labelsAndTaints: { labels, taints } }),
   });
 }

@@ -11,6 +11,7 @@ import type { Resources } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { AgentOptions } from "../../options.ts";
 import { bytesOf } from "../node-settings/own-labels.ts";
+import { advertisedBy } from "../../../model/runtimes/advertised.ts";
 
 /** Free memory is gossiped in steps of this size, so that small changes cause no gossip. */
 const memoryStepBytes = 16 * 1024 * 1024;
@@ -64,6 +65,7 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
         ...node,
         free,
         ...capacityOf(meta),
+        ...advertisedBy(meta),
         ...omitUndefined({ promises: meta.promises, architecture: meta.architecture }),
         ...(labelsAndTaints.labels === undefined
           ? {}

@@ -55,6 +55,7 @@ export class MemberCache {
       taints,
       zone,
       metricsListen,
+      meta.runtimeBits,
     ]);
     if (this.#written.get(id) === durableFields) return;
     this.#written.set(id, durableFields);

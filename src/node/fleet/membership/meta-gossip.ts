@@ -25,6 +25,8 @@ export interface MetaGossipPorts {
   readonly entropy: Entropy;
   readonly free: () => Resources;
   readonly labelsAndTaints: () => LabelsAndTaints;
+  /** Returns undefined while any member would drop the field. */
+  readonly runtimeBits: () => number | undefined;
   /** How many replicas are promised here. */
   readonly promises: () => number;
   readonly gossip: (meta: MemberMeta) => void;
@@ -119,7 +121,7 @@ export class MetaGossip {
       ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),
       ...omitUndefined({ keys: this.#keys }),
       ...this.#surroundings,
-      ...omitUndefined({ metricsListen }),
+      ...omitUndefined({ metricsListen, runtimeBits: this.#ports.runtimeBits() }),
       life: this.#bootId,
       ...(membership.isNew ? { isNew: true } : {}),
     });

@@ -28,6 +28,7 @@ export interface OffersPorts extends PreparationsPorts {
   readonly images: ImageStore;
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
+  readonly runtimes: PromiseTableDriverPorts["runtimes"];
   readonly volumeHomes: Pick<VolumeHomes, "elsewhere">;
   readonly volumes: Pick<VolumeStore, "firstMissingPath">;
 }
@@ -84,7 +85,7 @@ export class Offers {
     // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
     // already listen on a port that only the new template declares.
     const old = this.#ports.promiseTable.get(replaces)?.terms;
-    const summary = await this.#summary({ deployment, ports: needs.ports }, old && endpointIdOf(old));
+    const summary = await this.#summary({ deployment, ...needs }, old && endpointIdOf(old));
     const lines = summary.lines.filter(({ promise }) => promise !== replaces);
     // Ignore a cordon if the replaced promise is on this node, because the replica is then replaced in place.
     const isClosed = summary.isClosed === true && lines.length === summary.lines.length;
@@ -105,10 +106,12 @@ export class Offers {
   }
 
   async #summary(
-    { deployment, ports }: Pick<PlacementRequest, "deployment" | "ports">,
+    { deployment, ports, runtime }: Pick<PlacementRequest, "deployment" | "ports" | "runtime">,
     except?: string,
   ): Promise<PromiseTableSummary> {
-    const { promiseTable, fabric, portsOfOthers } = this.#ports;
+    const { promiseTable, fabric, portsOfOthers, runtimes } = this.#ports;
+    // The user may have installed the runtime since the last poll.
+    if (runtime !== undefined) runtimes.refresh();
     const programs = await takenPorts(fabric, promiseTable.summary(), ports, except);
     return promiseTable.summary([...programs, ...portsOfOthers(deployment, ports)]);
   }

@@ -31,6 +31,7 @@ import { ensurePinned, type PinnedImage } from "../spec/pinned-images.ts";
 import { dataHolderOf, placeOfVolume } from "../spec/volume-locations.ts";
 import type { InstanceProbes } from "./probes.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
+import type { VmStart } from "../../../model/runtimes/vm.ts";
 
 export interface InstanceStepsPorts {
   readonly runtime: ContainerRuntime;
@@ -55,6 +56,7 @@ export interface StepResult {
   readonly imageDigest?: string;
   readonly pin?: Pin;
   readonly imageProbe?: Probe;
+  readonly vm?: VmStart;
   readonly networkNamespace?: string;
   readonly chosenPorts?: readonly PortSpec[];
   readonly network?: ReplicaNetwork;
@@ -110,7 +112,15 @@ export class InstanceSteps {
       return { imageDigest, ...pinned, ...(await this.#imageProbe({ ...run, imageDigest })) };
     }
     await this.#performOn(run, effect);
-    return {};
+    const isStarting = step === "create" || step === "start";
+    return isStarting && terms.template.runtime === "vm" ? this.#vmStart(run.id) : {};
+  }
+
+  async #vmStart(id: string): Promise<StepResult> {
+    // The result is only displayed, so a failed list must not fail the step.
+    const all = await this.#ports.runtime.list().catch(() => []);
+    const { acceleration, fromSnapshot = false } = all.find((status) => status.id === id) ?? {};
+    return acceleration === undefined ? {} : { vm: { acceleration, fromSnapshot } };
   }
 
   async #performOn(run: ContainerRun, effect: StepEffect): Promise<void> {

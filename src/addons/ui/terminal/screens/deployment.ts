@@ -131,7 +131,7 @@ function replicaLines(state: State, row: DeploymentRow, availableRows: number): 
       .filter((one) => kept.has(one))
       .map((one) => [
         [span(`${one === chosen ? "›" : " "} ${one.replica}`)],
-        [span(one.nodeName)],
+        [span(one.nodeName), ...(one.vm === "" ? [] : [dim(` (${one.vm})`)])],
         [span(one.phase, one.mark === "fails" ? "bad" : undefined)],
         [span(one.age.padStart(4))],
         [dim(formatCpuPercent(one.cpuMillis))],

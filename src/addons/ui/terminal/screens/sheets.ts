@@ -61,7 +61,7 @@ export function machinesSheet({ fleet: { viewModel } }: State, columns: number):
             [span(one.version)],
           ]
         : []),
-      [dim([one.zone, ...one.labels].join(" ").trim())],
+      [dim([one.zone, ...one.labels, one.runtimes].join(" ").trim())],
     ]),
   );
 }

@@ -75,7 +75,7 @@ export function Replicas({ row }: { readonly row: DeploymentRow }) {
                 <td>
                   <span class={one.mark === "fails" ? "bad" : undefined}>{one.phase}</span>{" "}
                   <small>
-                    {[one.age, one.restarts > 0 ? counted(one.restarts, "restart") : "", one.message]
+                    {[one.age, one.vm, one.restarts > 0 ? counted(one.restarts, "restart") : "", one.message]
                       .filter((part) => part !== "")
                       .join(", ")}
                   </small>

@@ -10,7 +10,7 @@ import { byName, type DeploymentRow, type ReplicaRow } from "../../state/deploym
 import { hrefOf } from "../route.ts";
 import { More } from "../widgets.tsx";
 import type { Column, Layout } from "./layout.ts";
-import { Meters } from "./nodes.tsx";
+import { Meters, nodeTitle } from "./nodes.tsx";
 
 interface Props {
   readonly rows: readonly DeploymentRow[];
@@ -114,7 +114,7 @@ function Head({ column: { name, members }, layout }: { readonly column: Column; 
   const machine = members[0]?.machine;
   return (
     <th scope="col" class={away === members.length ? "bad" : undefined}>
-      <b title={name}>{name}</b>
+      <b title={layout.by === "machine" && machine !== undefined ? nodeTitle(machine) : name}>{name}</b>
       {layout.hasMeters && machine !== undefined ? (
         <Meters machine={machine} />
       ) : (

@@ -10,7 +10,7 @@ export function Machines({ machines }: { readonly machines: readonly NodeRow[] }
       <ul>
         {machines.map((machine) => (
           <li key={machine.id} class={machine.isUnresponsive ? "bad" : undefined}>
-            <b>
+            <b title={nodeTitle(machine)}>
               {machine.name} <small>{machine.zone}</small>
             </b>
             <Meters machine={machine} />
@@ -19,6 +19,10 @@ export function Machines({ machines }: { readonly machines: readonly NodeRow[] }
       </ul>
     </section>
   );
+}
+
+export function nodeTitle({ name, runtimes }: NodeRow): string {
+  return runtimes === "" ? name : `${name}\nRuntimes: ${runtimes.replaceAll(",", ", ")}`;
 }
 
 export function Meters({ machine }: { readonly machine: NodeRow }) {

@@ -1,0 +1,30 @@
+/** The checks of the optional runtimes. A machine need not have any, so these checks never fail or warn. */
+import { prepareVmsCommand } from "../model/problems/advice-text.ts";
+import type { MissingByRuntime, MissingRequirement } from "../model/runtimes/requirement.ts";
+import { nodeRuntimes, runtimes } from "../model/runtimes/runtime-table.ts";
+import { ok, type Finding } from "./finding.ts";
+
+export function runtimeFindings(
+  missing: MissingByRuntime,
+  refused: readonly string[] = [],
+): readonly Finding[] {
+  return nodeRuntimes
+    .filter((name) => name !== "process")
+    .map((name) => {
+      const isRefused = refused.includes(name) || refused.includes(runtimes[name].adapter);
+      return ok(
+        `runtime-${name}`,
+        isRefused ? "refused by the setting refuseRuntimes" : formatMissing(missing[name]),
+      );
+    });
+}
+
+function formatMissing(missing: readonly MissingRequirement[]): string {
+  if (missing.length === 0) return "available";
+  const parts = missing.map(({ what, providedBy }) =>
+    providedBy === "vm-prepare"
+      ? `${what} (run ${prepareVmsCommand})`
+      : `${what} (Debian package ${providedBy.package})`,
+  );
+  return `optional; needs ${parts.join(", ")}`;
+}

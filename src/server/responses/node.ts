@@ -1,0 +1,68 @@
+/** The response schema of a node. */
+import {
+  array,
+  boolean,
+  description,
+  exactOptional,
+  literal,
+  picklist,
+  pipe,
+  record,
+  strictObject,
+  string,
+} from "valibot";
+import type { Resources } from "../../model/deployment/spec.ts";
+import { memberConditions, memberStatuses } from "../../model/fleet/member.ts";
+import { accelerations } from "../../model/runtimes/vm.ts";
+import type { NodeView } from "../../model/views.ts";
+import type { Checked } from "../../wire/schemas/template.ts";
+
+export function nodeViewOf(count: Checked<number>, resources: Checked<Resources>): Checked<NodeView> {
+  const texts = array(string());
+  return strictObject({
+    id: string(),
+    name: string(),
+    status: picklist(memberStatuses),
+    condition: exactOptional(
+      pipe(
+        picklist(memberConditions),
+        description(
+          "The condition that the node reports, such as that it is about to leave, or that writes to its local database are failing or have failed for a long time.",
+        ),
+      ),
+    ),
+    addresses: texts,
+    version: string(),
+    architecture: string(),
+    capacity: resources,
+    free: resources,
+    zone: exactOptional(string()),
+    labels: record(string(), string()),
+    taints: exactOptional(
+      pipe(texts, description("Taints, which keep away replicas that do not tolerate them.")),
+    ),
+    protocol: exactOptional(pipe(count, description("The highest protocol version that the node supports."))),
+    heardMs: exactOptional(
+      pipe(count, description("For a dead node, the time of its last contact with the responding node.")),
+    ),
+    returnedMs: exactOptional(
+      pipe(count, description("When the responding agent last saw the node return after being dead.")),
+    ),
+    life: exactOptional(
+      pipe(count, description("A boot id, which changes each time the node's agent starts.")),
+    ),
+    runtimes: exactOptional(
+      pipe(texts, description("Runtimes that the node has and accepts. Absent while they are unknown.")),
+    ),
+    acceleration: exactOptional(
+      pipe(
+        picklist(accelerations),
+        description("Whether VMs use KVM. Absent on a machine that is not prepared for VMs."),
+      ),
+    ),
+    hasFirewall: exactOptional(
+      pipe(literal(true), description("A firewall on the machine drops forwarded replica traffic.")),
+    ),
+    self: pipe(boolean(), description("True for the responding node.")),
+  });
+}
