@@ -4,28 +4,25 @@ import { join } from "node:path";
 import { mustRun } from "./e2e/binary.ts";
 
 /**
- * Prints `hello ` and its command line on the serial port. If the command line starts with `w`, the kernel
- * then waits forever. With `r`, it resets the machine. Otherwise it writes 3 to isa-debug-exit, which makes
- * QEMU exit with 7. The note is the PVH entry point, and %ebx points to `hvm_start_info`.
+ * Prints its command line on the serial port, except for the first character, which selects the end: `w`
+ * waits forever, `r` resets the machine, and an odd digit is the exit code. The note is the PVH entry point,
+ * where %ebx points to `hvm_start_info`.
  */
-const source = String.raw`
+const source = `
   .section .note.Xen,"a",@note; .long 4, 4, 18; .asciz "Xen"; .long start
   .text; .code32; .globl start
 start:
-  mov $0x3f8, %dx; mov $greeting, %esi; mov $6, %ecx; rep outsb
-  mov 24(%ebx), %esi; mov (%esi), %cl
+  mov $0x3f8, %dx; mov 24(%ebx), %esi; lodsb; mov %al, %cl
 next:
   lodsb; test %al, %al; jz end; out %al, %dx; jmp next
 end:
-  mov $10, %al; out %al, %dx
   cmp $'w', %cl; je idle
   cmp $'r', %cl; je reset
-  mov $3, %al; out %al, $0xf4
+  mov %cl, %al; and $15, %al; shr %al; out %al, $0xf4
 idle:
   hlt; jmp idle
 reset:
   lidt empty; int3
-greeting: .ascii "hello "
 empty: .quad 0
 `;
 

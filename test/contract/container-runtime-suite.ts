@@ -15,7 +15,7 @@ import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { backgroundCleanup } from "./background-cleanup.ts";
 import { rejection } from "./runtime-rejection.ts";
-import { hasOperation, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
+import { hasOperation, supports, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
 
 /** The behaviour of a test container or exec process. Each harness translates it into arguments. */
 export type SuiteProgram =
@@ -163,7 +163,7 @@ export function runContainerRuntimeSuite(
         const status = await statusOf("a-0");
         return status?.phase === "exited" ? status : undefined;
       });
-      expect(ended.exitCode).toBe(143);
+      expect(ended.exitCode).toBe(supports(kind, "stopSignal") ? 143 : 137);
       await runtime.remove("a-0");
       expect(await runtime.list()).toEqual([]);
     });
@@ -224,7 +224,7 @@ export function runContainerRuntimeSuite(
       expect(seen.length).toBe(before);
     });
 
-    test("a program can ignore SIGTERM but not SIGKILL", async () => {
+    test.if(supports(kind, "stopSignal"))("a program can ignore SIGTERM but not SIGKILL", async () => {
       await run("d-0", { kind: "ignore-term" });
       await harness.ignoresTerm?.("d-0");
       await runtime.signal("d-0", terminateSignal);
@@ -259,14 +259,14 @@ export function runContainerRuntimeSuite(
     });
 
     test("a repeated start does not rerun an exited container", async () => {
-      await run("i-0", { kind: "exit", code: 4 });
+      await run("i-0", { kind: "exit", code: 5 });
       await phase("i-0", "exited");
       await runtime.start("i-0").catch((error: unknown) => {
         expect(error).toBeInstanceOf(RuntimeError);
       });
       expect(await statusOf("i-0")).toMatchObject({
         phase: "exited",
-        exitCode: 4,
+        exitCode: 5,
       });
     });
 
@@ -326,7 +326,9 @@ export function runContainerRuntimeSuite(
           const now = await read("m-0");
           return now.length === 3 ? now : undefined;
         });
-        expect(lines.toSorted()).toEqual(["stderr: oh", "stdout: one", "stdout: two"]);
+        // A unikernel has one serial port.
+        const errors = kind === "unikernel" ? "stdout" : "stderr";
+        expect(lines.toSorted()).toEqual([`${errors}: oh`, "stdout: one", "stdout: two"]);
         await runtime.signal("m-0", killSignal);
         await phase("m-0", "exited");
         runtime = await harness.reopen();

@@ -5,7 +5,7 @@ import type { ContainerRuntime, ContainerSpec, ContainerStatus } from "../../src
 import { waitFor } from "../wait-for.ts";
 import type { RuntimeHarness } from "./container-runtime-suite.ts";
 import { rejection } from "./runtime-rejection.ts";
-import { hasOperation, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
+import { hasOperation, supports, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
 
 const { SIGKILL, SIGTERM } = constants.signals;
 
@@ -102,7 +102,9 @@ export function runContainerSleepSuite(
       await runtime.freeze("a-0");
       await runtime.signal("a-0", SIGTERM);
       await runtime.thaw("a-0");
-      expect((await untilExited("a-0")).exitCode).toBe(128 + SIGTERM);
+      expect((await untilExited("a-0")).exitCode).toBe(
+        128 + (supports(kind, "stopSignal") ? SIGTERM : SIGKILL),
+      );
     });
 
     test("a frozen container can be removed during a reclaim", async () => {

@@ -55,31 +55,22 @@ describe.skipIf(process.arch !== "x64" || !canRun("unikernels", [...vmPrograms, 
   test.each([...vmMachines])(
     "on %s gets its command line, and reports its output and exit code",
     async (machine) => {
-      await start(machine, ["a,b", "-c '`d`'"], { boot: "/link", machine });
+      await start(machine, ["7a,b", "-c '`d`'\n"], { boot: "/link", machine });
       expect(await exitCodeOf(machine)).toBe(7);
-      expect(await logOf(machine)).toEqual(["hello a,b -c '`d`'"]);
+      expect(await logOf(machine)).toEqual(["a,b -c '`d`'"]);
     },
   );
 
-  test.each([0, commandLineBytesMax])("gets a command line of %d bytes", async (bytes) => {
-    await start(`line-${bytes}`, bytes === 0 ? [] : ["x".repeat(bytes)]);
-    expect(await exitCodeOf(`line-${bytes}`)).toBe(7);
-    expect(await logOf(`line-${bytes}`)).toEqual([`hello ${"x".repeat(bytes)}`]);
+  test("gets the longest command line whole", async () => {
+    const text = "x".repeat(commandLineBytesMax - 2);
+    await start("long", [`7${text}\n`]);
+    expect(await exitCodeOf("long")).toBe(7);
+    expect(await logOf("long")).toEqual([text]);
   });
 
   test("exits with 0 when it resets the machine", async () => {
-    await start("reset", ["reset"]);
+    await start("reset", ["r"]);
     expect(await exitCodeOf("reset")).toBe(0);
-  });
-
-  test("outlives the agent, and ends on the stop signal", async () => {
-    await start("server", ["wait"]);
-    await waitFor("the kernel prints", async () => (await logOf("server")).includes("hello wait"));
-    await runtime.close();
-    runtime = open();
-    expect((await runtime.usage()).map(({ id }) => id)).toEqual(["server"]);
-    await runtime.signal("server", 15);
-    expect(await exitCodeOf("server")).toBe(137);
   });
 
   test.each([
