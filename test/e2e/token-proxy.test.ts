@@ -7,9 +7,11 @@ import type { Page } from "playwright-core";
 import { textLines } from "../../src/client/streams/text-lines.ts";
 import { defined } from "../../src/model/assert.ts";
 import { isLong } from "../rounds.ts";
+import { vmGuest } from "../vm-guest.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, run } from "./binary.ts";
 import { accessibilityFaults, Browser, missingBrowser } from "./browser.ts";
+import { pushExampleImages } from "./example-images.ts";
 import { addressOf, authorityUrl, IngressLab, missingForIngress } from "./ingress-lab.ts";
 
 const missing = [...missingForIngress(), ...missingBrowser()];
@@ -34,7 +36,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     });
 
   beforeAll(async () => {
-    lab = await IngressLab.up("token", 2);
+    lab = await IngressLab.up("token", 2, { flags: ["--vm-dir", await vmGuest()] });
     await Promise.all([lab.pushProxy(), lab.point(host)]);
     expect((await lab.fleet.on("n1", "add", "ui", `host=${host}`)).errors).toContain("muster add ingress");
     const authority = [`authority=${authorityUrl}`, `authority-ca=@${lab.authorityCaFile}`];
@@ -170,5 +172,27 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     await root("access", "rm", "ci");
     await shows(page, "This page needs another token.");
     expect((await ci("ps -n shop")).errors).toContain("does not accept $MUSTER_TOKEN");
+  });
+
+  test("the VM of examples/vm-operations restarts a deployment with its token", async () => {
+    // The image differs from the public one in that it trusts the lab's certificate authority.
+    const scripts = { "root.pem": await Bun.file(lab.rootFile).text() };
+    const settings = ["user=nobody", "env=CURL_CA_BUNDLE=/bin/root.pem"];
+    await pushExampleImages(lab.fleet, {
+      "curlimages/curl:8.11.1": { programs: { curl: "curl" }, scripts, settings },
+    });
+    const token = await root("access", "add", "nightly-restart", "--role", "editor", "-n", "shop", "--token");
+    const editor = (words: readonly string[], input?: string) =>
+      run(command(words), envOf(token.trim()), input);
+    const manifest = join(import.meta.dir, "../../examples/vm-operations/nightly-restart.yaml");
+    const before = lab.fleet.containers("web").map(({ container }) => container);
+    expect(await editor(["secret", "set", "restart-token", "-n", "shop"], token)).toMatchObject({ code: 0 });
+    expect(await editor(["apply", "-f", manifest])).toMatchObject({ code: 0 });
+    const ran = await editor(["runs", "begin", "shop/nightly-restart", "--wait"]);
+    expect(await root("logs", "shop/nightly-restart")).toContain("started a rolling restart of shop/web");
+    expect(ran).toMatchObject({ code: 0 });
+    await waitFor("web has a new replica", () =>
+      lab.fleet.containers("web").some(({ container }) => !before.includes(container)),
+    );
   });
 });
