@@ -13,7 +13,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { sourcesOf } from "./host-files.ts";
+import { sourcesOf } from "../../../../linux/host-files.ts";
 import { OwnImage } from "./own-image.ts";
 
 let folder: string;

@@ -8,24 +8,19 @@
  */
 import { createHash } from "node:crypto";
 import { statSync } from "node:fs";
-import {
-  chmod,
-  copyFile,
-  mkdir,
-  open,
-  readdir,
-  realpath,
-  rename,
-  rm,
-  stat,
-  writeFile,
-} from "node:fs/promises";
+import { chmod, copyFile, mkdir, open, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { Image } from "../../../../model/images/image.ts";
 import { ownImage } from "../../../../model/images/own-image.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
-import { certificateBundle, librariesOf, sourcesOf, type PathMapping } from "./host-files.ts";
+import {
+  certificateBundle,
+  librariesOf,
+  mountablePath,
+  sourcesOf,
+  type PathMapping,
+} from "../../../../linux/host-files.ts";
 
 const program = "/usr/local/bin/muster";
 const engine = "/usr/local/lib/muster/bun";
@@ -108,9 +103,8 @@ export class OwnImage {
    * replaced by another build or is not world-executable, returns a copy of the running executable.
    */
   async #runnable(home: string): Promise<string> {
-    const running = await stat(this.#executable);
-    const path = await realpath(this.#executable).catch(() => undefined);
-    if (path !== undefined && (running.mode & 0o005) === 0o005) return path;
+    const path = await mountablePath(this.#executable);
+    if (path !== undefined) return path;
     const copy = join(home, "executable");
     if (await Bun.file(copy).exists()) return copy;
     await copyFile(this.#executable, `${copy}.part`);

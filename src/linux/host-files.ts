@@ -1,12 +1,22 @@
-/** Finds the host files that go into Muster's built-in image. */
+/** Finds the host files that Muster needs to run inside a container. */
 import { existsSync, readdirSync, readFileSync, realpathSync } from "node:fs";
+import { realpath, stat } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
-import { runProgram } from "../../../../linux/run-program.ts";
+import { runProgram } from "./run-program.ts";
 
 /** A host path and its path in the image. */
 export interface PathMapping {
   readonly source: string;
   readonly target: string;
+}
+
+/**
+ * Returns the path from which a running executable can be mounted. Returns undefined if the file was replaced
+ * by another build, or is not world-executable.
+ */
+export async function mountablePath(executable: string): Promise<string | undefined> {
+  const { mode } = await stat(executable);
+  return (mode & 0o005) === 0o005 ? realpath(executable).catch(() => undefined) : undefined;
 }
 
 /** Returns an executable's shared libraries by querying the dynamic loader, as ldd(1) does. */
