@@ -23,7 +23,9 @@ export function registerImageArchives(image: ImageCommand, context: CliContext):
 function registerLoad(image: ImageCommand, context: CliContext): void {
   image
     .command("load")
-    .description("load images from an archive: an OCI layout (directory or tar) or the output of docker save")
+    .description(
+      "load images from an OCI layout (directory or tar), the output of docker save, or a .wasm file",
+    )
     .argument("<archive>", "path on this computer, or - for standard input")
     .option("--name <name>", "name for an image that has no name in the archive")
     .action(async (archive, options, command) => {

@@ -14,6 +14,8 @@ export interface ImageConfig {
   readonly stopSignal?: string;
   /** The image's `VOLUME` directories, or undefined if it has none. */
   readonly volumes?: readonly string[];
+  /** Set if the image's platform is WebAssembly. */
+  readonly isWasm?: boolean;
 }
 
 export interface Image {

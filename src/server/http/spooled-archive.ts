@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { formatBytes } from "../../format/bytes.ts";
 import { compressionOf } from "../../model/images/compression.ts";
+import { wasmKindOf } from "../../model/images/wasm.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 
 const spoolBytesMax = 64_000_000_000;
@@ -79,12 +80,13 @@ export async function* checked(
 }
 
 /**
- * Returns whether the bytes begin a compressed file or a tar file. Every tar format has the header's checksum
- * in octal digits at byte 148.
+ * Returns whether the bytes begin a compressed file, a WebAssembly file or a tar file. Every tar format has
+ * the header's checksum in octal digits at byte 148.
  */
 function beginsArchive(first: Buffer): boolean {
   return (
     compressionOf(first) !== undefined ||
+    wasmKindOf(first) !== undefined ||
     /^ *[0-7]+ +$/.test(first.toString("latin1", 148, 156).replaceAll("\0", " "))
   );
 }

@@ -139,6 +139,7 @@ const image = {
     user: string(),
     stopSignal: exactOptional(string()),
     volumes: exactOptional(texts),
+    isWasm: exactOptional(boolean()),
   }),
   sizeBytes: count,
 };

@@ -41,6 +41,7 @@ const recordSchema = v.object({
     user: v.string(),
     stopSignal: v.exactOptional(v.string()),
     volumes: v.exactOptional(v.pipe(v.array(v.string()), v.readonly())),
+    isWasm: v.exactOptional(v.boolean()),
   }),
 });
 

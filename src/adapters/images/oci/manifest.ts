@@ -3,6 +3,7 @@
  */
 import * as v from "valibot";
 import type { ImageConfig } from "../../../model/images/image.ts";
+import { artifactPath, isWasmPlatform } from "../../../model/images/wasm.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import type { HealthCheck } from "../../../model/container/health-check.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -65,6 +66,13 @@ const configSchema = v.object({
   created: v.nullish(v.string()),
 });
 
+const wasmConfigSchema = v.object({
+  os: v.string(),
+  architecture: v.string(),
+  layerDigests: v.array(digestSchema),
+  created: v.nullish(v.string()),
+});
+
 export type Descriptor = v.InferOutput<typeof descriptorSchema>;
 export type Manifest = v.InferOutput<typeof manifestSchema>;
 export type Index = v.InferOutput<typeof indexSchema>;
@@ -101,6 +109,12 @@ export const ociTypes = {
   layer: "application/vnd.oci.image.layer.v1.tar",
 } as const;
 
+/** The media types of the CNCF's Wasm OCI artifact layout. */
+export const wasmTypes = {
+  config: "application/vnd.wasm.config.v0+json",
+  layer: "application/wasm",
+} as const;
+
 /** Value of the Accept header in manifest requests. */
 export const acceptedTypes = [
   "application/vnd.oci.image.index.v1+json",
@@ -131,7 +145,8 @@ export function parseManifest(
   // Some builders and registries give the config a generic media type (JSON, HTML or octet-stream). So only
   // `application/vnd.*` types that are not an OCI or Docker image config are rejected.
   const isOther = /^application\/vnd\./.test(type) && !/\b(oci|docker)\b.*image.*json$/.test(type);
-  if (isOther)
+  if (type === wasmTypes.config) checkWasmLayers(manifest, reference);
+  else if (isOther)
     throw badManifest(reference, `it is not a container image: its configuration is of type "${type}"`);
   if (manifest.layers.length > layersMax)
     throw badManifest(reference, `it has more than ${layersMax} layers`);
@@ -139,11 +154,27 @@ export function parseManifest(
   return { kind: "manifest", manifest };
 }
 
-/** Parses an image config, and checks it against its manifest. Throws ImageError `bad-manifest`. */
-export function parseConfig(bytes: Uint8Array, manifest: Manifest, reference: string): ParsedConfig {
+function checkWasmLayers({ layers }: Manifest, reference: string): void {
+  if (layers.length === 1 && layers[0]?.mediaType === wasmTypes.layer) return;
+  const found = layers.length === 1 ? `one of type "${layers[0]?.mediaType}"` : layers.length;
+  const rule = `a WebAssembly artifact must have one layer of type "${wasmTypes.layer}"`;
+  throw badManifest(reference, `${rule}, but it has ${found}`);
+}
+
+/** Reads an image config. The config of a WebAssembly artifact is converted to that of an image. */
+function readConfig(bytes: Uint8Array, reference: string): v.InferOutput<typeof configSchema> {
   const what = "the image's configuration";
   const json = parseJson(bytes, what, reference);
-  const parsed = check(configSchema, json, what, reference);
+  if (!isRecord(json) || "rootfs" in json || json["architecture"] !== "wasm")
+    return check(configSchema, json, what, reference);
+  const { layerDigests, ...rest } = check(wasmConfigSchema, json, what, reference);
+  const image = { ...rest, rootfs: { diff_ids: layerDigests }, config: { Entrypoint: [artifactPath] } };
+  return check(configSchema, image, what, reference);
+}
+
+/** Parses an image config, and checks it against its manifest. Throws ImageError `bad-manifest`. */
+export function parseConfig(bytes: Uint8Array, manifest: Manifest, reference: string): ParsedConfig {
+  const parsed = readConfig(bytes, reference);
   const diffIds = parsed.rootfs.diff_ids ?? [];
   if (diffIds.length !== manifest.layers.length)
     throw badManifest(
@@ -170,6 +201,7 @@ export function parseConfig(bytes: Uint8Array, manifest: Manifest, reference: st
       user: run?.User ?? "",
       ...(stopSignal === "" ? {} : { stopSignal }),
       ...(volumes.length === 0 ? {} : { volumes }),
+      ...(isWasmPlatform(parsed) ? { isWasm: true } : {}),
     },
     about: {
       ...(typeof parsed.created === "string" ? { created: parsed.created } : {}),
@@ -182,8 +214,7 @@ export function parseConfig(bytes: Uint8Array, manifest: Manifest, reference: st
 
 /** Returns the diff IDs in an image config. Throws ImageError `bad-manifest`. */
 export function diffIdsOf(bytes: Uint8Array, reference: string): readonly string[] {
-  const what = "the image's configuration";
-  return check(configSchema, parseJson(bytes, what, reference), what, reference).rootfs.diff_ids ?? [];
+  return readConfig(bytes, reference).rootfs.diff_ids ?? [];
 }
 
 /** Returns a manifest's media type, which defaults to the OCI type. */

@@ -2,6 +2,7 @@
  * Selects the manifest for this machine from an index (image-spec image-index.md). Variants are ranked as in
  * containerd.
  */
+import { isWasmPlatform } from "../../../model/images/wasm.ts";
 import type { Index, Platform } from "./manifest.ts";
 
 /**
@@ -28,6 +29,8 @@ const narrowerPlatforms: ReadonlyMap<string, Platform> = new Map([
 ]);
 /** Added to the rank of a 32-bit image, so that any image of the native architecture ranks better (lower). */
 const narrowerRank = 100;
+/** WebAssembly runs on every machine, but ranks after every Linux image that can run there. */
+const wasmRank = 10_000;
 
 /** Architecture aliases, as in containerd. */
 const aliases: ReadonlyMap<string, string> = new Map([
@@ -44,6 +47,7 @@ const aliases: ReadonlyMap<string, string> = new Map([
  * image cannot run here.
  */
 export function platformRank(named: Platform, wanted: Platform): number | undefined {
+  if (isWasmPlatform(named)) return wasmRank;
   const architecture = named.architecture.toLowerCase();
   const variant = architecture === "armel" ? "v6" : named.variant;
   const offered = { os: named.os, architecture: aliases.get(architecture) ?? architecture, variant };

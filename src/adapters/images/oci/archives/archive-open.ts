@@ -1,6 +1,6 @@
 /**
- * Opens an image archive: a directory, a tar file, or a compressed tar file. A compressed archive is
- * decompressed to a temporary file, which is deleted on close.
+ * Opens an image archive: a directory, a tar file, a compressed tar file, or a WebAssembly file. A compressed
+ * archive is decompressed to a temporary file, which is deleted on close.
  */
 import { createReadStream, createWriteStream } from "node:fs";
 import { open, rm, stat } from "node:fs/promises";
@@ -12,7 +12,9 @@ import { isErrno } from "../../../../linux/files.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
 import { diskFull, isDiskFull } from "../layers/layer-store.ts";
 import { magicByteCount, type Compression, compressionOf } from "../../../../model/images/compression.ts";
+import { wasmHeaderBytes, wasmKindOf } from "../../../../model/images/wasm.ts";
 import { type ArchiveFiles, DirectoryFiles, TarFiles } from "./archive-files.ts";
+import { wasmLayout } from "./wasm-file.ts";
 
 /**
  * Opens the archive at `path`, using `staging` for the temporary file. `bytesMax` limits the decompressed
@@ -31,7 +33,10 @@ export async function openArchive(
   if (status.isDirectory()) return new DirectoryFiles(path);
   // Refuse pipes and devices, because reading an archive requires seeking.
   if (!status.isFile()) throw notAnArchive(path, "it is neither a file nor a directory");
-  const packing = compressionOf(await firstBytes(path));
+  const first = await firstBytes(path);
+  const wasmKind = wasmKindOf(first);
+  if (wasmKind !== undefined) return wasmLayout(path, wasmKind, signal);
+  const packing = compressionOf(first);
   if (packing === undefined) return TarFiles.open(path);
   const plain = join(staging, `${Bun.randomUUIDv7()}.tar`);
   try {
@@ -62,7 +67,7 @@ export async function openArchive(
 async function firstBytes(path: string): Promise<Buffer> {
   const file = await open(path, "r");
   try {
-    const first = Buffer.alloc(magicByteCount);
+    const first = Buffer.alloc(Math.max(magicByteCount, wasmHeaderBytes));
     await file.read(first, 0, first.length, 0);
     return first;
   } finally {

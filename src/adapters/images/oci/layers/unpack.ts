@@ -7,12 +7,14 @@
  * the layer is complete, otherwise 1. The agent syncs the filesystem afterwards, so that one sync can cover
  * many layers.
  */
-import { createReadStream, openSync, readSync, writeSync } from "node:fs";
+import { createReadStream, fstatSync, openSync, readSync, writeSync } from "node:fs";
 import { constants, setPriority } from "node:os";
 import type { Readable } from "node:stream";
 import { createGunzip, createZstdDecompress } from "node:zlib";
 import { SystemCallError } from "../../../../linux/libc.ts";
 import { ArchiveError, displayName, TarReader } from "../../../../linux/tar-reader.ts";
+import { tarEnd, tarHeader, tarPadding } from "../../../../linux/tar-writer.ts";
+import { artifactPath, wasmHeaderBytes, wasmKindOf } from "../../../../model/images/wasm.ts";
 import { parseJson } from "../../../../wire/encoding/json.ts";
 import { LayerWriter } from "./layer-writer.ts";
 import { FileSyscalls, openFlags } from "../../../../linux/file-syscalls.ts";
@@ -93,6 +95,8 @@ async function unpackLayer(request: UnpackRequest): Promise<UnpackReport> {
 async function readArchive(blob: number, writer: LayerWriter, bytesMax: number): Promise<string> {
   const hasher = new Bun.CryptoHasher("sha256");
   const reader = new TarReader(writer);
+  const { before, after } = tarFraming(blob);
+  for (const bytes of before) reader.push(bytes);
   let archiveBytes = 0;
   // Limit on the size of the tar stream, which stops an archive that consists of endless headers or padding.
   // The limit exceeds `bytesMax` to allow for the headers and padding of a normal archive.
@@ -104,8 +108,24 @@ async function readArchive(blob: number, writer: LayerWriter, bytesMax: number):
     hasher.update(chunk);
     reader.push(chunk);
   }
+  for (const bytes of after) reader.push(bytes);
   reader.end();
   return `sha256:${hasher.digest("hex")}`;
+}
+
+/**
+ * Returns the bytes that turn the layer of a WebAssembly artifact, which is a bare file, into an archive. The
+ * content decides, not the media type, because layers are shared by the digest of their content.
+ */
+function tarFraming(blob: number): Readonly<Record<"before" | "after", readonly Uint8Array[]>> {
+  const first = Buffer.alloc(wasmHeaderBytes);
+  readSync(blob, first, 0, first.length, 0);
+  if (wasmKindOf(first) === undefined) return { before: [], after: [] };
+  const sizeBytes = fstatSync(blob).size;
+  return {
+    before: [tarHeader({ kind: "file", path: artifactPath.slice(1), mode: 0o755, sizeBytes })],
+    after: [tarPadding(sizeBytes), tarEnd],
+  };
 }
 
 /**
