@@ -11,6 +11,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import manifest from "../package.json" with { type: "json" };
 import { pageFiles } from "../src/addons/ui/server/page-files.ts";
+import { buildWasmRunner } from "./wasm-runner.ts";
 
 declare module "bun" {
   /** Options that are missing from Bun's type definitions. */
@@ -64,6 +65,7 @@ try {
     ...(isNative ? {} : { bytecode: true, format: "esm" }),
     entrypoints: [join(root, "src", "main.ts")],
     root,
+    plugins: [await buildWasmRunner(tempDirectory, target, unused)],
     define: {
       "process.env.NODE_ENV": '"production"',
       MUSTER_COMMIT: JSON.stringify(commit),

@@ -135,6 +135,11 @@ if [ "${with_tests:-no}" = yes ]; then
   need lz4 lz4
   need as binutils
   need xz xz-utils
+  # The WebAssembly test programs and the example are compiled from C.
+  need clang clang
+  need wasm-ld lld
+  [ -e /usr/lib/wasm32-wasi/libc.a ] || missing+=(wasi-libc)
+  compgen -G '/usr/lib/llvm-*/lib/clang/*/lib/wasi/*wasm32.a' >/dev/null || missing+=(libclang-rt-dev-wasm32)
   need openssl openssl
   # The image for examples/outages is built from Debian's Python.
   [ -x /usr/bin/python3 ] || missing+=(python3)

@@ -34,6 +34,11 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   ["internal-restore", () => restoreMain(requestJoin)],
   // Unpacks an image layer.
   ["internal-unpack", unpackMain],
+  // Extracts the WebAssembly runner from the executable.
+  [
+    "internal-wasm",
+    async (args) => (await import("./adapters/runtimes/wasm/extract-runner.ts")).extractRunnerMain(args),
+  ],
   // Runs an add-on.
   [
     launchSubcommand,

@@ -270,7 +270,7 @@ test("src imports neither the simulator nor the benchmarks", () => {
 });
 
 test("unshipped code of cores and adapters is in testing/ or named memory-*", () => {
-  const shipped = transitiveImports(["src/main.ts"]);
+  const shipped = transitiveImports(["src/main.ts", "src/adapters/runtimes/wasm/runner/main.ts"]);
   const says = /^src\/core\/.*\/testing\/|^src\/adapters\/.*\/memory-/;
   const breaches = code
     .filter((path) => /^src\/(core|adapters)\//.test(path) && !isTest(path))

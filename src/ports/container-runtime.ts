@@ -104,6 +104,8 @@ export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResour
   /** The name or absolute path of an OCI runtime, such as `runc`. Defaults to the node's runtime. */
   readonly runtime?: string;
   readonly vm?: Unikernel;
+  /** For the runtime `wasm`: the TCP ports that an HTTP component serves, and the signal that stops it. */
+  readonly wasm?: { readonly ports: readonly number[]; readonly stopSignal: string };
   /**
    * Lets the container start from a snapshot. Containers share a snapshot if this value and the rest of their
    * specs are equal, apart from their IDs, labels, host names and addresses.

@@ -106,11 +106,11 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
     ),
 };
 
-// `token-proxy.test.ts` runs `vm-operations/`. `programs.test.ts` runs `outages/`.
+// `token-proxy.test.ts` runs `vm-operations/`. `programs.test.ts` runs `outages/`. `wasm.test.ts` runs `wasm/`.
 test("every manifest of examples/ has a check here", () => {
   const files = readdirSync(directory, { recursive: true, encoding: "utf8" });
   const manifests = files.filter(
-    (file) => /\.(ya?ml|json)$/.test(file) && !/^(monitoring|outages|vm-operations)\//.test(file),
+    (file) => /\.(ya?ml|json)$/.test(file) && !/^(monitoring|outages|vm-operations|wasm)\//.test(file),
   );
   expect(manifests.toSorted()).toEqual([...Object.keys(checks), ...backups].toSorted());
 });

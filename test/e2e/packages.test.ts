@@ -114,7 +114,11 @@ describe.skipIf(isSkipped)("packages", () => {
     const packed = names
       .map((name) => name.replace("package/", ""))
       .filter((name) => name.startsWith("src/"));
-    const reached = new Set(["src/main.ts", "src/addons/ui/web/index.html"]);
+    const reached = new Set([
+      "src/main.ts",
+      "src/adapters/runtimes/wasm/runner/main.ts",
+      "src/addons/ui/web/index.html",
+    ]);
     // Iterating over a Set also visits the items added meanwhile.
     for (const path of reached) {
       const text = readFileSync(join(project, path), "utf8");

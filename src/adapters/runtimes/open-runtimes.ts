@@ -55,6 +55,16 @@ export function openRuntimes(
         return new VmRuntime(ports, { ...vmRuntimeDefaults, ...shared, root, guestDirectory: options.vmDir });
       },
     ],
+    [
+      "wasm",
+      async (root) =>
+        (await import("./wasm/wasm-runtime.ts")).wasmRuntime(ports, {
+          ...ociRuntimeDefaults,
+          ...shared,
+          root,
+          selfCommand,
+        }),
+    ],
   ];
   return new RuntimeRouter({
     oci: ociRuntime(ports, { ...ociRuntimeDefaults, ...shared, root: join(dataDirectory, "containers") }),

@@ -181,7 +181,9 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     since: 4,
     isConfining: true,
     lacks: [],
-    unsupported: [],
+    unsupported: [
+      { features: ["api"], reason: "WASI has no Unix sockets; call the API over HTTPS with a token" },
+    ],
   },
 };
 

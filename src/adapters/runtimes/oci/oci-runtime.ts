@@ -45,7 +45,7 @@ export function ociRuntime(ports: OciRuntimePorts, options: OciRuntimeOptions): 
   return new MonitoredContainers({ ...ports, openKind }, options);
 }
 
-class OciContainers implements ContainerKind {
+export class OciContainers implements ContainerKind {
   readonly #place: HostState;
   readonly #options: OciRuntimeOptions;
   readonly #bundles: Bundles;

@@ -25,6 +25,7 @@ import { VolumeError, type VolumeStore } from "../../../ports/volume-store.ts";
 import { withApiSocket, type ApiSockets } from "./api-sockets.ts";
 import { containerSpecOf } from "../spec/container-spec.ts";
 import { withoutDeviceFiles } from "../spec/device-files.ts";
+import { withWasmSettings } from "../spec/wasm.ts";
 import { withFencingToken } from "../spec/fencing.ts";
 import { resolveContainer } from "../spec/config-files.ts";
 import { ensurePinned, type PinnedImage } from "../spec/pinned-images.ts";
@@ -197,13 +198,14 @@ export class InstanceSteps {
       directories.set(place.key, (await volumes.directory(place.owner, place.volume, user)).path);
     }
     const image = await this.#imageOf(terms.template, run);
-    const plain = containerSpecOf(terms, image, {
+    const declared = containerSpecOf(terms, image, {
       run,
       addresses: endpoint === undefined ? [] : [endpoint.ipv6, endpoint.ipv4],
       volumes: directories,
       machineName: this.#machineName,
       ...omitUndefined({ nameServer, networkNamespace }),
     });
+    const plain = withWasmSettings(declared, run.template, image);
     const directory = terms.template.api === undefined ? undefined : await this.#ports.sockets.open(terms);
     const spec =
       directory === undefined
