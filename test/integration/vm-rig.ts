@@ -45,11 +45,15 @@ export interface SessionResult {
   readonly exitCode: number;
 }
 
-/** Reads a session to its end. The texts have one character per byte. */
-export async function resultOf(session: ExecSession): Promise<SessionResult> {
-  const texts = { stdout: "", stderr: "" };
-  for await (const { stream, data } of session.output) texts[stream] += Buffer.from(data).toString("latin1");
-  return { ...texts, exitCode: await session.exitCode };
+/** Reads a session to its end. */
+export async function resultOf(
+  session: ExecSession,
+  encoding: BufferEncoding = "utf8",
+): Promise<SessionResult> {
+  const chunks = await Array.fromAsync(session.output);
+  const text = (name: string): string =>
+    Buffer.concat(chunks.filter(({ stream }) => stream === name).map(({ data }) => data)).toString(encoding);
+  return { stdout: text("stdout"), stderr: text("stderr"), exitCode: await session.exitCode };
 }
 
 export async function execShell(

@@ -159,7 +159,7 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
     test("exec passes binary input and output, stderr, the user and the exit code", async () => {
       const bytes = randomBytes(2 * mebibyte);
       const session = await open("cat; id -u >/dev/stderr; exit 3", { user: "alice" });
-      const result = resultOf(session);
+      const result = resultOf(session, "latin1");
       await session.write(bytes);
       await session.closeInput();
       const { stdout, ...rest } = await result;
@@ -230,8 +230,7 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
       await runtime.rewrite("web", 1, { ...nested, content: "new" });
       await waitFor(
         "both files are new",
-        async () =>
-          Buffer.from(await output("cat /secret /data/nested"), "latin1").toString() === `${content}new`,
+        async () => (await output("cat /secret /data/nested")) === `${content}new`,
       );
     });
 

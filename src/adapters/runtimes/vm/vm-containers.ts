@@ -1,5 +1,5 @@
 /** The `ContainerKind` that runs each container in a QEMU virtual machine. */
-import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { readIfExists } from "../../../linux/files.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
@@ -45,6 +45,9 @@ export interface VmRuntimeOptions extends MonitoredContainersOptions {
   /** Command line that starts the copy process. The request is appended to it. */
   readonly copyCommand: readonly string[];
 }
+
+/** A compromised QEMU could make the file with the exit code sparse and huge. */
+const codeBytesMax = 64;
 
 export class VmContainers implements ContainerKind {
   readonly warmStarts: WarmStarts;
@@ -144,7 +147,9 @@ export class VmContainers implements ContainerKind {
   }
 
   explainExit(paths: BundlePaths, status: ContainerStatus): ContainerStatus {
-    const reported = readIfExists(vmPaths(paths).code);
+    const { code } = vmPaths(paths);
+    if ((statSync(code, { throwIfNoEntry: false })?.size ?? 0) > codeBytesMax) return status;
+    const reported = readIfExists(code);
     if (/^137 [1-9]/.test(reported ?? "")) return { ...status, oomKilled: true };
     if (status.exitCode !== crashExitCode || reported !== "") return status;
     return { message: "the VM's kernel panicked or shut down before the program exited", ...status };
