@@ -45,7 +45,7 @@ import { MemoryReclaimer } from "./cgroups/reclaim.ts";
 import { startConmon } from "./conmon.ts";
 import type { ContainerKind, MonitoredContainer, NewContainer } from "./container-kind.ts";
 import { StatusReader } from "./container-status.ts";
-import { DiskWatch } from "./watchers/disk-watch.ts";
+import { DiskWatch, formatExcess } from "./watchers/disk-watch.ts";
 import { ExitWatch } from "./watchers/exit-watch.ts";
 import { InotifyWatcher } from "./watchers/inotify.ts";
 import { readContainerLog } from "./logs/container-log.ts";
@@ -67,8 +67,6 @@ import { tearDown } from "./teardown.ts";
 import type { FileSpec } from "../../../model/deployment/spec.ts";
 import { writtenVolumes } from "./bundle/written-volumes.ts";
 import { rewriteFile } from "./bundle/declared-file.ts";
-
-const bytesPerMebibyte = 1024 * 1024;
 
 interface Opened {
   readonly tree: CgroupTree;
@@ -320,12 +318,7 @@ export class MonitoredContainers implements ContainerRuntime {
     const containers = listIds(this.#directories.containers).map((id) => this.#container(id));
     const place = { directories: this.#directories, tree, metas: this.#metas };
     const reclaimer = new MemoryReclaimer(tree, this.#options.reclaimCommand);
-    this.#opened = {
-      tree,
-      conmonPath,
-      kind: this.#ports.openKind(place),
-      reclaimer,
-    };
+    this.#opened = { tree, conmonPath, kind: this.#ports.openKind(place), reclaimer };
     for (const container of containers) this.#startMonitoring(container);
     return this.#opened;
   }
@@ -407,13 +400,12 @@ export class MonitoredContainers implements ContainerRuntime {
 
   async #killForDiskUsage(id: string, usedBytes: number, limitBytes: number): Promise<void> {
     if (this.#status(id)?.phase !== "running") return;
-    const message = `it used ${mebibytes(usedBytes)} MiB of the node's disk, over its limit of ${mebibytes(limitBytes)} MiB`;
     this.#ports.log.warn("killing a container that exceeded its disk limit", {
       container: id,
       usedBytes,
       limitBytes,
     });
-    writeFileSync(this.#container(id).paths.ended, message);
+    writeFileSync(this.#container(id).paths.ended, formatExcess(usedBytes, limitBytes));
     await this.signal(id, SIGKILL);
   }
 
@@ -467,8 +459,4 @@ export class MonitoredContainers implements ContainerRuntime {
     if (existsSync(container.paths.directory)) return container;
     throw new RuntimeError(`there is no container ${id}`, { code: "no-such-container", id });
   }
-}
-
-function mebibytes(bytes: number): string {
-  return (bytes / bytesPerMebibyte).toFixed(1);
 }

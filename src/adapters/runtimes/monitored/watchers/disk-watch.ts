@@ -92,3 +92,12 @@ export class DiskWatch {
       this.#schedule(Math.min(pauseMaxMs, Math.max(this.#options.pauseMinMs, elapsedMs * pauseFactor)));
   }
 }
+
+/** Returns the status message of a container that was killed for its disk usage. */
+export function formatExcess(usedBytes: number, limitBytes: number): string {
+  return `it used ${mebibytes(usedBytes)} MiB of the node's disk, over its limit of ${mebibytes(limitBytes)} MiB`;
+}
+
+function mebibytes(bytes: number): string {
+  return (bytes / 2 ** 20).toFixed(1);
+}
