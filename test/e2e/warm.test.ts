@@ -1,5 +1,5 @@
 /** Warm and sleeping VMs in a lab of one. */
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { vmPrograms } from "../integration/vm-rig.ts";
@@ -19,6 +19,7 @@ describe.skipIf(!canRun)("warm and sleeping VMs", () => {
   const replicas = async () => (await fleet.inspect("n1", "web")).replicas;
   const request = (url = "http://127.0.0.1:8080") =>
     fleet.lab("exec", "n1", "--", "curl", "-fsS", "--noproxy", "*", url);
+  const snapshots = () => readdirSync(join(fleet.dataDirectory("n1"), "vm/snapshots"));
   const untilAsleep = () =>
     waitFor("web sleeps", async () => {
       const [replica] = await replicas();
@@ -46,7 +47,7 @@ describe.skipIf(!canRun)("warm and sleeping VMs", () => {
   beforeAll(async () => {
     fleet = await Fleet.up("warm", 1, { flags: ["--vm-dir", await vmGuest()] });
   });
-  afterEach(() => fleet.reset());
+  beforeEach(() => fleet.reset());
   afterAll(async () => fleet?.down());
 
   test("replicas that start together are clones of the first, each with its own identity", async () => {
@@ -62,7 +63,7 @@ describe.skipIf(!canRun)("warm and sleeping VMs", () => {
     const distinct = outputs[0]?.map((_, line) => new Set(outputs.map((lines) => lines[line])).size);
     expect(distinct).toEqual([1, count, count, count, count, 1]);
     await fleet.text("n1", "delete", "web", "--wait");
-    expect(readdirSync(join(fleet.dataDirectory("n1"), "vm/snapshots"))).toEqual([]);
+    expect(snapshots()).toEqual([]);
   });
 
   for (const warm of isLong ? [true, false] : [true])
@@ -99,4 +100,20 @@ describe.skipIf(!canRun)("warm and sleeping VMs", () => {
     );
     expect(output).toMatch(/^[0-9a-f-]{36}$/m);
   });
+
+  test.skipIf(!isLong)(
+    "a VM with a terminal and an exec probe is cloned, and muster down removes its snapshot",
+    async () => {
+      const readiness = {
+        exec: ["busybox", "wget", "-qO-", "http://127.0.0.1"],
+        period: "30s",
+        timeout: "30s",
+      };
+      await apply({ warm: true, replicas: 2, stdin: true, tty: true, probes: { readiness } });
+      const page = (replica: string) => fleet.text("n1", "exec", replica, "--", "cat", "/www/index.html");
+      expect(await page("web/1")).toBe(await page("web/0"));
+      await fleet.text("n1", "down");
+      expect(snapshots()).toEqual([]);
+    },
+  );
 });

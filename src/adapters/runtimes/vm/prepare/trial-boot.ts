@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import type { Acceleration } from "../acceleration.ts";
 import type { GuestFiles } from "../guest-files.ts";
+import { machineArguments } from "../host/qemu-command.ts";
 
 const isArm = process.arch === "arm64";
 export const qemuProgram: string = isArm ? "qemu-system-aarch64" : "qemu-system-x86_64";
@@ -33,11 +34,7 @@ function qemuArguments({ kernel, initrd }: GuestFiles, acceleration: Acceleratio
   const megahertz = Number(/^cpu MHz\s*: (\d+)/m.exec(readFileSync("/proc/cpuinfo", "utf8"))?.[1] ?? 2_000);
   const clock = isKvm ? "" : ` tsc_early_khz=${megahertz * 1_000}`;
   return [
-    ["-M", isArm ? "virt,gic-version=max" : "microvm", "-m", "256M"],
-    isKvm
-      ? ["-accel", "kvm", "-cpu", "host"]
-      : ["-accel", "tcg,tb-size=32", "-cpu", isArm ? "cortex-a72" : "max"],
-    ["-no-reboot", "-nodefaults", "-no-user-config", "-display", "none"],
+    machineArguments({ isArm, type: "microvm", acceleration, cpus: 1, memoryMebibytes: 256 }),
     ["-kernel", kernel, "-initrd", initrd, "-append", `quiet panic=-1${isArm ? "" : ` reboot=t${clock}`}`],
     ["-global", "virtio-mmio.force-legacy=false", "-device", "virtio-serial-device"],
     ["-chardev", "stdio,id=control", "-device", "virtserialport,chardev=control,name=control"],
