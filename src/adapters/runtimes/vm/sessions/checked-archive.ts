@@ -1,4 +1,4 @@
-/** A filter for the tar archives that enter and leave a guest. Every header is parsed and written anew. */
+/** A filter for the tar archives that enter and leave a guest. Every header is parsed and written again. */
 import { ArchiveError, displayName, TarReader, type TarEntry } from "../../../../linux/tar-reader.ts";
 import { tarEnd, tarHeader, tarPadding } from "../../../../linux/tar-writer.ts";
 

@@ -3,9 +3,15 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
-import { atomicCommands } from "./control-channel.ts";
-import { identityLines, networkLines, rewriteLines, sysctlLines } from "./setup-lines.ts";
-import { allOf, quote, sh } from "./shell.ts";
+import { atomicCommands } from "../../src/adapters/runtimes/vm/guest/control-channel.ts";
+import {
+  identityLines,
+  networkLines,
+  rewriteLines,
+  sysctlLines,
+} from "../../src/adapters/runtimes/vm/guest/setup-lines.ts";
+import { allOf, quote, sh } from "../../src/adapters/runtimes/vm/guest/shell.ts";
+import { canRun } from "./machine-needs.ts";
 
 const special = fc.constantFrom(..."'\"\\`$(){};&|#*%-\n\r \u0001\u0081\u0088ä😀", "$(echo x)", "\\c", "%s");
 const texts = fc.string({
@@ -14,7 +20,7 @@ const texts = fc.string({
   size: "max",
 });
 
-describe.skipIf(Bun.which("busybox") === null)("the guest's shell", () => {
+describe.skipIf(!canRun("the guest's shell", ["busybox"]))("the guest's shell", () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-shell-"));
   afterAll(() => rmSync(directory, { recursive: true }));
   let scripts = 0;

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { SystemClock } from "../../../system/system-clock.ts";
-import { GuestCounters, parseSample } from "./counters.ts";
+import { SystemClock } from "../../src/adapters/system/system-clock.ts";
+import { GuestCounters, parseSample } from "../../src/adapters/runtimes/vm/guest/counters.ts";
 
 test("the CPU time is the guest's, bounded by the VM's, and the VM's while the guest is silent", async () => {
   const now: { guest: number | undefined; host: number } = { guest: 0, host: 0 };

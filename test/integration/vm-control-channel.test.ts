@@ -2,8 +2,8 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { closeSync, mkdtempSync, openSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { SystemClock } from "../../../system/system-clock.ts";
-import { ControlChannel, controlFifos } from "./control-channel.ts";
+import { SystemClock } from "../../src/adapters/system/system-clock.ts";
+import { ControlChannel, controlFifos } from "../../src/adapters/runtimes/vm/guest/control-channel.ts";
 
 let directory: string;
 let shell: Bun.Subprocess;
