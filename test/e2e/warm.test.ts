@@ -62,6 +62,7 @@ describe.skipIf(!canRun)("warm and sleeping VMs", () => {
       );
     const distinct = outputs[0]?.map((_, line) => new Set(outputs.map((lines) => lines[line])).size);
     expect(distinct).toEqual([1, count, count, count, count, 1]);
+    expect(await fleet.text("n1", "ps")).toMatch(/ (kvm|emulated), snapshot /);
     await fleet.text("n1", "delete", "web", "--wait");
     expect(snapshots()).toEqual([]);
   });
