@@ -1,4 +1,5 @@
 /** The runtime `vm`. This class redirects the operations that the host's kernel cannot perform to the guest. */
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { ExecSession } from "../../../model/container/exec.ts";
 import type { FileSpec } from "../../../model/deployment/spec.ts";
@@ -56,11 +57,14 @@ export class VmRuntime extends MonitoredContainers {
 
   override async list(): Promise<readonly ContainerStatus[]> {
     const directories = runtimeDirectories(this.#root);
-    return (await super.list()).map((status) =>
-      readRecord(bundlePaths(directories, status.id))?.stage === "clone"
-        ? { ...status, fromSnapshot: true }
-        : status,
-    );
+    return (await super.list()).map((status) => {
+      const paths = bundlePaths(directories, status.id);
+      return {
+        ...status,
+        acceleration: existsSync(vmPaths(paths).kvm) ? "kvm" : "emulated",
+        ...(readRecord(paths)?.stage === "clone" ? { fromSnapshot: true } : {}),
+      };
+    });
   }
 
   async snapshot(id: string): Promise<void> {

@@ -41,6 +41,7 @@ export class QemuLauncher {
   create(container: NewContainer, launch: QemuLaunch): Promise<ConmonResult> {
     const { paths } = container;
     writeFileSync(paths.config, configText(sandboxConfig(container, launch, this.#machine)), { mode: 0o600 });
+    if (launch.machine.acceleration === "kvm") writeFileSync(vmPaths(paths).kvm, "");
     const program = this.#commands.programOf(paths);
     const [runtimePath, ...runtimeArgs] = this.#commands.argv(program);
     return container.monitor({ runtimePath, runtimeArgs, runtimeEnvironment: program.environment }).create();

@@ -17,6 +17,8 @@ export interface VmPaths {
   readonly image: string;
   /** An empty file that exists until the guest is ready to start its program. */
   readonly booting: string;
+  /** An empty file that exists if QEMU uses KVM. */
+  readonly kvm: string;
   /** A directory with an empty file for each declared file whose new content the guest lacks. */
   readonly stale: string;
 }
@@ -30,6 +32,7 @@ export function vmPaths({ directory }: Pick<BundlePaths, "directory">): VmPaths 
     disk: join(directory, "disk"),
     image: join(directory, "image"),
     booting: join(directory, "booting"),
+    kvm: join(directory, "kvm"),
     stale: join(directory, "stale"),
   };
 }
