@@ -11,7 +11,7 @@ import { makeOciRig, type OciRig } from "./oci-rig.ts";
 import { daemonPrograms, TestDaemon, type DaemonName } from "./test-daemon.ts";
 
 const directoryVariable = "TEST_DAEMONS_DIRECTORY";
-const sockets = { containerd: "/run/test-containerd.sock", docker: "/run/test-docker.sock" };
+export const sockets = { containerd: "/run/test-containerd.sock", docker: "/run/test-docker.sock" };
 const fileTimeoutMs = 1_800_000;
 
 /**

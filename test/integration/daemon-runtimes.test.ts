@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { writeLeases } from "../../src/adapters/runtimes/guard/lease-file.ts";
+import { dockerFindings } from "../../src/doctor/docker-findings.ts";
 import { sinceBootMs } from "../../src/linux/since-boot.ts";
 import { parentOf } from "../../src/lab/processes.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -12,7 +13,7 @@ import type { ContainerRuntime, ContainerSpec, ContainerStatus } from "../../src
 import { rejection } from "../contract/runtime-rejection.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
-import { makeDaemonRig, withDaemons } from "./daemon-rig.ts";
+import { makeDaemonRig, sockets, withDaemons } from "./daemon-rig.ts";
 import { musterCommand } from "./muster-command.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 import type { DaemonName, TestDaemon } from "./test-daemon.ts";
@@ -92,7 +93,7 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
   };
 
   const report = `exec 2>&1; grep -E '^(Cap|NoNew|Seccomp:|Uid|Gid)' /proc/self/status; id -G; hostname; pwd; env | sort
-    ulimit -n; ulimit -Hn; ulimit -c; unshare -U true; ip -o link | cut -d: -f2; wc -c </proc/timer_list; ls -l /dev/extra | cut -c1
+    ulimit -n; ulimit -Hn; ulimit -c; unshare -U true; ip -o link | cut -d: -f2; head -n1 /proc/timer_list; ls -l /dev/extra | cut -c1
     cat /proc/sys/net/ipv4/ip_unprivileged_port_start /proc/sys/net/core/somaxconn /etc/hosts /etc/resolv.conf /secret
     cd /sys/fs/cgroup; cat pids.max memory.max cpu.max pids/pids.max memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us
     for d in / /sys /v /v/inner /part /scratch /image /dev/shm; do touch $d/new; done; stat -fc %b /dev/shm; stat -c %a /`;
@@ -125,6 +126,7 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
         { kind: "tmpfs", target: "/scratch", sizeBytes: mebibyte },
       ],
     }),
+    privileges: () => ({ privileged: true, ulimits: { nofile: "200:300", core: "0:0" } }),
     "the machine's namespaces": () => ({
       machineNamespaces: ["network", "pid"],
       allSystemCalls: true,
@@ -143,6 +145,7 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
           await exited("a", on);
         }
         expect(await logOf("a")).toEqual(await logOf("a", runc));
+        expect((await logOf("a")).join()).toContain("CapBnd");
       } finally {
         await runc.close();
         await reference.dispose();
@@ -246,7 +249,9 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
     await untilGone(other);
     await runtime.remove("c");
     await daemon.start();
-    expect((await exited("b")).exitCode).toBe(3);
+    // Later versions of containerd delete the shims of exited containers when they start.
+    const keepsCode = name === "docker" || /Version: +v?1\.6\./.test(await daemon.cli("version"));
+    expect((await exited("b")).exitCode).toBeOneOf(keepsCode ? [3] : [3, 255]);
     expect((await runtime.list())[0]).toMatchObject({ phase: "running", pid });
     expect(await (await runtime.exec("a", { args: ["true"], env: [] })).exitCode).toBe(0);
     await daemon.signal("TERM");
@@ -345,6 +350,11 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
     return;
   }
 
+  test("a mount at /etc is refused", async () => {
+    const mounts = [{ kind: "bind", source: volume(), target: "/etc", readOnly: false }] as const;
+    expect((await rejection(run("a", "true", { mounts }))).message).toContain("/etc cannot be a mount");
+  });
+
   test("docker restart cannot start a container outside the replica's network", async () => {
     await ready("web");
     await expect(daemon.cli("restart", await nameOf("web"))).rejects.toThrow(/No such container/);
@@ -369,10 +379,21 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
     expect((await rejection(runtime.start("a"))).info.code).toBe("failed");
   });
 
-  test("without live-restore, a restart of Docker is reported as an exit", async () => {
+  test("without live-restore, doctor warns, and a restart of Docker is reported as an exit", async () => {
+    const examine = () =>
+      dockerFindings(
+        { dockerSocket: sockets.docker, dataDirectory: rig.directory },
+        join(rig.directory, "none.json"),
+      );
+    expect(await examine()).toMatchObject([{ status: "ok", detail: expect.stringContaining("not set") }]);
+    mkdirSync(join(rig.directory, "docker"));
+    expect(await examine()).toMatchObject([{ status: "ok", detail: "enabled" }]);
     await ready("a");
     await daemon.signal("KILL");
     await daemon.start({ "live-restore": false });
+    expect(await examine()).toMatchObject([
+      { status: "warning", detail: expect.stringContaining("disabled") },
+    ]);
     await exited("a");
     await daemon.signal("TERM");
   });

@@ -1,6 +1,7 @@
 import * as v from "valibot";
 import { MusterClient } from "../../client/muster-client.ts";
 import type { RemoteCommand } from "../../client/ssh/remote-muster.ts";
+import { dockerFindings } from "../../doctor/docker-findings.ts";
 import { examine } from "../../doctor/examine.ts";
 import type { Finding } from "../../doctor/finding.ts";
 import { gatherFacts } from "../../doctor/gather.ts";
@@ -68,7 +69,11 @@ async function examineHere(
     port: Number(/:(\d+)$/.exec(options.listen)?.[1] ?? defaultPort),
     ...(await queryAgent(socketOf(flags, context))),
   });
-  const findings = [...examine(facts), ...runtimeFindings(missingByRuntime(options), options.refuseRuntimes)];
+  const findings = [
+    ...examine(facts),
+    ...runtimeFindings(missingByRuntime(options), options.refuseRuntimes),
+    ...(await dockerFindings(options)),
+  ];
   const ok = findings.every(({ status }) => status !== "failed");
   return { examination: { ok, findings }, isAgentRunning: facts.agentPid !== undefined };
 }

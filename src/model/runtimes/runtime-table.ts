@@ -162,7 +162,16 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     since: 4,
     isConfining: false,
     lacks: [],
-    unsupported: [],
+    unsupported: [
+      {
+        features: [...ownKernel.features, "sysctls"],
+        reason: "a shim may have its own kernel; remove the field, or use the runtime containerd",
+      },
+      {
+        features: ["exclusive"],
+        reason: "a shim may run the program outside the cgroup that the lease guard kills",
+      },
+    ],
   },
   docker: {
     adapter: "docker",

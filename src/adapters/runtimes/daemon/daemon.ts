@@ -48,6 +48,8 @@ export interface Daemon {
   signal(container: MonitoredContainer, signal: number): Promise<void>;
   /** Waits for the exit code. Returns undefined if the daemon no longer has the container. */
   wait(container: MonitoredContainer, signal: AbortSignal): Promise<number | undefined>;
+  /** Copies the remaining output of an exited container to its relay. */
+  drain?(container: MonitoredContainer, signal: AbortSignal): Promise<void>;
   exec(container: MonitoredContainer, request: ExecRequest): Promise<ExecSession>;
   /** Kills and deletes a container. Does nothing if it is missing. */
   remove(id: string): Promise<void>;

@@ -55,6 +55,11 @@ export class ExitReporter {
       this.#exitCode(container, wait.signal),
       this.#overdue(container, wait.signal),
     ]);
+    if (code !== undefined) {
+      const signal = AbortSignal.any([wait.signal, AbortSignal.timeout(this.#options.requestTimeoutMs)]);
+      // The exit code is valid even if the container has since been deleted with its output.
+      await daemon.drain?.(container, signal).catch(() => undefined);
+    }
     if (wait.signal.aborted) return;
     wait.abort();
     try {

@@ -25,7 +25,7 @@ import { dockerIdPattern, dockerScope, dockerSlice } from "./cgroup-names.ts";
 import { DockerError, ignoreNotFound, type DockerClient } from "./client.ts";
 import { containerConfig, readConfig } from "./container-config.ts";
 import { DockerImages } from "./images.ts";
-import { copyLog, type LogCopy } from "./log-copy.ts";
+import { copyLog, type LogSource } from "./log-copy.ts";
 import { helperConfig, untilJoined } from "./namespace-helper.ts";
 import { execInDocker } from "./sessions.ts";
 
@@ -88,7 +88,7 @@ export class DockerDaemon implements Daemon {
     const helper = await this.#create(
       id,
       this.#helperName(id),
-      helperConfig(config, spec.hostname, { ...shared, image: await this.#images.empty() }),
+      helperConfig(config, spec, { ...shared, image: await this.#images.empty() }),
     );
     const logBytes = Math.max(spec.logs?.fileBytes ?? 0, this.#options.logBytesMax);
     const settings = { ...shared, image, helper, logBytes, apiVersion: await this.#client.version() };
@@ -127,27 +127,24 @@ export class DockerDaemon implements Daemon {
   }
 
   async wait(container: MonitoredContainer, signal: AbortSignal): Promise<number | undefined> {
-    const path = apiPathOf(container);
-    const { directory, config } = container.paths;
-    const log = { path, directory, terminal: readConfig(config).process.terminal };
+    const log = logOf(container);
     const exited = new AbortController();
     const following = this.#followLog(log, AbortSignal.any([signal, exited.signal]));
     const result = await this.#client
-      .json(v.object({ StatusCode: v.number() }), "POST", `${path}/wait`, { signal })
+      .json(v.object({ StatusCode: v.number() }), "POST", `${log.path}/wait`, { signal })
       .catch(ignoreNotFound)
       .finally(() => {
         exited.abort();
         return following;
       });
-    try {
-      await copyLog(this.#client, { ...log, follow: false, signal });
-      // Docker has already removed the cgroup, with its count of OOM kills.
-      if ((await this.#state(path)).OOMKilled) writeFileSync(join(directory, "oom"), "");
-    } catch (error) {
-      // The exit code is valid even if the container has been deleted since.
-      if (!(error instanceof DockerError)) throw error;
-    }
     return result?.StatusCode;
+  }
+
+  async drain(container: MonitoredContainer, signal: AbortSignal): Promise<void> {
+    const log = logOf(container);
+    // Docker has already removed the cgroup, with its count of OOM kills.
+    if ((await this.#state(log.path)).OOMKilled) writeFileSync(join(log.directory, "oom"), "");
+    await copyLog(this.#client, { ...log, follow: false, signal });
   }
 
   exec(container: MonitoredContainer, request: ExecRequest): Promise<ExecSession> {
@@ -175,11 +172,11 @@ export class DockerDaemon implements Daemon {
   }
 
   prune(): Promise<void> {
-    return this.#images.prune();
+    return this.#images.prune(AbortSignal.timeout(this.#options.graceMs));
   }
 
   /** Copies output until `signal` aborts. Docker can end a log stream early, for example at a rotation. */
-  async #followLog(log: Omit<LogCopy, "follow" | "signal">, signal: AbortSignal): Promise<void> {
+  async #followLog(log: LogSource, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       await copyLog(this.#client, { ...log, follow: true, signal }).catch(() => undefined);
       await pause(this.#clock, this.#options.retryMs, signal);
@@ -233,6 +230,14 @@ export class DockerDaemon implements Daemon {
   #helperName(id: string): string {
     return `${this.#name(id)}-helper`;
   }
+}
+
+function logOf({ paths }: MonitoredContainer): LogSource {
+  return {
+    path: apiPathOf({ paths }),
+    directory: paths.directory,
+    terminal: readConfig(paths.config).process.terminal,
+  };
 }
 
 function layerLink({ paths }: MonitoredContainer): string {

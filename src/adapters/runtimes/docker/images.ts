@@ -42,9 +42,11 @@ export class DockerImages {
     return this.#ensure("empty", () => Readable.from([Buffer.alloc(emptyArchiveBytes)]));
   }
 
-  prune(): Promise<void> {
+  prune(signal: AbortSignal): Promise<void> {
     return this.#cache.prune(async ({ key }) => {
-      await this.#client.call("DELETE", `/images/${this.#repository}:${key}`).catch(ignoreNotFound);
+      await this.#client
+        .call("DELETE", `/images/${this.#repository}:${key}`, { signal })
+        .catch(ignoreNotFound);
     });
   }
 

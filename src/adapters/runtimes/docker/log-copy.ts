@@ -4,18 +4,22 @@
  */
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { Readable } from "node:stream";
 import { isErrno, readIfExists } from "../../../linux/files.ts";
 import { openFifo } from "../daemon/relay.ts";
 import { pipeWriter } from "../monitored/sessions/input-pipe.ts";
 import type { DockerClient } from "./client.ts";
 import { frames, terminalEntries, timestampBytes } from "./frames.ts";
 
-export interface LogCopy {
+export interface LogSource {
   /** The container's path in Docker's API. */
   readonly path: string;
   /** The bundle directory. */
   readonly directory: string;
   readonly terminal: boolean;
+}
+
+interface LogCopy extends LogSource {
   /** Continues until the container exits. */
   readonly follow: boolean;
   readonly signal: AbortSignal;
@@ -44,7 +48,7 @@ async function copyStream(
   const query = `${stream}=1&timestamps=1&follow=${follow}&since=${justAfter(readIfExists(cursor) ?? "")}`;
   const relay = pipeWriter(openFifo(directory, stream));
   try {
-    const response = await client.stream("GET", `${path}/logs?${query}`, { signal });
+    const response = coalesced(await client.stream("GET", `${path}/logs?${query}`, { signal }));
     for await (const batch of terminal ? terminalEntries(response) : frames(response)) {
       const entries = batch
         .map(({ data }) => data)
@@ -58,6 +62,12 @@ async function copyStream(
   } finally {
     await relay.close();
   }
+}
+
+/** Joins the chunks that have already arrived. Docker sends each line as a separate HTTP chunk. */
+async function* coalesced(response: Readable): AsyncGenerator<Buffer> {
+  for await (const chunk of response)
+    yield Buffer.concat([chunk, response.read(response.readableLength) ?? Buffer.alloc(0)]);
 }
 
 /** Overwrites the cursor in place, so that a killed agent cannot leave an empty file. */

@@ -5,6 +5,7 @@
  */
 import { statSync } from "node:fs";
 import { pause, type Clock } from "../../../ports/clock.ts";
+import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import { hasThreads } from "../monitored/processes.ts";
 import { unavailable } from "../monitored/runtime-failure.ts";
 import type { BundleConfig, DockerSettings } from "./container-config.ts";
@@ -22,7 +23,11 @@ function joinedNamespaces({
   );
 }
 
-export function helperConfig(config: BundleConfig, hostname: string, settings: DockerSettings): object {
+export function helperConfig(
+  config: BundleConfig,
+  { hostname, privileged }: ContainerSpec,
+  settings: DockerSettings,
+): object {
   const busybox = Bun.which("busybox");
   if (busybox === null) throw unavailable("busybox", "the runtime docker needs the package busybox-static");
   const joined = joinedNamespaces(config);
@@ -41,6 +46,8 @@ export function helperConfig(config: BundleConfig, hostname: string, settings: D
       CgroupParent: settings.cgroupParent,
       LogConfig: { Type: "none" },
       ReadonlyRootfs: true,
+      // The first mount of sysfs in a network namespace decides whether later ones are writable.
+      Privileged: privileged === true,
       CapDrop: ["ALL"],
       CapAdd: ["SYS_ADMIN"],
       // Docker's AppArmor profile and SELinux label may deny opening the host's namespace files.

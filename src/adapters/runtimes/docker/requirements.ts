@@ -3,5 +3,8 @@ import type { MissingRequirement } from "../../../model/runtimes/requirement.ts"
 import { missingPrograms, missingSocket } from "../requirements.ts";
 
 export function missingForDocker(socket: string): readonly MissingRequirement[] {
-  return [...missingSocket(socket, "docker.io"), ...missingPrograms({ busybox: "busybox-static" })];
+  return [
+    ...missingSocket(socket, "docker.io"),
+    ...missingPrograms({ busybox: "busybox-static", tar: "tar" }),
+  ];
 }
