@@ -116,6 +116,7 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
         imageVolumes: ["/image"],
       },
       capabilities: { add: ["NET_ADMIN"], drop: ["CHOWN"] },
+      ulimits: { nofile: "200:300", core: "0:0" },
       sysctls: { "net.core.somaxconn": "99" },
       devices: ["/dev/zero:/dev/extra"],
       files: [{ path: "/secret", content: "hidden\n", mode: 0o400, secret: true }],
@@ -126,7 +127,6 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
         { kind: "tmpfs", target: "/scratch", sizeBytes: mebibyte },
       ],
     }),
-    privileges: () => ({ privileged: true, ulimits: { nofile: "200:300", core: "0:0" } }),
     "the machine's namespaces": () => ({
       machineNamespaces: ["network", "pid"],
       allSystemCalls: true,
@@ -152,6 +152,13 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
       }
     },
   );
+
+  test("a container can have all capabilities, or be privileged", async () => {
+    await run("a", "hostname other", { capabilities: { add: ["ALL"], drop: [] } });
+    expect((await exited("a")).exitCode).toBe(0);
+    await run("b", "grep ' /sys sysfs rw' /proc/mounts", { privileged: true });
+    expect((await exited("b")).exitCode).toBe(0);
+  });
 
   test("a subpath or a nested mount at a symlink is refused", async () => {
     symlinkSync(rig.layer, join(volume(), "link"));

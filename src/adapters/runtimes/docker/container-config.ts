@@ -3,6 +3,7 @@ import { readFileSync, realpathSync } from "node:fs";
 import * as v from "valibot";
 import { devicePartsOf } from "../../../model/container/device.ts";
 import { isWithin } from "../../../model/container/tree-path.ts";
+import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { NewContainer } from "../monitored/container-kind.ts";
 import { badSpec } from "../monitored/runtime-failure.ts";
 import type { OciMount } from "../oci/config/mounts.ts";
@@ -61,6 +62,7 @@ interface ContainerSettings extends DockerSettings {
 
 /** The API version of Docker 25, from which a read-only bind mount includes its submounts. */
 const recursiveReadOnlySince = 44;
+const newCapabilitiesSince = 42;
 const notImplemented = 38;
 
 /** Returns the body of the create request. Settings that have a default in daemon.json are always explicit. */
@@ -121,7 +123,7 @@ export function containerConfig(
       })),
       Privileged: spec.privileged === true,
       CapDrop: ["ALL"],
-      CapAdd: process.capabilities.bounding,
+      CapAdd: addedCapabilities(spec, process.capabilities.bounding, settings.apiVersion),
       GroupAdd: process.user.additionalGids.map(String),
       SecurityOpt: [
         `no-new-privileges=${process.noNewPrivileges}`,
@@ -147,6 +149,17 @@ export function containerConfig(
       CpuPeriod: cpu["period"],
     },
   };
+}
+
+/** Docker 20.10 refuses the capabilities of Linux 5.8 and later, so "all capabilities" must omit them. */
+function addedCapabilities(
+  { privileged, capabilities }: ContainerSpec,
+  granted: readonly string[],
+  apiVersion: number,
+): readonly string[] {
+  const wantsAll = privileged === true || capabilities?.add.includes("ALL") === true;
+  if (!wantsAll || apiVersion >= newCapabilitiesSince) return granted;
+  return granted.filter((name) => !["CAP_PERFMON", "CAP_BPF", "CAP_CHECKPOINT_RESTORE"].includes(name));
 }
 
 function bindMount({ source, destination, options }: OciMount): object {
