@@ -7,7 +7,6 @@
  * [--settle 30] [--seconds 60]`.
  */
 import { readFileSync } from "node:fs";
-import { cp } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
@@ -18,9 +17,10 @@ import { argumentsOf } from "../src/lab/processes.ts";
 import { defined } from "../src/model/assert.ts";
 import type { Container } from "../test/e2e/fleet.ts";
 import { IngressLab } from "../test/e2e/ingress-lab.ts";
-import { buildBusyboxImage } from "../test/integration/registry.ts";
 import { waitFor } from "../test/wait-for.ts";
 import { cpuShare, median, memoryUsageOf, run, type MemoryUsage } from "./node/measure.ts";
+import { nodeServerCommand, pushNodeImage } from "./node/node-image.ts";
+import { formatMedian, printRatio } from "./node/report.ts";
 
 const { values } = parseArgs({
   options: {
@@ -233,23 +233,8 @@ async function requestsPerSecond(name: Name, port: number, seconds: number): Pro
 
 /** Returns the manifest fields of a minimal Node server. */
 async function nodeServer(): Promise<object> {
-  nodeImage ??= await pushNodeImage();
-  const script = 'require("http").createServer((_, response) => response.end("hello")).listen(80)';
-  return { image: nodeImage, command: ["/bin/node", "-e", script], init: true };
-}
-
-/** Pushes an image with this machine's `node` and its libraries, and returns the reference. */
-async function pushNodeImage(): Promise<string> {
-  const node = Bun.which("node");
-  if (node === null) throw new Error("node is not installed; install it, or use --parts wake,cpu");
-  const directory = join(fleet.directory, "node");
-  const [layout, files] = [join(directory, "image"), join(directory, "files")];
-  await cp(node, join(files, "bin/node"), { dereference: true });
-  for (const library of (await run(["ldd", node])).match(/\/\S+\.so\S*/g) ?? [])
-    await cp(library, join(files, library), { dereference: true });
-  await buildBusyboxImage(directory, layout, "1");
-  await run(["umoci", "insert", "--image", `${layout}:1`, files, "/"]);
-  return fleet.push(layout, "1", "node");
+  nodeImage ??= (await pushNodeImage(fleet)).image;
+  return { image: nodeImage, command: nodeServerCommand, init: true };
 }
 
 function cgroupOf({ machine, container }: Container): string {
@@ -260,14 +245,4 @@ function memoryOf(container: Container): MemoryUsage & { readonly chargedMiB: nu
   const mount = defined(tree.controllers.get("memory"), "the machine has a memory controller");
   const file = join(mount, cgroupOf(container), tree.isV2 ? "memory.current" : "memory.usage_in_bytes");
   return { ...memoryUsageOf(container.pids), chargedMiB: Number(readFileSync(file, "utf8")) / 2 ** 20 };
-}
-
-function formatMedian(samples: readonly number[], unit: string): string {
-  return `${median(samples).toFixed(1)} ${unit} (${Math.min(...samples).toFixed(1)} to ${Math.max(...samples).toFixed(1)})`;
-}
-
-function printRatio(name: string, ratio: number, bound: "at most" | "at least", target: number): void {
-  const isMet = bound === "at most" ? ratio <= target : ratio >= target;
-  console.log(`  ${name}: ${ratio.toFixed(3)} (target: ${bound} ${target}${isMet ? "" : "; missed"})`);
-  if (!isMet) process.exitCode = 1;
 }

@@ -21,7 +21,7 @@ export async function missingRelease({ commit }: Release = lastRelease): Promise
 }
 
 /** Returns the path of the release's binary, and builds it if necessary. */
-export async function buildRelease({ commit }: Release = lastRelease): Promise<string> {
+export async function buildRelease({ commit }: Pick<Release, "commit"> = lastRelease): Promise<string> {
   const program = programOf(commit);
   if (existsSync(program)) return program;
   await mkdir(directory, { recursive: true });
