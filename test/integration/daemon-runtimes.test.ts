@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { writeLeases } from "../../src/adapters/runtimes/guard/lease-file.ts";
+import { ownCapabilities } from "../../src/adapters/runtimes/monitored/process-config/capabilities.ts";
 import { dockerFindings } from "../../src/doctor/docker-findings.ts";
 import { sinceBootMs } from "../../src/linux/since-boot.ts";
 import { parentOf } from "../../src/lab/processes.ts";
@@ -156,6 +157,9 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
   test("a container can have all capabilities, or be privileged", async () => {
     await run("a", "hostname other", { capabilities: { add: ["ALL"], drop: [] } });
     expect((await exited("a")).exitCode).toBe(0);
+    const isOldDocker = name === "docker" && /Version: +20\./.test(await daemon.cli("version"));
+    if (isOldDocker && !ownCapabilities().has("SYS_RESOURCE"))
+      return console.warn("skipped the privileged container: Docker 20.10 needs every capability for it");
     await run("b", "grep ' /sys sysfs rw' /proc/mounts", { privileged: true });
     expect((await exited("b")).exitCode).toBe(0);
   });
