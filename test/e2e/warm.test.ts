@@ -3,17 +3,17 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:tes
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { vmPrograms } from "../integration/vm-rig.ts";
+import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
 import { vmGuest } from "../vm-guest.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { Fleet } from "./fleet.ts";
 
-const canRun = process.getuid?.() === 0 && vmPrograms.every((program) => Bun.which(program) !== null);
 /** Serves a value that is chosen at the program's start. The port opens late, so an early snapshot would show. */
 const program = `trap 'exit 0' TERM; sleep 1; mkdir /www; cat /proc/sys/kernel/random/uuid >/www/index.html
 busybox httpd -p 80 -h /www; sleep 9999 & wait`;
 
-describe.skipIf(!canRun)("warm and sleeping VMs", () => {
+describe.skipIf(!canRun("warm VMs", vmPrograms))("warm and sleeping VMs", () => {
   let fleet: Fleet;
 
   const replicas = async () => (await fleet.inspect("n1", "web")).replicas;
@@ -85,7 +85,7 @@ describe.skipIf(!canRun)("warm and sleeping VMs", () => {
       expect(await replicas()).toMatchObject([{ ready: true, restarts: 0 }]);
     });
 
-  test.skipIf(!isLong)("a VM without declared ports wakes for a client", async () => {
+  test.if(isLong)("a VM without declared ports wakes for a client", async () => {
     await apply({ ports: [], scale: { min: 0, idle: "2s", wait: "2m", sleep: "stop" } });
     await untilAsleep();
     const output = await fleet.text(
@@ -102,7 +102,7 @@ describe.skipIf(!canRun)("warm and sleeping VMs", () => {
     expect(output).toMatch(/^[0-9a-f-]{36}$/m);
   });
 
-  test.skipIf(!isLong)(
+  test.if(isLong)(
     "a VM with a terminal and an exec probe is cloned, and muster down removes its snapshot",
     async () => {
       const readiness = {

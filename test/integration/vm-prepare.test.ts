@@ -19,7 +19,8 @@ afterAll(() => rmSync(root, { recursive: true }));
 async function kernelTree(release: string): Promise<string> {
   const tree = join(root, release);
   const modules = join(tree, "usr/lib/modules", release);
-  const builtIn = "virtio_mmio virtio_blk virtio_console virtio-rng virtio_net erofs overlay ext4".split(" ");
+  const builtIn =
+    "virtio_mmio virtio_pci virtio_blk virtio_console virtio-rng virtio_net erofs overlay ext4".split(" ");
   await Bun.write(join(tree, `boot/vmlinuz-${release}`), release);
   await Bun.write(join(modules, "modules.builtin"), builtIn.map((name) => `kernel/${name}.ko\n`).join(""));
   for (const [name, text] of Object.entries({ virtiofs: "depends=fuse", fuse: "depends=" }))
@@ -89,7 +90,7 @@ test("an unprepared machine emulates, and gets no files", async () => {
   expect(existsSync(join(root, "none"))).toBe(false);
 });
 
-test.skipIf(!isLong)("Debian's kernel boots, also from a directory with another release's init", async () => {
+test.if(isLong)("Debian's kernel boots, also from a directory with another release's init", async () => {
   const directory = join(root, "debian");
   const prepared: unknown = JSON.parse((await prepare(directory, kernelPackage())).stdout);
   expect(prepared).toMatchObject({

@@ -9,16 +9,16 @@ import { withQmp } from "../../src/adapters/runtimes/vm/snapshots/qmp.ts";
 import { readRecord, writeRecord } from "../../src/adapters/runtimes/vm/snapshots/warm-record.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
+import { canRun } from "./machine-needs.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { makeVmRig, vmPrograms, type VmRig } from "./vm-rig.ts";
 
-const canRun = process.getuid?.() === 0 && vmPrograms.every((program) => Bun.which(program) !== null);
 const secret = { path: "/secret", content: "first", mode: 0o400, secret: true } as const;
 const program = `trap 'echo bye from $(busybox hostname); exit 7' TERM
 echo early >/written; busybox httpd -p 127.0.0.1:81; busybox httpd -p 80; echo up; sleep 9999 & wait`;
 
-describe.skipIf(!canRun)("warm VMs", () => {
+describe.skipIf(!canRun("warm VMs", vmPrograms))("warm VMs", () => {
   let rig: VmRig;
   let runtime: ContainerRuntime;
 
@@ -110,17 +110,17 @@ describe.skipIf(!canRun)("warm VMs", () => {
     expect(await create("repaired")).toBe(true);
   });
 
-  test.skipIf(!isLong)("a container with another scope or secret boots", async () => {
+  test.if(isLong)("a container with another scope or secret boots", async () => {
     expect(await create("scope", { snapshotScope: "b" })).toBe(false);
     expect(await create("secret", { files: [{ ...secret, content: "second" }] })).toBe(false);
   });
 
-  test.skipIf(!isLong)("a container whose image has a volume boots, and reports the reason", async () => {
+  test.if(isLong)("a container whose image has a volume boots, and reports the reason", async () => {
     await boot("volume", { snapshotScope: "c", imageVolumes: ["/data"] });
     expect(await runtime.snapshot?.("volume").catch(String)).toContain("VOLUME");
   });
 
-  test.skipIf(!isLong)(
+  test.if(isLong)(
     "a rewritten secret ends the snapshot, and a VM that has served leaves no new one",
     async () => {
       await runtime.rewrite("repaired", 0, { ...secret, content: "second" });

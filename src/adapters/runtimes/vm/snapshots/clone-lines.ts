@@ -22,7 +22,7 @@ function digestOf(lines: readonly string[]): string {
   return Bun.hash(allOf(lines)).toString(16);
 }
 
-/** Sets the clock, which stands still while a VM is paused, and the host name. Then lets the program continue. */
+/** Sets the clock, which stops while a VM is paused, and the host name. Then lets the program continue. */
 export function thawScript(hostname: string, wallMs: number): string {
   return allOf([...identityLines(hostname, wallMs), `echo 0 >${freezer}`]);
 }

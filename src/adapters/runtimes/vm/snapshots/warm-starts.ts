@@ -40,7 +40,7 @@ export class RestoreError extends Error {
   override readonly name = "RestoreError";
 }
 
-/** A Node server's first request translates 35 MB of code. A flush on the way costs a fifth more CPU time. */
+/** A Node server's first request translates 35 MB of code, which overflows the default cache. */
 const cloneCodeCacheMebibytes = 48;
 const failuresMax = 256;
 
