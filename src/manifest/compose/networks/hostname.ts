@@ -2,6 +2,7 @@
 import { describe } from "../../validation/check.ts";
 import { parseHostname } from "../../values/container.ts";
 import type { Draft } from "../services/draft.ts";
+import { runtimeSupports } from "../services/runtime-support.ts";
 import { templateMessage } from "../services/swarm-templates.ts";
 import { expectText } from "../files/expect.ts";
 import { isInMachineNetwork } from "./network-mode.ts";
@@ -23,7 +24,7 @@ export function setHostname(name: string, service: MapTree, draft: Draft, report
   // host's name.
   const isAlone = replicas === undefined || replicas === "1";
   if (hostname === undefined && isAlone && !isInMachineNetwork(service)) {
-    draft.set("hostname", name, service);
+    if (runtimeSupports(service, "hostname")) draft.set("hostname", name, service);
     return;
   }
   const own = hostname === undefined ? undefined : plainName(hostname, report);

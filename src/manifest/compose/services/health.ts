@@ -10,13 +10,14 @@ import { durationMsOf } from "../amounts.ts";
 import type { DraftValue } from "./draft.ts";
 import { expectFlag, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
+import { runtimeSupports } from "./runtime-support.ts";
 import { memberOf, writtenText, type MapTree, type Tree } from "../files/tree.ts";
 
 const healthKeys = ["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"];
 
 /** Returns the service's readiness probe. A service without `healthcheck` uses its image's check. */
 export function readinessOf(service: MapTree, report: Report): DraftValue | undefined {
-  const ofImage = { value: "image", from: service };
+  const ofImage = runtimeSupports(service, "imageProbe") ? { value: "image", from: service } : undefined;
   const map = expectMap(memberOf(service, "healthcheck"), healthKeys, report);
   if (map === undefined) return ofImage;
   if (expectFlag(memberOf(map, "disable"), report) === true) return undefined;

@@ -3,6 +3,7 @@ import { describe } from "../../validation/check.ts";
 import type { Draft, DraftValue } from "./draft.ts";
 import { expectFlag, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
+import { runtimeSupports } from "./runtime-support.ts";
 import { memberOf, writtenText, type MapTree } from "../files/tree.ts";
 
 export function setPrivileges(service: MapTree, draft: Draft, report: Report): void {
@@ -37,7 +38,7 @@ const noOpOption = /^(?:apparmor[:=]unconfined|label[:=]disable|no-new-privilege
 
 function setSecurity(service: MapTree, draft: Draft, report: Report): void {
   // Docker allows privilege escalation, such as sudo, by default.
-  let mayGain = true;
+  let mayGain = runtimeSupports(service, "allowNewPrivileges");
   for (const option of expectTexts(memberOf(service, "security_opt"), "options", report)) {
     if (/^no-new-privileges(?:[:=]true)?$/.test(option.value)) mayGain = false;
     else if (/^seccomp[:=]unconfined$/.test(option.value)) draft.set("allSystemCalls", "true", option);
