@@ -12,12 +12,13 @@ import { buildSmallImage, run, startRegistry, uploadLayout, type TestRegistry } 
 const { signal } = new AbortController();
 const blob = (mediaType: string) => ({ mediaType, digest: `sha256:${"0".repeat(64)}`, size: 1 });
 
-test("an index's WebAssembly entry is chosen only if no Linux entry can run", () => {
+test("an index's WebAssembly entry is chosen only if the index has no Linux entry", () => {
   const entry = (os: string, architecture: string) => ({ ...blob(""), platform: { os, architecture } });
   const [wasm, linux] = [entry("wasip1", "wasm"), entry("linux", "amd64")];
   const index = { manifests: [wasm, linux] };
   expect(choosePlatform(index, linux.platform)).toBe(linux);
-  expect(choosePlatform(index, { os: "linux", architecture: "arm64" })).toBe(wasm);
+  expect(choosePlatform(index, { os: "linux", architecture: "arm64" })).toBeUndefined();
+  expect(choosePlatform({ manifests: [entry("unknown", "unknown"), wasm] }, linux.platform)).toBe(wasm);
 });
 
 test("an artifact is rejected unless it has exactly one WebAssembly layer", () => {

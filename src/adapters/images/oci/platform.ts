@@ -12,7 +12,9 @@ import type { Index, Platform } from "./manifest.ts";
 export function choosePlatform(index: Index, wanted: Platform): Index["manifests"][number] | undefined {
   let best: Index["manifests"][number] | undefined;
   let bestRank = Number.POSITIVE_INFINITY;
-  for (const candidate of index.manifests) {
+  // A node without a matching Linux entry must refuse the replica, so that a node with one runs it.
+  const linux = index.manifests.filter(({ platform }) => platform?.os.toLowerCase() === wanted.os);
+  for (const candidate of linux.length > 0 ? linux : index.manifests) {
     const rank = candidate.platform === undefined ? undefined : platformRank(candidate.platform, wanted);
     // On a tie the first entry wins, since an index is ordered by preference.
     if (rank === undefined || rank >= bestRank) continue;
@@ -29,8 +31,6 @@ const narrowerPlatforms: ReadonlyMap<string, Platform> = new Map([
 ]);
 /** Added to the rank of a 32-bit image, so that any image of the native architecture ranks better (lower). */
 const narrowerRank = 100;
-/** WebAssembly runs on every machine, but ranks after every Linux image that can run there. */
-const wasmRank = 10_000;
 
 /** Architecture aliases, as in containerd. */
 const aliases: ReadonlyMap<string, string> = new Map([
@@ -43,11 +43,11 @@ const aliases: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * Returns 0 for an exact match, a higher rank for an older variant or a 32-bit image, and undefined if the
- * image cannot run here.
+ * Returns 0 for an exact match or WebAssembly, a higher rank for an older variant or a 32-bit image, and
+ * undefined if the image cannot run here.
  */
 export function platformRank(named: Platform, wanted: Platform): number | undefined {
-  if (isWasmPlatform(named)) return wasmRank;
+  if (isWasmPlatform(named)) return 0;
   const architecture = named.architecture.toLowerCase();
   const variant = architecture === "armel" ? "v6" : named.variant;
   const offered = { os: named.os, architecture: aliases.get(architecture) ?? architecture, variant };

@@ -10,10 +10,7 @@ import { runtimeKindOf, supports } from "../../../model/runtimes/runtime-table.t
 export const tokenVariable = "MUSTER_FENCING_TOKEN";
 const tokenPath = "/run/muster/fencing-token";
 
-/**
- * Adds the token as an environment variable and as a file. A runtime without files
- * gets only the variable.
- */
+/** Adds the token as an environment variable, and as a file if the runtime supports files. */
 export function withFencingToken(spec: ContainerSpec, terms: PromiseTerms): ContainerSpec {
   if (terms.guarantee === undefined) return spec;
   const token = fencingToken(terms);

@@ -4,12 +4,12 @@ import type { Image } from "../../../model/images/image.ts";
 import { runtimeKindOf, type RuntimeKind } from "../../../model/runtimes/runtime-table.ts";
 import { RuntimeError, type ContainerSpec } from "../../../ports/container-runtime.ts";
 
-/** Runtimes that may have a WebAssembly engine of their own, or whose command is not a file of the image. */
-const unchecked: ReadonlySet<RuntimeKind> = new Set(["executable", "shim", "process", "unikernel"]);
+/** Runtimes that may have a WebAssembly engine of their own. */
+const mayHaveEngine: ReadonlySet<RuntimeKind> = new Set(["executable", "shim", "unikernel"]);
 
 /**
- * Adds the settings of the runtime `wasm`. Throws RuntimeError if the container's program is WebAssembly, and
- * its runtime runs only Linux programs.
+ * Adds the settings of the runtime `wasm`. Throws RuntimeError if the image's platform is WebAssembly, and the
+ * runtime runs only Linux programs.
  */
 export function withWasmSettings(
   spec: ContainerSpec,
@@ -24,10 +24,7 @@ export function withWasmSettings(
     const stopSignal = template.stopSignal ?? image.config.stopSignal ?? "SIGTERM";
     return { ...spec, wasm: { ports: [...new Set(ports)], stopSignal } };
   }
-  const [program = ""] = spec.args;
-  const isWasmImage = image.config.isWasm === true;
-  if (unchecked.has(kind) || !(isWasmImage || program.endsWith(".wasm"))) return spec;
-  const subject = isWasmImage ? `the image ${template.image}` : `the command ${program}`;
-  const detail = `${subject} is WebAssembly, not a Linux program: set runtime: wasm`;
+  if (image.config.isWasm !== true || mayHaveEngine.has(kind)) return spec;
+  const detail = `the image ${template.image} is WebAssembly, not a Linux program: set runtime: wasm`;
   throw new RuntimeError(`create ${spec.id}: ${detail}`, { code: "bad-command", id: spec.id, detail });
 }
