@@ -166,6 +166,18 @@ describe("starting", () => {
     expect(harness.kinds.filter((kind) => kind === "abort").length).toBe(supervisorDefaults.stepsMax);
   });
 
+  test.each(["docker", "vm"])("starts that hang under %s do not delay a replica under runc", (runtime) => {
+    const { stepsMax } = supervisorDefaults;
+    const harness = new Harness();
+    for (let at = 0; at < stepsMax; at++) {
+      const terms = simulatedTerms(at, at, "always");
+      harness.admit({ ...terms, template: { ...terms.template, runtime } }).done("ensure-image", terms.id);
+      expect(harness.done("attach", terms.id).steps).toEqual(["create 0"]);
+    }
+    const other = simulatedTerms(stepsMax, stepsMax, "always");
+    expect(harness.admit(other).done("ensure-image", other.id).steps).toEqual(["attach"]);
+  });
+
   test("a slot's next promise waits until the previous one has stopped", () => {
     const next = simulatedTerms(2, 0, "always");
     const harness = new Harness().admit(web).up().release();

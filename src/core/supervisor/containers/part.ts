@@ -2,6 +2,7 @@
  * The supervisor's in-memory state of one container of a replica, called a "part" in the code. A part has the
  * container's current run, and the operation ("step") in flight, such as an image pull, a start or a stop.
  */
+import type { AdapterName } from "../../../model/runtimes/runtime-table.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { ContainerPhase, InstancePhase } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
@@ -64,9 +65,10 @@ export interface StopProgress {
 
 /**
  * A class of steps with its own concurrency limit. With separate limits, slow pulls do not delay starts,
- * starts do not delay stops, and hooks delay no other class.
+ * starts do not delay stops, and hooks delay no other class. Each runtime adapter has its own limits for starts
+ * and stops, so that a hung daemon or a slow boot does not delay the replicas of other runtimes.
  */
-export type Lane = "image" | "start" | "stop" | "hook";
+export type Lane = "image" | "hook" | `${"start" | "stop"} ${AdapterName}`;
 
 export interface StepInFlight {
   readonly step: StepName;

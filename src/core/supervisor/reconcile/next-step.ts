@@ -161,6 +161,7 @@ export function lacksNetwork(instance: Instance): boolean {
 }
 
 export function laneOf(instance: Instance, name: StepName): Lane {
+  const { adapter } = runtimeOf(instance.entry.terms.template);
   switch (name) {
     case "ensure-image":
       return "image";
@@ -169,12 +170,12 @@ export function laneOf(instance: Instance, name: StepName): Lane {
     case "stop":
     case "kill":
     case "detach":
-      return "stop";
+      return `stop ${adapter}`;
     case "attach":
     case "create":
     case "start":
-      return "start";
+      return `start ${adapter}`;
     case "remove":
-      return instance.entry.desired === "released" ? "stop" : "start";
+      return instance.entry.desired === "released" ? `stop ${adapter}` : `start ${adapter}`;
   }
 }

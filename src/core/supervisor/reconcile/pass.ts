@@ -40,7 +40,7 @@ export class ReconcilePass {
    * The number of operations ("steps") in flight in each class ("lane"). Each class has its own concurrency
    * limit.
    */
-  readonly #lanes: Record<Lane, number> = { image: 0, start: 0, stop: 0, hook: 0 };
+  readonly #lanes = new Map<Lane, number>();
   /** The number of probes in flight, including probes of containers that are gone. */
   #probes = 0;
   #now: Instant = 0;
@@ -51,7 +51,11 @@ export class ReconcilePass {
   }
 
   stepEnded(lane: Lane): void {
-    this.#lanes[lane]--;
+    this.#lanes.set(lane, this.#stepsIn(lane) - 1);
+  }
+
+  #stepsIn(lane: Lane): number {
+    return this.#lanes.get(lane) ?? 0;
   }
 
   probeEnded(): void {
@@ -77,7 +81,7 @@ export class ReconcilePass {
    */
   #canProceed({ isQueued, queuedFor }: Instance): boolean {
     if (!isQueued) return false;
-    return queuedFor === undefined || this.#lanes[queuedFor] < this.#options.stepsMax;
+    return queuedFor === undefined || this.#stepsIn(queuedFor) < this.#options.stepsMax;
   }
 
   #visit(instance: Instance, effects: Effects): void {
@@ -180,11 +184,11 @@ export class ReconcilePass {
       case "step": {
         if (move.step === "create" && part !== undefined && this.#awaitsSnapshot(instance, part)) return;
         const lane = laneOf(instance, move.step);
-        if (this.#lanes[lane] >= this.#options.stepsMax && !isUrgent(instance)) {
+        if (this.#stepsIn(lane) >= this.#options.stepsMax && !isUrgent(instance)) {
           enqueue(instance, lane);
           return;
         }
-        this.#lanes[lane]++;
+        this.#lanes.set(lane, this.#stepsIn(lane) + 1);
         this.#begin(instance, part, { step: move.step, lane }, effects);
       }
     }
