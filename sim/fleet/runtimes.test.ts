@@ -5,7 +5,7 @@ import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import type { NodePolicy, RefusableRuntime } from "../../src/model/fleet/node-policy.ts";
 import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
+import { RuntimeError, type ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
@@ -19,7 +19,10 @@ const emulated: Setup = { runtimes: ["emulated", "runc", "vm"] };
 
 let world: World;
 let requests = 0;
+/** The nodes that have Docker's socket, but no daemon behind it. */
+const withStaleSocket = new Set<SimulatedNode>();
 afterEach(async () => {
+  withStaleSocket.clear();
   await world.close();
   expect(world.failures).toEqual([]);
 });
@@ -31,6 +34,17 @@ function asVms(runtime: ContainerRuntime): ContainerRuntime {
   return new Proxy(runtime, { get: (target, name) => (name === "list" ? list : Reflect.get(target, name)) });
 }
 
+function withDocker(runtime: ContainerRuntime, node: SimulatedNode): ContainerRuntime {
+  const detail = "Docker does not respond";
+  const create: ContainerRuntime["create"] = (spec) =>
+    spec.runtime === "docker" && withStaleSocket.has(node)
+      ? Promise.reject(new RuntimeError(detail, { code: "unavailable", detail }))
+      : runtime.create(spec);
+  return new Proxy(runtime, {
+    get: (target, name) => (name === "create" ? create : Reflect.get(target, name)),
+  });
+}
+
 async function boot(...setups: readonly Setup[]): Promise<void> {
   world = new World({
     seed: 1,
@@ -38,7 +52,7 @@ async function boot(...setups: readonly Setup[]): Promise<void> {
     link: lanLink,
     runtimeFailures: 0,
     log: logDefaults,
-    doubles: { runtime: asVms },
+    doubles: { runtime: (runtime, node) => withDocker(asVms(runtime), node) },
   });
   world.nodes.forEach((node, at) => Object.assign(node, setups[at]));
   await world.boot();
@@ -100,6 +114,28 @@ test("an update to a missing runtime keeps the old replica, and continues after 
   await change(2, docker);
   expect((await inspect()).replicas).toMatchObject([{ nodeName: "n2", templateHash: waiting.templateHash }]);
 });
+
+test("a blocked update asks the other nodes again, even if their runtimes are not gossiped", async () => {
+  await boot(plain, plain, { ...plain, protocolVersions: [2, 3] });
+  await apply("runc", { place: { prefer: ["node=n1"] } });
+  await apply("crun");
+  await change(2, { runtimes: ["runc", "crun"] });
+  const { replicas, templateHash } = await inspect();
+  expect(replicas).toMatchObject([{ nodeName: "n2", templateHash }]);
+});
+
+test.each(["a new deployment", "an update"])(
+  "%s leaves the nodes with a stale daemon socket",
+  async (kind) => {
+    await boot(docker, docker, docker);
+    withStaleSocket.add(world.node(1)).add(world.node(2));
+    if (kind === "an update") await apply("runc", { replicas: 3 });
+    await apply("docker", { replicas: 3 });
+    await world.run(120_000);
+    expect((await inspect()).spec.template.runtime).toBe("docker");
+    expect(await nodes()).toEqual(["n3", "n3", "n3"]);
+  },
+);
 
 test("everywhere follows the nodes that gain a runtime, and a lost runtime evicts nothing", async () => {
   await boot(plain, docker, plain);

@@ -237,7 +237,6 @@ export class Steward {
 
   fleetChanged(before: KnownFleet | undefined, step: StewardStep): void {
     this.#scheduler.fleetChanged(before, step);
-    this.#preparation.fleetChanged(before, step.fleet);
     for (const node of this.#returns.check(step.state, before, step.fleet)) this.#pendingCalls.inquire(node);
   }
 

@@ -17,7 +17,7 @@ import { deploymentName } from "../../../model/deployment/spec.ts";
 import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
-import { nodeName, type KnownFleet } from "../fleet.ts";
+import { nodeName } from "../fleet.ts";
 import type { PreparationResponse } from "../messages.ts";
 import { heldInZones, isFull } from "./misplaced.ts";
 import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
@@ -30,7 +30,10 @@ interface PrepareRequest {
   readonly replica: number;
   readonly templateHash: string;
   readonly node: NodeId;
+  /** The refusals of the current round. A new round starts after a backoff, because refusals can end. */
   readonly refusedBy: ReadonlyMap<NodeId, Refusal>;
+  /** The refusals of the last complete round, which the status shows until the current round ends. */
+  readonly lastRound?: ReadonlyMap<NodeId, Refusal>;
   /** Reason why the images cannot be pulled. */
   readonly fault?: Extract<PreparationResponse, { readonly kind: "fault" }> | undefined;
   /** A user request has arrived since the last pull failure or refusal, which may therefore be outdated. */
@@ -58,15 +61,6 @@ export class Preparation {
   /** Asks the node again immediately, because the user may have fixed the problem. */
   reconsider(now: Instant): void {
     if (this.#request !== undefined) this.#request = { ...this.#request, isDoubted: true, requestAt: now };
-  }
-
-  /** Starts a refused preparation again when a node's runtimes change, because refusals are otherwise kept. */
-  fleetChanged(before: KnownFleet | undefined, after: KnownFleet): void {
-    if (this.#request === undefined || this.#request.refusedBy.size === 0) return;
-    const hasChanged = after.alive
-      .values()
-      .some(({ id, runtimes }) => runtimes?.join() !== before?.alive.get(id)?.runtimes?.join());
-    if (hasChanged) this.cancel();
   }
 
   deadline(): Instant | undefined {
@@ -107,7 +101,14 @@ export class Preparation {
       request = { ...request, fault: undefined };
       request =
         next === undefined
-          ? { ...request, node, refusedBy, isDoubted: false, requestAt: now + options.backoffMaxMs }
+          ? {
+              ...request,
+              node,
+              refusedBy: new Map(),
+              lastRound: refusedBy,
+              isDoubted: false,
+              requestAt: now + options.backoffMaxMs,
+            }
           : { ...request, node: next, refusedBy, requestAt: now };
     }
     if (request.requestAt <= now) {
@@ -135,7 +136,9 @@ export class Preparation {
   }
 }
 
-function reasonsOf(step: StewardStep, { node, replica, fault, refusedBy }: PrepareRequest): Reasons {
+function reasonsOf(step: StewardStep, request: PrepareRequest): Reasons {
+  const { node, replica, fault } = request;
+  const refusedBy = request.lastRound ?? request.refusedBy;
   const { fleet, state } = step;
   if (fault !== undefined) {
     const { kind: _kind, ...what } = fault;
