@@ -14,7 +14,7 @@ export async function dockerFindings(
   settingsPath = "/etc/docker/daemon.json",
 ): Promise<readonly Finding[]> {
   if (!existsSync(dockerSocket)) return [];
-  if (!existsSync(join(dataDirectory, "docker"))) {
+  if (!existsSync(join(dataDirectory, "runtimes", "docker"))) {
     const settings: unknown = await Bun.file(settingsPath)
       .json()
       .catch(() => undefined);

@@ -35,3 +35,12 @@ test("a directory with unrelated files is rejected and left unchanged", () => {
 test("a regular file at the path gives a readable error, not a stack trace", () => {
   expect(() => claimDataDirectory(join(root, "precious"))).toThrow(/cannot use .* as the data directory/);
 });
+
+test("a directory that holds only Docker's or containerd's own data is rejected", () => {
+  for (const name of ["docker", "containerd"]) {
+    const path = join(root, `disk-of-${name}`);
+    mkdirSync(join(path, name), { recursive: true });
+    expect(() => claimDataDirectory(path)).toThrow(`not Muster's: ${name}`);
+    rmSync(path, { recursive: true });
+  }
+});

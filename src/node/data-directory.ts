@@ -9,9 +9,7 @@ const knownNames: ReadonlySet<string> = new Set([
   "agent.log.1",
   "api-token",
   "cni",
-  "containerd",
   "containers",
-  "docker",
   "identity",
   "images",
   "leases",
@@ -23,11 +21,10 @@ const knownNames: ReadonlySet<string> = new Set([
   "muster.sock",
   "network",
   "processes",
+  "runtimes",
   "sockets",
-  "vm",
   "vm-guest",
   "volumes",
-  "wasm",
 ]);
 
 /**

@@ -116,7 +116,9 @@ describe.skipIf(!canRun("one spec on every runtime", programs))("one spec on eve
   });
 
   test("image prune removes the root disks of an unused image", async () => {
-    const disks = () => [...new Bun.Glob("*/vm/images/*/root.erofs").scanSync(join(fleet.directory, "lab"))];
+    const disks = () => [
+      ...new Bun.Glob("*/runtimes/vm/images/*/root.erofs").scanSync(join(fleet.directory, "lab")),
+    ];
     expect(disks()).not.toEqual([]);
     await fleet.reset();
     await waitFor("the disks are removed", async () => {

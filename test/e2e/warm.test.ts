@@ -19,7 +19,7 @@ describe.skipIf(!canRun("warm VMs", vmPrograms))("warm and sleeping VMs", () => 
   const replicas = async () => (await fleet.inspect("n1", "web")).replicas;
   const request = (url = "http://127.0.0.1:8080") =>
     fleet.lab("exec", "n1", "--", "curl", "-fsS", "--noproxy", "*", url);
-  const snapshots = () => readdirSync(join(fleet.dataDirectory("n1"), "vm/snapshots"));
+  const snapshots = () => readdirSync(join(fleet.dataDirectory("n1"), "runtimes/vm/snapshots"));
   const untilAsleep = () =>
     waitFor("web sleeps", async () => {
       const [replica] = await replicas();

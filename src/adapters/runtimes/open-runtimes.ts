@@ -74,7 +74,8 @@ export function openRuntimes(
       root: join(dataDirectory, "processes"),
     }),
     optional: loaders.map(([name, load]) => {
-      const root = join(dataDirectory, name);
+      // DATA/docker could be Docker's own data root, whose containers and volumes would look like orphans.
+      const root = join(dataDirectory, "runtimes", name);
       return { name, wasUsed: existsSync(root), load: () => load(root) };
     }),
   });

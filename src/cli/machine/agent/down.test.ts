@@ -59,19 +59,21 @@ test("down --forget removes the keys of a stopped agent, unless containers remai
   try {
     await bootstrapFleet(directory, { name: "muster", nowMs: Date.now() });
     mkdirSync(join(directory, "volumes"));
-    const left = join(directory, "containers/containers/web-0");
-    mkdirSync(left, { recursive: true });
     const forget = (): Promise<CliResult> => node.muster(`--data-dir ${directory} down --forget`);
-    expect(await forget()).toMatchObject({
-      code: 1,
-      errors: expect.stringContaining("run muster up, and then"),
-    });
-    rmSync(left, { recursive: true });
+    for (const root of ["containers", "runtimes/docker"]) {
+      const left = join(directory, root, "containers/web-0");
+      mkdirSync(left, { recursive: true });
+      expect(await forget()).toMatchObject({
+        code: 1,
+        errors: expect.stringContaining("run muster up, and then"),
+      });
+      rmSync(left, { recursive: true });
+    }
     expect(await forget()).toMatchObject({
       code: 0,
       out: expect.stringContaining("the fleet's keys were removed"),
     });
-    expect(readdirSync(directory).toSorted()).toEqual(["containers", "volumes"]);
+    expect(readdirSync(directory).toSorted()).toEqual(["containers", "runtimes", "volumes"]);
     expect((await forget()).code).toBe(3);
   } finally {
     await node.close();

@@ -136,10 +136,13 @@ async function forget(directory: string): Promise<void> {
  * nothing would track the containers afterwards.
  */
 async function forgetStoppedAgent(directory: string): Promise<void> {
-  const left = ["containers", "processes", "vm", "containerd", "docker", "wasm"].flatMap((runtime) => {
-    const place = join(directory, runtime, "containers");
-    return existsSync(place) ? readdirSync(place) : [];
-  });
+  const entriesOf = (path: string): readonly string[] =>
+    existsSync(join(directory, path))
+      ? readdirSync(join(directory, path)).map((name) => join(path, name))
+      : [];
+  const left = ["containers", "processes", ...entriesOf("runtimes")].flatMap((root) =>
+    entriesOf(join(root, "containers")),
+  );
   if (left.length > 0)
     throw new ProblemError({
       code: "conflict",
