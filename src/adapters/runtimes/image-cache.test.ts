@@ -41,3 +41,19 @@ test("prune removes only the entries that have lost a layer", async () => {
   expect(released).toEqual([gone.key]);
   expect(readdirSync(join(root, "cache"))).toEqual([kept.key]);
 });
+
+test("an entry that cannot be released is kept, and prune still removes the others", async () => {
+  for (const variant of ["x", "y", "z"]) await cache.ensure([layer("a")], async () => {}, variant);
+  rmSync(layer("a"), { recursive: true });
+  let calls = 0;
+  const release = async () => {
+    if (++calls === 1) throw new Error("in use");
+  };
+  await expect(cache.prune(release)).rejects.toThrow("in use");
+  expect(readdirSync(join(root, "cache"))).toHaveLength(1);
+});
+
+test("prune does not wait for a build in progress, and keeps its entry", async () => {
+  const { directory } = await cache.ensure([layer("a")], () => cache.prune());
+  expect(existsSync(directory)).toBe(true);
+});

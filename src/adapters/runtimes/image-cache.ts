@@ -58,17 +58,23 @@ export class ImageCache {
     });
   }
 
-  /** Removes incomplete entries, and entries whose image is gone. Calls `release` before each removal. */
+  /**
+   * Removes incomplete entries, and entries whose image is gone. Calls `release` before each removal. Skips an
+   * entry that is being built. Rejects with the first failure, after it has tried every entry.
+   */
   async prune(release?: (entry: CacheEntry) => Promise<void>): Promise<void> {
     if (!existsSync(this.#directory)) return;
+    const failures: unknown[] = [];
     for (const key of await readdir(this.#directory)) {
       const entry = { key, directory: join(this.#directory, key) };
-      await this.#locks.run(key, async () => {
-        if (isCurrent(entry)) return;
+      if (this.#locks.isHeld(key) || isCurrent(entry)) continue;
+      const discard = async (): Promise<void> => {
         await release?.(entry);
         await remove(entry);
-      });
+      };
+      await this.#locks.run(key, discard).catch((error: unknown) => failures.push(error));
     }
+    if (failures.length > 0) throw failures[0];
   }
 }
 

@@ -120,10 +120,14 @@ export class DaemonContainers implements ContainerKind {
     removeCgroup(this.#host.tree, `${this.#options.cgroupParent}/${id}`);
   }
 
+  /** Waits only briefly, because image pulls of all runtimes wait for this call when the disk is full. */
   async prune(): Promise<void> {
-    await this.#daemon.prune?.().catch((error: unknown) => {
+    const done = new AbortController();
+    const pruned = this.#daemon.prune?.().catch((error: unknown) => {
       this.#ports.log.info("cannot remove unused images from a daemon", { error: String(error) });
     });
+    await Promise.race([pruned, pause(this.#ports.clock, this.#options.retryMs, done.signal)]);
+    done.abort();
   }
 
   async close(): Promise<void> {
