@@ -1,7 +1,7 @@
 /** The checks of the optional runtimes. A machine need not have any, so these checks never fail or warn. */
 import { prepareVmsCommand } from "../model/problems/advice-text.ts";
 import type { MissingByRuntime, MissingRequirement } from "../model/runtimes/requirement.ts";
-import { nodeRuntimes, runtimes, type NodeRuntime } from "../model/runtimes/runtime-table.ts";
+import { nodeRuntimes, runtimes } from "../model/runtimes/runtime-table.ts";
 import { ok, type Finding } from "./finding.ts";
 
 export function runtimeFindings(
@@ -14,16 +14,13 @@ export function runtimeFindings(
       const isRefused = refused.includes(name) || refused.includes(runtimes[name].adapter);
       return ok(
         `runtime-${name}`,
-        isRefused ? "refused by the setting refuseRuntimes" : formatState(name, missing[name]),
+        isRefused ? "refused by the setting refuseRuntimes" : formatState(missing[name]),
       );
     });
 }
 
-function formatState(name: NodeRuntime, missing: readonly MissingRequirement[]): string {
-  if (missing.length === 0)
-    return name === "docker"
-      ? "available; replicas survive a restart of dockerd only with its live-restore"
-      : "available";
+function formatState(missing: readonly MissingRequirement[]): string {
+  if (missing.length === 0) return "available";
   const parts = missing.map(({ what, providedBy }) =>
     providedBy === "vm-prepare"
       ? `${what} (run ${prepareVmsCommand})`

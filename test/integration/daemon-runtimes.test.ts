@@ -380,14 +380,31 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
     await ready("b");
     await runtime.remove("b");
     rmSync(rig.layer, { recursive: true });
-    await runtime.prune?.();
-    expect(await daemon.cli("images", "--format={{.Tag}}")).toBe("empty\n");
+    // A hung Docker must not block the image store.
+    await reopen({ graceMs: 3_600_000 });
+    await daemon.signal("STOP");
+    await runtime.prune?.().finally(() => daemon.signal("CONT"));
+    await waitFor(
+      "the copy is gone",
+      async () => (await daemon.cli("images", "--format={{.Tag}}")) === "empty\n",
+    );
   });
 
   test("a start after docker system prune fails with an error that allows a retry", async () => {
     await runtime.create(spec("a", "exit 4"));
     await daemon.cli("system", "prune", "--all", "--force");
     expect((await rejection(runtime.start("a"))).info.code).toBe("failed");
+  });
+
+  test("a container runs under runc, whatever Docker's default runtime is", async () => {
+    await daemon.signal("TERM");
+    await daemon.start({ runtimes: { other: { path: "/bin/false" } }, "default-runtime": "other" });
+    try {
+      await run("a", "exit 4");
+      expect((await exited("a")).exitCode).toBe(4);
+    } finally {
+      await daemon.signal("TERM");
+    }
   });
 
   test("without live-restore, doctor warns, and a restart of Docker is reported as an exit", async () => {
@@ -397,7 +414,7 @@ function defineTests(name: DaemonName, daemon: TestDaemon): void {
         join(rig.directory, "none.json"),
       );
     expect(await examine()).toMatchObject([{ status: "ok", detail: expect.stringContaining("not set") }]);
-    mkdirSync(join(rig.directory, "docker"));
+    mkdirSync(join(rig.directory, "runtimes/docker"), { recursive: true });
     expect(await examine()).toMatchObject([{ status: "ok", detail: "enabled" }]);
     await ready("a");
     await daemon.signal("KILL");

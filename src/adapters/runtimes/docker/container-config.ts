@@ -65,7 +65,7 @@ const recursiveReadOnlySince = 44;
 const newCapabilitiesSince = 42;
 const notImplemented = 38;
 
-/** Returns the body of the create request. Settings that have a default in daemon.json are always explicit. */
+/** Returns the body of the create request. Explicit settings override the defaults in daemon.json. */
 export function containerConfig(
   { spec }: NewContainer,
   { root, process, mounts, linux }: BundleConfig,
@@ -93,6 +93,8 @@ export function containerConfig(
     // A container that joins the helper's network gets the helper's host name.
     Hostname: mode("network", "") === "host" ? spec.hostname : "",
     HostConfig: {
+      // Another default could weaken the confinement. NVIDIA's runtime adds the devices that a variable names.
+      Runtime: "runc",
       NetworkMode: mode("network", `container:${settings.helper}`),
       IpcMode: mode("ipc", `container:${settings.helper}`),
       PidMode: mode("pid", ""),

@@ -39,6 +39,7 @@ export function helperConfig(
     Cmd: ["/busybox", "nsenter", ...flags, "/busybox", "sleep", String(lifetimeSeconds)],
     NetworkDisabled: true,
     HostConfig: {
+      Runtime: "runc",
       NetworkMode: "none",
       IpcMode: "shareable",
       UsernsMode: "host",
