@@ -195,11 +195,13 @@ has docker-registry || unpack_program docker-registry docker-registry
 [ "${with_tests:-no}" = no ] || has nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
 # The tests start containerd and Docker only in private namespaces.
 if [ "${with_tests:-no}" = yes ]; then
-  has containerd || unpack_program containerd containerd usr/bin/{containerd,containerd-shim-runc-v2,ctr}
+  { has containerd && has ctr; } || unpack_program containerd containerd usr/bin/{containerd,containerd-shim-runc-v2,ctr}
   if ! has dockerd; then
-    unpack_program docker.io dockerd usr/sbin/{dockerd,docker-proxy} usr/bin/docker
+    refresh_apt
     # shellcheck disable=SC2046
     install_packages iptables $(LC_ALL=C apt-cache depends docker.io | sed -n 's/^ *Depends: \(libdevmapper[^ ]*\)$/\1/p')
+    # This comes last, so that an interrupted run is repeated. The client hides a newer one, which may refuse this daemon.
+    unpack_program docker.io dockerd usr/sbin/{dockerd,docker-proxy} usr/bin/docker
   fi
   # From Debian 13, the client is a separate package.
   has docker || unpack_program docker-cli docker
