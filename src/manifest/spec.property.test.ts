@@ -38,6 +38,7 @@ import { withoutConflicts, withScale, withSleep } from "./testing/fitting-harnes
 import type { Json } from "../model/deployment/programs.ts";
 import { hostConflicts } from "./schemas/hosts-schema.ts";
 import { settings, text } from "./testing/texts-harness.ts";
+import { vmSpec } from "./testing/vm-harness.ts";
 import { manifestText, shortManifest } from "./manifest-text.ts";
 import { deploymentsIn } from "../model/deployment/declaration.ts";
 import { parseManifests } from "../applying/manifests.ts";
@@ -316,7 +317,7 @@ const caller = fc.tuple(name, fc.oneof(name, fc.constant("*"))).map((parts) => p
 const fullName = fc.tuple(name, name).map((parts) => parts.join("/"));
 const milestone = fc.constantFrom(...milestones);
 
-const spec: fc.Arbitrary<DeploymentSpec> = fc
+const containerSpec: fc.Arbitrary<DeploymentSpec> = fc
   .record(
     {
       namespace: name,
@@ -368,6 +369,8 @@ const spec: fc.Arbitrary<DeploymentSpec> = fc
     );
     return canonicalSpec({ ...rest, allow, aliases, after, ...(isPrivate ? { private: true } : {}) });
   });
+
+const spec = fc.oneof({ arbitrary: containerSpec, weight: 5 }, vmSpec);
 
 function parsedOne(manifest: string): DeploymentSpec {
   const parsed = parseManifests([{ file: "in.json", text: manifest }], "default");
