@@ -6,6 +6,7 @@ import fc from "fast-check";
 import { atomicCommands } from "../../src/adapters/runtimes/vm/guest/control-channel.ts";
 import {
   identityLines,
+  addressChangeLines,
   networkLines,
   rewriteLines,
   sysctlLines,
@@ -76,7 +77,11 @@ test("the setup lines have no user text outside quotes", () => {
     const lines = [
       ...identityLines(text, 0),
       ...sysctlLines({ [text]: text }),
-      ...networkLines([link], true),
+      ...networkLines([link]),
+      ...addressChangeLines(
+        { mac: `${text}0`, addresses: link.addresses.map((address) => `${address}0`) },
+        link,
+      ),
     ];
     return allOf(lines).replaceAll(/'[^']*'|\\'/g, "");
   };

@@ -43,16 +43,11 @@ export function linkNameLines(links: readonly GuestLink[]): readonly string[] {
   ];
 }
 
-/** Sets the interfaces' addresses and routes. `isRepeated` first removes the earlier ones. */
-export function networkLines(links: readonly GuestLink[], isRepeated = false): readonly string[] {
-  return links.flatMap(({ name, mac, mtuBytes, addresses, routes }) => [
-    ...(isRepeated
-      ? [
-          sh`ip link set ${name} down`,
-          sh`ip address flush dev ${name}`,
-          sh`ip link set ${name} address ${mac}`,
-        ]
-      : []),
+/** Sets the interfaces' addresses and routes. */
+export function networkLines(links: readonly GuestLink[]): readonly string[] {
+  return links.flatMap(({ name, mtuBytes, addresses, routes }) => [
+    // A clone adds its address before it deletes the snapshot's, which may be in the same subnet.
+    sh`echo 1 >/proc/sys/net/ipv4/conf/${name}/promote_secondaries`,
     sh`echo 0 >/proc/sys/net/ipv6/conf/${name}/accept_dad`,
     sh`echo 0 >/proc/sys/net/ipv6/conf/${name}/router_solicitations`,
     // The fabric routes Docker's resolver address, 127.0.0.11, in the local table.
@@ -63,6 +58,26 @@ export function networkLines(links: readonly GuestLink[], isRepeated = false): r
     ...addresses.map((address) => sh`ip address add ${address} dev ${name}`),
     ...routes.map((route) => routeLine(name, route)),
   ]);
+}
+
+/**
+ * Changes an interface's addresses while it stays up and keeps its routes, which costs an emulated guest less
+ * than `networkLines`. A new MAC address also flushes the neighbour cache.
+ */
+export function addressChangeLines(
+  before: Pick<GuestLink, "mac" | "addresses">,
+  { name, mac, addresses, routes }: GuestLink,
+): readonly string[] {
+  const added = addresses.filter((address) => !before.addresses.includes(address));
+  const removed = before.addresses.filter((address) => !addresses.includes(address));
+  return [
+    ...(mac === before.mac ? [] : [sh`ip link set ${name} address ${mac}`]),
+    ...added.map((address) => sh`ip address add ${address} dev ${name}`),
+    ...routes
+      .filter(({ source }) => source !== undefined && added.length > 0)
+      .map((route) => routeLine(name, route)),
+    ...removed.map((address) => sh`ip address del ${address} dev ${name}`),
+  ];
 }
 
 function routeLine(link: string, { to, via, source, isLocalTable }: GuestRoute): string {

@@ -5,22 +5,17 @@
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { defined } from "../../../../model/assert.ts";
 import type { BundlePaths } from "../../monitored/bundle/layout.ts";
 import type { BootPlan } from "../guest/boot-plan.ts";
 import { guestCgroup, guestFilePath } from "../guest/guest-config.ts";
-import { identityLines, networkLines } from "../guest/setup-lines.ts";
+import { addressChangeLines, identityLines } from "../guest/setup-lines.ts";
 import { allOf, printBytes, quote, sh } from "../guest/shell.ts";
+import type { GuestLink } from "../host/tap.ts";
 
 const freezer = `/sys/fs/cgroup${guestCgroup}/cgroup.freeze`;
 
-/** Freezes the program, and records which `cloneLines` describe this guest. */
-export function freezeScript(lines: readonly string[]): string {
-  return `identity=${digestOf(lines)}; echo 1 >${freezer}`;
-}
-
-function digestOf(lines: readonly string[]): string {
-  return Bun.hash(allOf(lines)).toString(16);
-}
+export const freezeScript: string = `echo 1 >${freezer}`;
 
 /** Sets the clock, which stops while a VM is paused, and the host name. Then lets the program continue. */
 export function thawScript(hostname: string, wallMs: number): string {
@@ -33,19 +28,24 @@ export function identityFiles({ directory }: BundlePaths): readonly string[] {
 }
 
 /** Replaces the snapshot's addresses and generated files with those of this container. */
-export function cloneLines(paths: BundlePaths, { links, config }: BootPlan): readonly string[] {
+export function cloneLines(
+  paths: BundlePaths,
+  { links, config }: BootPlan,
+  before: readonly Pick<GuestLink, "mac" | "addresses">[],
+): readonly string[] {
   return [
-    ...networkLines(links, true),
+    ...links.flatMap((link, index) =>
+      addressChangeLines(defined(before[index], "the snapshot's link"), link),
+    ),
     ...identityFiles(paths)
       .filter((path) => config.files.includes(path))
       .map((path) => `${printBytes(readFileSync(path))} >${quote(guestFilePath(paths, path))}`),
   ];
 }
 
-/** Reseeds the kernel's random number generator, and runs `lines` unless they already describe the guest. */
+/** Reseeds the kernel's random number generator, and runs `lines` unless an earlier call has run them. */
 export function cloneScript(lines: readonly string[]): string {
   // Opening /dev/snapshot counts as a resume from hibernation, after which the kernel reseeds from its pool.
   const reseed = [sh`echo ${randomBytes(32).toString("hex")} >/dev/urandom`, "true >/dev/snapshot"];
-  const digest = digestOf(lines);
-  return allOf([...reseed, `[ $identity = ${digest} ] || { ${allOf([...lines, `identity=${digest}`])}; }`]);
+  return allOf([...reseed, `[ "$cloned" ] || { ${allOf([...lines, "cloned=1"])}; }`]);
 }

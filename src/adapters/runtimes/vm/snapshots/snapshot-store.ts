@@ -4,6 +4,7 @@
  *     SCOPE/disk          the writable layer
  *     SCOPE/tmpfs/memory  the guest's memory, which contains its secrets
  *     SCOPE/tmpfs/state   the state of the CPUs and devices
+ *     SCOPE/tmpfs/links   the guest's MAC and IP addresses
  *     SCOPE/tmpfs/key     the digest of the VM's inputs; written last, so it marks a complete snapshot
  */
 import { chmodSync, existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
@@ -17,6 +18,7 @@ export interface SnapshotFiles {
   readonly disk: string;
   readonly memory: string;
   readonly state: string;
+  readonly links: string;
 }
 
 const stateMebibytesMax = 16;
@@ -77,6 +79,7 @@ export class SnapshotStore {
       tmpfs: at("tmpfs"),
       memory: at("tmpfs/memory"),
       state: at("tmpfs/state"),
+      links: at("tmpfs/links"),
       key: at("tmpfs/key"),
     };
   }

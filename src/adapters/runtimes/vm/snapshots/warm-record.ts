@@ -10,7 +10,9 @@ import type { BootPlan } from "../guest/boot-plan.ts";
 import { deviceArguments } from "../guest/devices.ts";
 import { vmPaths } from "../host/vm-paths.ts";
 import { qemuProgram } from "../prepare/trial-boot.ts";
-import { cloneLines, identityFiles } from "./clone-lines.ts";
+import { identityFiles } from "./clone-lines.ts";
+
+export const linksSchema = v.array(v.object({ mac: v.string(), addresses: v.array(v.string()) }));
 
 const recordSchema = v.object({
   /** `booted` may be snapshotted, `saving` may be paused, and `serving` may have had clients. */
@@ -22,6 +24,8 @@ const recordSchema = v.object({
   files: v.array(v.string()),
   memoryMebibytes: v.number(),
   hostname: v.string(),
+  links: linksSchema,
+  /** The commands that give a clone its identity. */
   cloneLines: v.array(v.string()),
 });
 
@@ -39,7 +43,7 @@ export function newRecord({ spec, paths }: NewContainer, plan: BootPlan): WarmRe
     env.filter((line) => line !== `HOSTNAME=${hostname}`).toSorted(),
     machine,
     deviceArguments(machine, plan.devices),
-    plan.links.map(({ name }) => name),
+    plan.links.map(({ name, mtuBytes, routes }) => [name, mtuBytes, routes.map(({ to, via }) => [to, via])]),
     [...programs, Bun.which(qemuProgram) ?? qemuProgram].map((path) => [path, statSync(path).mtimeMs]),
   ];
   const inputs = {
@@ -53,7 +57,8 @@ export function newRecord({ spec, paths }: NewContainer, plan: BootPlan): WarmRe
     key: currentKey(inputs),
     memoryMebibytes: machine.memoryMebibytes,
     hostname,
-    cloneLines: [...cloneLines(paths, plan)],
+    links: v.parse(linksSchema, plan.links),
+    cloneLines: [],
   };
 }
 

@@ -2,8 +2,9 @@
  * The life cycle of warm containers. A container boots if its scope has no fitting snapshot, and leaves a copy of
  * its memory when it is ready. Later containers are clones, which map that copy privately.
  */
-import { chownSync, mkdirSync, truncateSync, writeFileSync } from "node:fs";
+import { chownSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import * as v from "valibot";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { Clock } from "../../../../ports/clock.ts";
@@ -22,11 +23,18 @@ import { bootGuest, launchGuest, type BootPorts } from "../guest/boot.ts";
 import { ControlChannel } from "../guest/control-channel.ts";
 import { qemuUid, sandboxFile } from "../host/sandbox-config.ts";
 import { vmPaths } from "../host/vm-paths.ts";
-import { cloneScript, freezeScript, thawScript } from "./clone-lines.ts";
+import { cloneLines, cloneScript, freezeScript, thawScript } from "./clone-lines.ts";
 import { loadState, resumeAfterSave, saveState } from "./device-state.ts";
 import { qmpArguments, withQmp } from "./qmp.ts";
 import { copySparsely, SnapshotStore } from "./snapshot-store.ts";
-import { currentKey, newRecord, readRecord, writeRecord, type WarmRecord } from "./warm-record.ts";
+import {
+  currentKey,
+  linksSchema,
+  newRecord,
+  readRecord,
+  writeRecord,
+  type WarmRecord,
+} from "./warm-record.ts";
 
 export interface WarmStartsPorts {
   readonly clock: Clock;
@@ -170,8 +178,9 @@ export class WarmStarts {
     const { disk, run } = vmPaths(paths);
     const snapshot = this.#store.find(record.scope, record.key);
     if (snapshot === undefined) return undefined;
-    writeRecord(paths, { ...record, stage: "clone" });
     try {
+      const links = v.parse(linksSchema, JSON.parse(readFileSync(snapshot.links, "utf8")));
+      writeRecord(paths, { ...record, stage: "clone", cloneLines: [...cloneLines(paths, plan, links)] });
       await copySparsely(snapshot.disk, disk);
       chownSync(disk, qemuUid(paths), qemuUid(paths));
       const pid = await launchGuest(container, withMemoryFile(plan, snapshot), ports);
@@ -185,7 +194,8 @@ export class WarmStarts {
   async #save(paths: BundlePaths, record: WarmRecord, control: ControlChannel): Promise<void> {
     const { run, disk } = vmPaths(paths);
     await this.#store.save(record, async (files) => {
-      await control.run(freezeScript(record.cloneLines));
+      writeFileSync(files.links, JSON.stringify(record.links));
+      await control.run(freezeScript);
       await withQmp(run, (qmp) => saveState(qmp, files.state));
       await copySparsely(`/proc/${readPid(paths.pid)}/root${sandboxFile("memory")}`, files.memory);
       await copySparsely(disk, files.disk);
