@@ -6,22 +6,20 @@
  * Run as root: `bun bench/runtimes.ts [--parts vm,start,agent] [--rounds 7] [--baseline EXECUTABLE]`. The
  * part `agent` compares with the baseline, which defaults to the last commit without these runtimes.
  */
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { defined } from "../src/model/assert.ts";
 import { startDaemon } from "../test/e2e/daemons.ts";
 import { pushExampleImages } from "../test/e2e/example-images.ts";
 import { Fleet } from "../test/e2e/fleet.ts";
 import { buildUnikernel } from "../test/unikernel.ts";
 import { vmGuest } from "../test/vm-guest.ts";
 import { buildComponent } from "../test/wasm/programs.ts";
-import { median, memoryUsageOf } from "./node/measure.ts";
+import { median } from "./node/measure.ts";
 import { nodeServerCommand, pushNodeImage } from "./node/node-image.ts";
 import { formatMedian, printRatio } from "./node/report.ts";
 import { measureAgent } from "./runtimes/agent-cost.ts";
 import { preparePlainBoot } from "./runtimes/plain-boot.ts";
-import { deploy, timed, type Sample } from "./runtimes/replica-start.ts";
+import { deploy, timed, type ReplicaSample, type Sample } from "./runtimes/replica-start.ts";
 
 const { values } = parseArgs({
   options: {
@@ -54,38 +52,47 @@ async function inLab(work: (fleet: Fleet) => Promise<void>): Promise<void> {
 async function measureVm(fleet: Fleet): Promise<void> {
   const { image, files } = await pushNodeImage(fleet);
   const plainBoot = await preparePlainBoot(join(fleet.directory, "plain"), files, nodeServerCommand);
-  // With the guest's own memory, this limit gives the 256 MiB of the baseline.
+  // With the guest's own memory, this limit gives about the 256 MiB of the baseline.
   const server = {
     image,
     command: nodeServerCommand,
     runtime: "vm",
     ports: [80],
-    resources: { memory: "144Mi" },
+    resources: { memory: "136Mi" },
   };
-  const boot = await deploy(fleet, { ...server, name: "boot" }, 0);
-  const clone = await deploy(fleet, { ...server, name: "clone", warm: true }, 1);
-  const samples: Record<"plain" | "boot" | "clone", Sample[]> = { plain: [], boot: [], clone: [] };
-  const memory: Record<"boot" | "clone", number[]> = { boot: [], clone: [] };
+  // The probe's request precedes the snapshot, so Node has compiled its HTTP code by then.
+  const probes = { readiness: { http: "80/", timeout: "5s" } };
+  const starts = {
+    boot: await deploy(fleet, { ...server, name: "boot" }, 0),
+    clone: await deploy(fleet, { ...server, name: "clone", warm: true, probes }, 1),
+    unprobed: await deploy(fleet, { ...server, name: "unprobed", warm: true }, 1),
+  };
+  const plain: Sample[] = [];
+  const samples: Record<keyof typeof starts, ReplicaSample[]> = { boot: [], clone: [], unprobed: [] };
   for (let round = 0; round < rounds; round += 1) {
-    samples.plain.push(await timed(plainBoot));
-    samples.boot.push(await boot((pids) => memory.boot.push(memoryUsageOf(pids).rssMiB)));
-    samples.clone.push(await clone((pids) => memory.clone.push(anonymousMiB(pids))));
+    plain.push(await timed(plainBoot));
+    for (const name of ["boot", "clone", "unprobed"] as const) samples[name].push(await starts[name]());
   }
-  const { acceleration } = defined(
-    (await fleet.inspect("n1", "clone")).replicas[0]?.containers[0],
-    "a container",
-  );
+  const acceleration = (await fleet.inspect("n1", "clone")).replicas[0]?.containers[0]?.acceleration;
   console.log(
     `first response of a Node server; the baseline is emulated, and Muster's VMs are ${acceleration}`,
   );
-  print("boot without Muster", samples.plain);
-  print("boot", samples.boot);
-  print("warm clone", samples.clone);
-  printRatio("CPU, boot to baseline", cpuOf(samples.boot) / cpuOf(samples.plain), "at most", 1.5);
-  printRatio("CPU, clone to baseline", cpuOf(samples.clone) / cpuOf(samples.plain), "at most", 0.1);
-  console.log(`  RSS of a booted VM: ${formatMedian(memory.boot, "MiB")}`);
-  console.log(`  anonymous memory of a clone: ${formatMedian(memory.clone, "MiB")}`);
-  printRatio("memory, clone to boot", median(memory.clone) / median(memory.boot), "at most", 0.25);
+  print("boot without Muster", plain);
+  const toBaseline = (name: keyof typeof starts, field: "cpuMs" | "ownCpuMs"): number =>
+    medianOf(samples[name], field) / medianOf(plain, "cpuMs");
+  for (const name of ["boot", "clone", "unprobed"] as const) {
+    print(name, samples[name]);
+    console.log(
+      `    CPU to baseline: machine ${toBaseline(name, "cpuMs").toFixed(3)}, VM alone ${toBaseline(name, "ownCpuMs").toFixed(3)}`,
+    );
+  }
+  printRatio("CPU, boot to baseline", toBaseline("boot", "cpuMs"), "at most", 1.5);
+  printRatio("CPU, clone to baseline", toBaseline("clone", "cpuMs"), "at most", 0.1);
+  const [booted, cloned] = [medianOf(samples.boot, "rssMiB"), medianOf(samples.clone, "anonymousMiB")];
+  console.log(
+    `  RSS of a booted VM: ${booted.toFixed(0)} MiB; anonymous memory of a clone: ${cloned.toFixed(0)} MiB`,
+  );
+  printRatio("memory, clone to boot", cloned / booted, "at most", 0.25);
 }
 
 async function measureStarts(fleet: Fleet): Promise<void> {
@@ -121,26 +128,21 @@ async function measureStarts(fleet: Fleet): Promise<void> {
     const start = await deploy(fleet, manifest, "warm" in manifest ? 1 : 0);
     const samples: Sample[] = [];
     for (let round = 0; round < rounds; round += 1) samples.push(await start());
-    const wallMs = median(samples.map((sample) => sample.wallMs));
+    const wallMs = medianOf(samples, "wallMs");
     runcMs ??= wallMs;
     print(`${manifest.name}, ${(wallMs / runcMs).toFixed(1)} times runc`, samples);
     await fleet.reset();
   }
 }
 
-function cpuOf(samples: readonly Sample[]): number {
-  return median(samples.map(({ cpuMs }) => cpuMs));
+function medianOf<Field extends string>(
+  samples: readonly Readonly<Record<NoInfer<Field>, number>>[],
+  field: Field,
+): number {
+  return median(samples.map((sample) => sample[field]));
 }
 
 function print(name: string, samples: readonly Sample[]): void {
   const [wall, cpu] = [samples.map(({ wallMs }) => wallMs), samples.map(({ cpuMs }) => cpuMs)];
   console.log(`  ${name}: ${formatMedian(wall, "ms")}, CPU ${formatMedian(cpu, "ms")}`);
-}
-
-/** Returns the memory that the processes share neither with a snapshot nor with another file. */
-function anonymousMiB(pids: readonly number[]): number {
-  const sizes = pids.map(
-    (pid) => /^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1],
-  );
-  return sizes.reduce((sum, kibibytes) => sum + Number(kibibytes) / 1024, 0);
 }

@@ -113,7 +113,7 @@ const tickMs = 10;
  * Returns the CPU milliseconds used so far. Includes exited threads, because garbage collector threads are
  * short-lived.
  */
-function cpuMsOf(pids: readonly number[]): number {
+export function cpuMsOf(pids: readonly number[]): number {
   let total = 0;
   for (const pid of pids) {
     // The process name is in parentheses and may contain any character. The state, field 3, follows it.

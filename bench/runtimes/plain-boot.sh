@@ -39,4 +39,4 @@ ip link set lo up; ip link set eth0 up; ip address add 192.0.2.2/24 dev eth0
 crun run --no-pivot -b /b c </dev/null >/p/stdout 2>/p/stderr &
 GUEST
 read -r -t 300 _listening <&5
-curl --silent --show-error --noproxy '*' http://192.0.2.2/
+busybox wget -Y off -qO- http://192.0.2.2/

@@ -2,10 +2,10 @@
 import { cpus } from "node:os";
 import { join } from "node:path";
 import { readPid } from "../../src/lab/lab-file.ts";
+import { readIfExists } from "../../src/linux/files.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { ReplicaView } from "../../src/model/views.ts";
 import type { Fleet } from "../../test/e2e/fleet.ts";
-import { run } from "../node/measure.ts";
+import { cpuMsOf, memoryUsageOf, run } from "../node/measure.ts";
 
 export interface Sample {
   readonly wallMs: number;
@@ -13,8 +13,15 @@ export interface Sample {
   readonly cpuMs: number;
 }
 
-/** Adds a replica, calls `inspect` with its processes, and removes the replica again. */
-export type TimedStart = (inspect?: (pids: readonly number[]) => void) => Promise<Sample>;
+/** A sample with the usage of the replica's own processes. */
+export interface ReplicaSample extends Sample {
+  readonly ownCpuMs: number;
+  readonly rssMiB: number;
+  readonly anonymousMiB: number;
+}
+
+/** Adds a replica, and removes it after the measurement. */
+export type TimedStart = () => Promise<ReplicaSample>;
 
 /** Pause before a measurement, so that the work of the previous step has ended. */
 const quietMs = 1_000;
@@ -31,6 +38,20 @@ function busyMs(): number {
   return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0);
 }
 
+/** Polls at a twentieth of the elapsed time, which keeps both the error and the CPU cost small. */
+async function poll<T>(
+  condition: string,
+  startedAt: number,
+  check: () => Promise<T | undefined>,
+): Promise<T> {
+  while (performance.now() - startedAt < timeoutMs) {
+    const result = await check();
+    if (result !== undefined) return result;
+    await Bun.sleep(Math.max(5, (performance.now() - startedAt) / 20));
+  }
+  throw new Error(`timed out waiting until ${condition}`);
+}
+
 /** Runs the manifest once, so that its image is prepared, and leaves `kept` replicas running. */
 export async function deploy<Manifest extends { readonly name: string }>(
   fleet: Fleet,
@@ -39,6 +60,7 @@ export async function deploy<Manifest extends { readonly name: string }>(
 ): Promise<TimedStart> {
   const { name } = manifest;
   const [client, key] = [fleet.client("n1"), { namespace: "default", name }];
+  const inMachine = ["nsenter", "--net", `--target=${readPid(join(fleet.directory, "lab"), "n1")}`];
   const path = join(fleet.directory, `${name}.json`);
   await Bun.write(path, JSON.stringify({ ...manifest, stopTimeout: "0s" }));
   await fleet.text("n1", "apply", "-f", path, "--wait", "--timeout", "5m");
@@ -48,36 +70,41 @@ export async function deploy<Manifest extends { readonly name: string }>(
     await fleet.untilExactly("n1", name, kept);
   }
 
-  /** Polls at a twentieth of the elapsed time, which keeps both the error and the CPU cost small. */
-  async function addReplica(): Promise<ReplicaView> {
+  async function start(): Promise<unknown> {
     const startedAt = performance.now();
     await client.scale(key, kept + 1);
-    for (let elapsedMs = 0; elapsedMs < timeoutMs; elapsedMs = performance.now() - startedAt) {
-      await Bun.sleep(Math.max(5, elapsedMs / 20));
-      const replica = (await client.inspect(key)).replicas[kept];
-      if (replica?.ready === true) return replica;
-    }
-    throw new Error(`the new replica of ${name} did not become ready`);
-  }
-
-  async function firstResponse({ ipv4 }: ReplicaView): Promise<unknown> {
-    const inMachine = ["nsenter", "--net", `--target=${readPid(join(fleet.directory, "lab"), "n1")}`];
-    if ("ports" in manifest) return run([...inMachine, "curl", "-fsS", "--noproxy", "*", `http://${ipv4}/`]);
-    for await (const line of client.logs(key, { follow: true, signal: AbortSignal.timeout(timeoutMs) }))
-      return line;
-    throw new Error(`${name} has no log`);
+    const { ipv4 } = await poll(`${name} is ready`, startedAt, async () =>
+      (await client.inspect(key)).replicas.find(({ replica, ready }) => replica === kept && ready),
+    );
+    // Without a probe, a replica is ready before its program listens.
+    return poll(`${name} responds`, startedAt, async () =>
+      "ports" in manifest
+        ? run([...inMachine, "busybox", "wget", "-Y", "off", "-qO-", `http://${ipv4}/`]).catch(
+            () => undefined,
+          )
+        : (
+            await Array.fromAsync(client.logs(key, { follow: false, signal: AbortSignal.timeout(timeoutMs) }))
+          )[0],
+    );
   }
 
   await scaleDown();
-  return async (inspect) => {
-    const sample = await timed(async () => firstResponse(await addReplica()));
-    inspect?.(
-      defined(
-        fleet.containers(name).find(({ replica }) => replica === kept),
-        "the new replica",
-      ).pids,
+  return async () => {
+    const sample = await timed(start);
+    const { pids } = defined(
+      fleet.containers(name).find(({ replica }) => replica === kept),
+      "the new replica",
     );
+    const usage = { ownCpuMs: cpuMsOf(pids), ...memoryUsageOf(pids), anonymousMiB: anonymousMiB(pids) };
     await scaleDown();
-    return sample;
+    return { ...sample, ...usage };
   };
+}
+
+/** Returns the memory that the processes share neither with a snapshot nor with another file. */
+function anonymousMiB(pids: readonly number[]): number {
+  const sizes = pids.map(
+    (pid) => /^RssAnon:\s+(\d+)/m.exec(readIfExists(`/proc/${pid}/status`) ?? "")?.[1] ?? "0",
+  );
+  return sizes.reduce((sum, kibibytes) => sum + Number(kibibytes) / 1024, 0);
 }
