@@ -33,11 +33,12 @@ export class TestDaemon {
   /** Starts the daemon unless it responds. Docker needs containerd. `settings` are added to daemon.json. */
   async start(settings: object = {}): Promise<void> {
     const responds = (): Promise<boolean> =>
-      this.cli("version").then(
+      this.#run([...this.#client("1s"), "version"]).then(
         () => true,
         () => false,
       );
-    if (await responds()) return;
+    const isRunning = this.#child?.exitCode === null && this.#child.signalCode === null;
+    if (isRunning || (await responds())) return;
     const { directory, enter } = this.#place;
     mkdirSync(directory, { recursive: true });
     const command = this.#name === "docker" ? await this.#dockerCommand(settings) : this.#containerdCommand();
@@ -66,10 +67,15 @@ export class TestDaemon {
 
   /** Runs `ctr -n muster` or `docker`, and returns its output. Rejects if the command fails. */
   cli(...args: readonly string[]): Promise<string> {
+    return this.#run([...this.#client("10m"), ...args]);
+  }
+
+  /** `ctr` waits for the whole `connectTimeout` if the daemon is down. */
+  #client(connectTimeout: string): readonly string[] {
     const { sockets } = this.#place;
-    const ctr = ["ctr", "--address", sockets.containerd, "--connect-timeout", "1s", "-n", "muster"];
+    const ctr = ["ctr", "--address", sockets.containerd, "--connect-timeout", connectTimeout, "-n", "muster"];
     const docker = ["docker", "--config", this.#path("client"), "--host", `unix://${sockets.docker}`];
-    return this.#run([...(this.#name === "docker" ? docker : ctr), ...args]);
+    return this.#name === "docker" ? docker : ctr;
   }
 
   /** Returns the names of all containers, including stopped ones. */
