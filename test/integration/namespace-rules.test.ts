@@ -216,6 +216,17 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       },
     );
 
+    test("the gateway does proxy ARP for other replicas, which a unikernel without routes needs", async () => {
+      const { networkNamespace } = defined(endpoints.get("shop/web"), "an endpoint");
+      for (const name of ["shop/db", "data/near"]) {
+        const { ipv4 } = defined(endpoints.get(name)?.network, "an address");
+        const { ipv4: source } = defined(endpoints.get("shop/web")?.network, "an address");
+        const arping = ["busybox", "arping", "-f", "-w", "20", "-I", "eth0", "-s", source, ipv4];
+        expect(await rig.in(networkNamespace, ...arping)).toContain(`reply from ${ipv4}`);
+      }
+      expect(await reach("shop/web", "data/near", ["tcp"])).toEqual(["ECONNREFUSED"]);
+    });
+
     test("rules stay in force while the agent is down and after it restarts", async () => {
       const machine = defined(rig.machines[1], "a machine");
       await machine.kill();

@@ -17,6 +17,7 @@ import {
   type Route,
   type RoutingRule,
 } from "../kernel/routing.ts";
+import { interfacePrefix } from "../kernel-names.ts";
 import { replaceRulesScript } from "../nft-table.ts";
 import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
 import { refusingChain } from "./rule-table.ts";
@@ -36,7 +37,7 @@ export function isGateRule(preference: number): boolean {
 
 const routes: readonly Route[] = [
   // Exempt the gateway address. Proxy ARP needs a successful route lookup for that address, and ARP packets
-  // bypass the nftables table that sets the mark.
+  // are marked only if the kernel supports `proxyArpScript`.
   { to: `${replicaGateway.ipv4}/32`, link: 0, type: "throw", table: closedTable },
   { to: "0.0.0.0/0", link: 0, type: "blackhole", table: closedTable },
   { to: "::/0", link: 0, type: "blackhole", table: closedTable },
@@ -63,10 +64,24 @@ const rules = ([4, 6] as const).flatMap((version): readonly RoutingRule[] => [
   },
 ]);
 
+/**
+ * Returns a script that marks the replicas' ARP packets, so that proxy ARP covers every routed address. A
+ * unikernel with the prefix length 0 needs this. ARP is never forwarded, so the table may outlive the gate.
+ */
+function proxyArpScript(table: string): string {
+  return [
+    `add table arp ${table}`,
+    `flush table arp ${table}`,
+    `add chain arp ${table} pass { type filter hook input priority 0; policy accept; }`,
+    `add rule arp ${table} pass iifname "${interfacePrefix}*" meta mark set ${passMark}`,
+    "",
+  ].join("\n");
+}
+
 export class Gate {
   readonly #table: ManagedTable;
   readonly #routing: NetlinkSocket;
-  readonly #text: string;
+  readonly #texts: readonly string[];
   #isWanted = false;
 
   /** `rules` is the name of the isolation table. */
@@ -76,7 +91,7 @@ export class Gate {
     // The script's first line adds a chain that already exists in the isolation table. That line is a no-op,
     // unless the isolation table was just deleted: in that case the whole script fails and the gate stays
     // closed.
-    this.#text = `add chain inet ${rules} ${refusingChain}\n${replaceRulesScript(table, [
+    const text = `add chain inet ${rules} ${refusingChain}\n${replaceRulesScript(table, [
       "chain pass { type filter hook prerouting priority 300; policy accept;",
       `meta mark set meta mark or ${passMark}`,
       "}",
@@ -87,6 +102,8 @@ export class Gate {
         "}",
       ]),
     ])}`;
+    // The second script is for kernels without the nftables family `arp`.
+    this.#texts = [text + proxyArpScript(table), text];
   }
 
   /** Opens the gate. Call this after the isolation rules are written. */
@@ -101,7 +118,7 @@ export class Gate {
    */
   async repair(): Promise<readonly string[]> {
     if (!this.#isWanted) return [];
-    const repairs = await this.#table.write(this.#text);
+    const repairs = await this.#table.write(...this.#texts);
     const added = [
       ...routes.map((route) => addIfMissing(() => addRoute(this.#routing, route))),
       ...rules.map((rule) => addIfMissing(() => addRule(this.#routing, rule))),
