@@ -6,9 +6,14 @@ import type { DeploymentKey } from "../api/deployments.ts";
 import { LabError } from "./errors.ts";
 import type { Lab } from "./lab.ts";
 import { innerPid, isAlive, killProcess } from "./processes.ts";
-import type { CohortView, DeploymentView } from "../model/views.ts";
+import type { CohortView, DeploymentView, ReplicaView } from "../model/views.ts";
 import { until } from "./until.ts";
-import { DeploymentObserver, sleepsWithoutProcess, type LiveContainer } from "./deployment-observer.ts";
+import {
+  DeploymentObserver,
+  showsKilledVm,
+  sleepsWithoutProcess,
+  type LiveContainer,
+} from "./deployment-observer.ts";
 
 /**
  * The kinds of failure that run by default. `replica` kills a container's main process. `holder` cuts the
@@ -130,7 +135,10 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
       if (!sleepsWithoutProcess(view) && observer.live().length < view.desired)
         return `${observer.live().length} of ${view.desired} replicas are running`;
       const now = await observer.deployment();
-      const missing = now === undefined ? "no node responds" : observer.missing(now);
+      if (now === undefined) return "no node responds";
+      if (injection.replica !== undefined && showsKilledVm(now, injection.replica))
+        return "the VM has not restarted yet";
+      const missing = observer.missing(now);
       if (missing !== undefined) return missing;
       // A leader that has lost its quorum takes a moment to notice, and meanwhile still reports the
       // deployment as healthy. So check that a majority of the voters has power.
@@ -245,6 +253,8 @@ interface Injection {
   readonly machines: readonly [string, ...string[]];
   /** The affected machines that lose power. */
   readonly poweredOff: readonly string[];
+  /** The replica whose process is killed, as it was before. */
+  readonly replica?: ReplicaView;
   readonly hasHit: () => boolean;
   /** Injects the failure. May resolve well after the failure has taken effect. */
   readonly inject: () => Promise<void>;
@@ -272,7 +282,7 @@ function chooseInjection(
         if (members.includes(first)) lab.thaw(replica.nodeName, container);
     };
     const hasHit = (): boolean => !isAlive(first);
-    return { machines: [replica.nodeName], poweredOff: [], hasHit, inject, repair: async () => {} };
+    return { machines: [replica.nodeName], poweredOff: [], replica, hasHit, inject, repair: async () => {} };
   }
   if (victim === "majority") {
     const voters = votersOf(cohort).map(({ name }) => name);

@@ -19,7 +19,17 @@ export interface LiveContainer {
 
 /** Returns whether the cgroups of the deployment's sleeping replicas are empty. */
 export function sleepsWithoutProcess({ spec }: DeploymentView): boolean {
-  return spec.sleep?.mode === "stop" && spec.template.runtime === "process";
+  return spec.sleep?.mode === "stop" && ["process", "vm", "docker"].includes(spec.template.runtime ?? "");
+}
+
+/**
+ * Returns whether a view still describes a killed VM. The next QEMU process exists long before its guest has
+ * booted, so a process does not prove a recovery.
+ */
+export function showsKilledVm({ spec, replicas }: DeploymentView, killed: ReplicaView): boolean {
+  if (spec.template.runtime !== "vm" || killed.sleep !== undefined) return false;
+  const now = replicas.find(({ replica }) => replica === killed.replica);
+  return now?.nodeName === killed.nodeName && now.restarts === killed.restarts;
 }
 
 export class DeploymentObserver {
