@@ -199,6 +199,14 @@ test("inspect shows the reservation, and the limits if they differ", async () =>
   expect(refused.errors).toContain("reserves more memory (1Gi) than its limit (64Mi)");
 });
 
+test("inspect shows warm starts and the kernel of a unikernel", async () => {
+  await muster(["run", "--name", "clone", "--runtime", "vm", "--warm", "-p", "80", "-r", "0", "nginx"]);
+  expect((await muster(["inspect", "clone"])).out).toMatch(/^warm: +true$/m);
+  const flags = ["--runtime", "vm", "--vm-boot", "/site", "-r", "0"];
+  expect(await muster(["run", "--name", "kernel", ...flags, "site"])).toMatchObject({ code: 0 });
+  expect((await muster(["inspect", "kernel"])).out).toMatch(/^boot: +\/site$/m);
+});
+
 test("placement flags accept Docker's syntax and the short form", async () => {
   const flags =
     "--constraint node.labels.disk==ssd --constraint runs!=db --prefer zone=a --tolerate gpu --per-node 2";

@@ -97,6 +97,8 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
     facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
   const { allow, aliases, application, after, update, place, guarantee } = view.spec;
   if (template.runtime !== undefined) facts.push(["runtime", template.runtime]);
+  if (template.vm !== undefined) facts.push(["boot", template.vm.boot]);
+  if (template.warm === true) facts.push(["warm", "true"]);
   facts.push(...scaleFacts(view));
   if (aliases !== undefined) facts.push(["aliases", aliases.join(", ")]);
   if (allow !== undefined) facts.push(["allow", allow.join(", ")]);
