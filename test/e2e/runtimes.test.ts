@@ -128,6 +128,8 @@ describe.skipIf(!canRun("one spec on every runtime", programs))("one spec on eve
   });
 
   test.if(process.arch === "x64")("a unikernel's output and exit code reach muster run", async () => {
+    // In a namespace with an editor, the agent restricts the capabilities of Linux containers.
+    await fleet.text("n1", "access", "add", "nobody", "--role", "editor", "-n", "default");
     const root = await buildUnikernel(fleet.directory);
     await pushExampleImages(fleet, { "library/kernel:1": { trees: [root], settings: [] } });
     const flags = ["--rm", "--runtime", "vm", "--vm-boot", join(root, "kernel")];

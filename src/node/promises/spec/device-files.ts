@@ -7,6 +7,7 @@
  */
 import { machineAccessOf } from "../../../model/permissions/machine-access.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { runtimeKindOf, supports } from "../../../model/runtimes/runtime-table.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 
 const mknodCapability = "MKNOD";
@@ -16,7 +17,7 @@ const mknodCapability = "MKNOD";
  * host access is left unchanged, because editors can neither change such a replica nor exec into it.
  */
 export function withoutDeviceFiles(spec: ContainerSpec, template: ReplicaTemplate): ContainerSpec {
-  if (machineAccessOf(template).length > 0) return spec;
+  if (machineAccessOf(template).length > 0 || !supports(runtimeKindOf(template), "capabilities")) return spec;
   const { add = [], drop = [] } = spec.capabilities ?? {};
   return {
     ...spec,
