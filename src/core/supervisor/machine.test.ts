@@ -397,6 +397,13 @@ describe("release", () => {
     expect(harness.fail("ensure-image").reports).toEqual(["stopped 0"]);
   });
 
+  test.each(["vm", "runc"])("aborts a create only if it boots a VM (%s)", (runtime) => {
+    const harness = new Harness().admit({ ...web, template: { ...web.template, runtime } });
+    harness.done("ensure-image").done("attach").release();
+    expect(harness.kinds.includes("abort")).toBe(runtime === "vm");
+    expect(harness.fail("create").steps).toEqual(["remove 0"]);
+  });
+
   test("of an unknown promise is confirmed, and a late award is refused even after a restart", () => {
     const harness = new Harness().release();
     expect(harness.reports).toEqual(["stopped 0 not in this node's book"]);

@@ -394,8 +394,8 @@ export type SupervisorEffect =
    */
   | StepEffect
   /**
-   * Cancel the `ensure-image` step in flight. The cancelled step still results in `step-done` or
-   * `step-failed`.
+   * Cancel the `ensure-image` or `create` step in flight. The cancelled step still results in `step-done`
+   * or `step-failed`.
    */
   | { readonly kind: "abort"; readonly promise: PromiseId; readonly container: string }
   | ProbeEffect

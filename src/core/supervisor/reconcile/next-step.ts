@@ -38,7 +38,8 @@ export function partMove(
 ): Move {
   const isReleased = instance.entry.desired === "released";
   if (part.inFlight !== undefined) {
-    const isObsolete = isReleased && part.inFlight.step === "ensure-image";
+    const { step: name } = part.inFlight;
+    const isObsolete = isReleased && (name === "ensure-image" || (name === "create" && isVm(instance)));
     return isObsolete && !part.isAborting ? { kind: "abort" } : idle;
   }
   if (blocksContainers(instance)) return idle;
@@ -73,9 +74,12 @@ function startMove(
  * A sleeping replica's next containers are created in advance, so that a wake only has to start them. A VM is
  * not, because a created VM already has its memory.
  */
-function sleepingMove({ entry, parts }: Instance, { state }: Part): Move {
-  const isVm = runtimeOf(entry.terms.template).adapter === "vm";
-  return isVm || state.kind === "created" || parts.some(mayRun) ? idle : step("create");
+function sleepingMove(instance: Instance, { state }: Part): Move {
+  return isVm(instance) || state.kind === "created" || instance.parts.some(mayRun) ? idle : step("create");
+}
+
+function isVm({ entry }: Instance): boolean {
+  return runtimeOf(entry.terms.template).adapter === "vm";
 }
 
 /**
