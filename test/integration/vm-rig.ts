@@ -1,7 +1,7 @@
 /** A real VM runtime with its own temporary directory and cgroup, for tests and benchmarks. */
 import { join } from "node:path";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
-import { qemuProgram } from "../../src/adapters/runtimes/vm/prepare/trial-boot.ts";
+import { qemuProgram } from "../../src/adapters/runtimes/vm/host/qemu-command.ts";
 import type { VmRuntimeOptions } from "../../src/adapters/runtimes/vm/vm-containers.ts";
 import { VmRuntime, vmRuntimeDefaults } from "../../src/adapters/runtimes/vm/vm-runtime.ts";
 import type { ExecRequest, ExecSession } from "../../src/model/container/exec.ts";

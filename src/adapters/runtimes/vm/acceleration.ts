@@ -8,7 +8,8 @@ import { tryLock } from "../../../linux/file-lock.ts";
 import { readIfExists } from "../../../linux/files.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { guestFiles, type GuestFiles } from "./guest-files.ts";
-import { qemuProgram, trialBoot } from "./prepare/trial-boot.ts";
+import { qemuProgram } from "./host/qemu-command.ts";
+import { trialBoot } from "./prepare/trial-boot.ts";
 
 export type Acceleration = "kvm" | "emulated";
 

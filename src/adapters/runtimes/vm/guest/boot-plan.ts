@@ -1,6 +1,5 @@
 /** The host's preparation for a Linux guest: the bundle, the root disk and QEMU's command line. */
 import { chmodSync, readFileSync, statSync } from "node:fs";
-import { availableParallelism } from "node:os";
 import type { ImageCache } from "../../image-cache.ts";
 import type { NewContainer } from "../../monitored/container-kind.ts";
 import { allCapabilities, grantCapabilities } from "../../monitored/process-config/capabilities.ts";
@@ -13,12 +12,13 @@ import type { Bundles } from "../../oci/bundles.ts";
 import { acceleration } from "../acceleration.ts";
 import { guestFiles } from "../guest-files.ts";
 import { rootDisk } from "../host/disks.ts";
-import { networkArguments, type QemuMachine } from "../host/qemu-command.ts";
+import { networkArguments, tscKilohertz, type QemuMachine } from "../host/qemu-command.ts";
 import type { QemuLaunch } from "../host/sandbox-config.ts";
 import type { GuestLink } from "../host/tap.ts";
 import { vmPaths } from "../host/vm-paths.ts";
-import { deviceArguments, guestSize, memoryLimitOf, type GuestDevices } from "./devices.ts";
+import { deviceArguments, memoryLimitOf, type GuestDevices } from "./devices.ts";
 import { guestConfig, type GuestConfig } from "./guest-config.ts";
+import { linuxMachine } from "./linux-machine.ts";
 
 export interface BootPlan {
   readonly launch: QemuLaunch;
@@ -53,12 +53,8 @@ export async function planBoot(
     hasShares: config.shares.length > 0,
     hasInit: init !== undefined,
   };
-  const host = { cpus: availableParallelism(), acceleration: await acceleration(context.guestDirectory) };
   const machine: QemuMachine = {
-    isArm: process.arch === "arm64",
-    type: "microvm",
-    acceleration: host.acceleration,
-    ...guestSize(spec, host),
+    ...(await linuxMachine(spec, await acceleration(context.guestDirectory))),
     memoryBackend: devices.hasShares ? "memory-backend-memfd,share=on" : undefined,
   };
   const { kernel, initrd } = await guestFiles(context.guestDirectory);
@@ -111,10 +107,4 @@ async function fillGuestBundle(container: NewContainer, context: PlanContext): P
 function worldReadable(path: string): string {
   if ((statSync(path).mode & 0o004) === 0) chmodSync(path, 0o644);
   return path;
-}
-
-/** On x86, BogoMIPS is twice the counter's rate in MHz. Unlike `cpu MHz`, it ignores frequency scaling. */
-function tscKilohertz(): number {
-  const bogomips = /^bogomips\s*: ([\d.]+)/m.exec(readFileSync("/proc/cpuinfo", "utf8"))?.[1];
-  return Math.round(Number(bogomips ?? 4_000) * 500);
 }

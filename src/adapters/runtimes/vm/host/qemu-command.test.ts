@@ -19,6 +19,11 @@ test("a comma in a value cannot begin another option", () => {
   expect(optionList("file", { path: "a,append=on", id: 1 })).toBe("file,path=a,,append=on,id=1");
 });
 
+test("a microvm's firmware does not depend on QEMU's release", () => {
+  expect(commandLine({})).toContain("-bios qboot.rom");
+  expect(commandLine({ type: "pc" }) + commandLine({ isArm: true })).not.toContain("-bios");
+});
+
 test("only an emulated x86 guest is told the rate of its clock", () => {
   expect(commandLine({})).toContain("tsc_early_khz=1000");
   expect(commandLine({ acceleration: "kvm" })).not.toMatch(/tsc|tcg/);

@@ -1,6 +1,9 @@
 /** The parts of QEMU's command line that every guest shares: the machine, its network and its output. */
+import { readFileSync } from "node:fs";
 import type { Acceleration } from "../acceleration.ts";
 import type { GuestLink } from "./tap.ts";
+
+export const qemuProgram: string = process.arch === "arm64" ? "qemu-system-aarch64" : "qemu-system-x86_64";
 
 export interface QemuMachine {
   readonly isArm: boolean;
@@ -33,6 +36,8 @@ export function machineArguments(machine: QemuMachine): readonly string[] {
     acceleration === "kvm"
       ? ["-accel", "kvm", "-cpu", "host"]
       : ["-accel", `tcg,tb-size=${machine.codeCacheMebibytes ?? 32}`, "-cpu", isArm ? "cortex-a72" : "max"],
+    // With SeaBIOS, QEMU 10's default, the initrd can overwrite the ACPI tables.
+    board === "microvm" ? ["-bios", "qboot.rom"] : [],
     ["-no-reboot", "-nodefaults", "-no-user-config", "-display", "none"],
     ["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"],
   ].flat();
@@ -56,4 +61,10 @@ export function logChardev(id: string, stream: "stdout" | "stderr"): string {
   // The launch script provides the container's stdout as descriptor 4.
   const logfile = `/proc/self/fd/${stream === "stdout" ? 4 : 2}`;
   return optionList("file", { id, path: "/dev/null", logfile, logappend: "on" });
+}
+
+/** On x86, BogoMIPS is twice the time stamp counter's rate in MHz. Unlike `cpu MHz`, it ignores frequency scaling. */
+export function tscKilohertz(): number {
+  const bogomips = /^bogomips\s*: ([\d.]+)/m.exec(readFileSync("/proc/cpuinfo", "utf8"))?.[1];
+  return Math.round(Number(bogomips ?? 4_000) * 500);
 }

@@ -10,8 +10,7 @@ import type { NewContainer } from "../../monitored/container-kind.ts";
 import type { OciDevice } from "../../oci/config/devices.ts";
 import { ociConfig } from "../../oci/config/oci-config.ts";
 import type { Machine } from "../../oci/machine.ts";
-import { qemuProgram } from "../prepare/trial-boot.ts";
-import { machineArguments, type QemuMachine } from "./qemu-command.ts";
+import { machineArguments, qemuProgram, type QemuMachine } from "./qemu-command.ts";
 import { vmPaths } from "./vm-paths.ts";
 
 export interface QemuLaunch {

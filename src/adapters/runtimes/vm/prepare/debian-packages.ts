@@ -2,8 +2,8 @@
 import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
+import { qemuProgram } from "../host/qemu-command.ts";
 import { runTool } from "./run-tool.ts";
-import { qemuProgram } from "./trial-boot.ts";
 
 const isArm = process.arch === "arm64";
 const apt = ["apt-get", "-qq", "-o", "DPkg::Lock::Timeout=300"] as const;
