@@ -192,7 +192,8 @@ export interface AttachOptions {
 }
 
 export interface ContainerRuntime {
-  create(spec: ContainerSpec): Promise<void>;
+  /** `signal` asks a slow create, such as a VM's boot, to clean up and reject. The create may still succeed. */
+  create(spec: ContainerSpec, signal?: AbortSignal): Promise<void>;
   start(id: string): Promise<void>;
   /**
    * Sends a signal, by number, to the container's main process. Does nothing if the process has exited.

@@ -4,10 +4,13 @@ import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
 import { basename, join } from "node:path";
+import { ProcessGuard } from "../../src/adapters/runtimes/guard/process-guard.ts";
 import { cgroupProcesses, readCgroupTree } from "../../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
-import { argumentsOf } from "../../src/adapters/runtimes/monitored/processes.ts";
+import { argumentsOf, sendSignal } from "../../src/adapters/runtimes/monitored/processes.ts";
 import { ControlChannel } from "../../src/adapters/runtimes/vm/guest/control-channel.ts";
 import { hostTool } from "../../src/adapters/runtimes/vm/host/host-tool.ts";
+import { copyFromGuest } from "../../src/adapters/runtimes/vm/sessions/guest-copy.ts";
+import { SessionPool } from "../../src/adapters/runtimes/vm/sessions/session-pool.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { runProgram } from "../../src/linux/run-program.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -18,6 +21,8 @@ import { rejection } from "../contract/runtime-rejection.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
+import { musterCommand } from "./muster-command.ts";
+import { silentLogger } from "./oci-rig.ts";
 import { execShell, logOf, makeVmRig, resultOf, untilLogged, vmPrograms, type VmRig } from "./vm-rig.ts";
 
 const mebibyte = 2 ** 20;
@@ -48,13 +53,11 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
   /** Returns the shell of the guest's own root user, outside the container. */
   const guestShell = (id: string): ControlChannel =>
     new ControlChannel(onHost(`vm/containers/${id}/run`), new SystemClock());
-  const qemuPid = (id: string): number =>
-    defined(
-      cgroupProcesses(readCgroupTree(), `${rig.options.cgroupParent}/${id}`).find((pid) =>
-        argumentsOf(pid)[0]?.startsWith("qemu"),
-      ),
-      "QEMU in the container's cgroup",
+  const pidsOf = (id: string, program = ""): readonly number[] =>
+    cgroupProcesses(readCgroupTree(), `${rig.options.cgroupParent}/${id}`).filter((pid) =>
+      basename(argumentsOf(pid)[0] ?? "").startsWith(program),
     );
+  const qemuPid = (id: string): number => defined(pidsOf(id, "qemu")[0], "QEMU in the container's cgroup");
   const get = (url: string): Promise<string> =>
     waitFor(`${url} responds`, async () => {
       const wget = ["ip", "netns", "exec", namespace("client"), "busybox", "wget", "-Y", "off", "-qO-", url];
@@ -99,7 +102,9 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
     beforeAll(async () => {
       for (const name of ["data,1", "fixed"]) mkdirSync(onHost(name));
       writeFileSync(onHost("file"), "bound\n");
-      const script = `trap 'seq 30000; echo last >&2; exit 7' TERM
+      // devmem writes to /dev/mem through a shared mapping, and does not flush it.
+      const lastWrites = "seq 30000 >/data/last; ln -s /data/last /dev/mem; busybox devmem 0 8 0x58";
+      const script = `trap 'seq 30000; echo last >&2; ${lastWrites}; exit 7' TERM
         httpd -h /etc; httpd -p 0.0.0.0:81; httpd -p 127.0.0.1:82; echo up >/dev/stdout; sleep 9999 & wait`;
       await run(
         spec("web", script, {
@@ -144,6 +149,11 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
       );
       expect(readdirSync(onHost("fixed"))).toEqual([]);
       expect(readdirSync(onHost("data,1")).toSorted()).toEqual(["nested", "new", "root"]);
+    });
+
+    test("the guest's kernel leaves the program its memory", async () => {
+      const kibibytes = await output("busybox awk '/MemAvailable/ { print $2 }' /proc/meminfo");
+      expect(1024 * Number(kibibytes)).toBeGreaterThan(48 * mebibyte);
     });
 
     test("QEMU has no privileges, and does not see the host's files", () => {
@@ -205,6 +215,18 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
       );
     });
 
+    test("a copy that is abandoned before its first read ends its session", async () => {
+      await output("busybox truncate -s 1G /tmp/large");
+      const clock = new SystemClock();
+      const sessions = new SessionPool(onHost("vm/containers/web/run"), guestShell("web"), clock);
+      const expired = {
+        now: () => 0,
+        at: (_time: number, action: () => void) => clock.at(clock.now(), action),
+      };
+      await copyFromGuest(sessions, { id: "web", path: "/tmp/large" }, expired);
+      await waitFor("tar is gone", async () => !(await guestShell("web").run("ps")).includes("tar c"));
+    });
+
     test("limit hits and usage are the program's, and an idle program uses no CPU time", async () => {
       await output(
         "dd if=/dev/zero of=/dev/null bs=90M count=1; for i in $(seq 20); do sleep 999 & echo $! >>/tmp/pids; done",
@@ -244,10 +266,13 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
       });
     });
 
-    test("a signal ends the program, with its exit code and all its output", async () => {
+    test("a signal ends the program, with its exit code, all its output and its last writes", async () => {
       await runtime.signal("web", SIGTERM);
       expect(await exited("web")).toMatchObject({ exitCode: 7, oomKilled: false });
       expect(await logOf(runtime, "web")).toHaveLength(30_002);
+      expect(readFileSync(onHost("data,1/last"), "utf8")).toMatch(/^X\n2\n[\d\n]+\n30000\n$/);
+      await waitFor("virtiofsd exits too", () => pidsOf("web").length === 0);
+      expect((await exited("web")).message).toBeUndefined();
       expect((await gather(await runtime.copyOut("web", "/data/new"))).length).toBeGreaterThan(0);
       expect((await rejection(runtime.copyOut("web", "/etc"))).message).toContain(
         "only files in its volumes",
@@ -308,7 +333,48 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
     expect(argumentsOf(pid)).toEqual([]);
   });
 
+  test("an aborted create stops its boot, and leaves nothing", async () => {
+    const abort = new AbortController();
+    const creating = rejection(runtime.create(spec("aborted", "true"), abort.signal));
+    await waitFor("QEMU runs", () => guestShell("aborted").isConnected);
+    abort.abort();
+    await creating;
+    expect([pidsOf("aborted"), existsSync(onHost("vm/containers/aborted"))]).toEqual([[], false]);
+  });
+
   describe.skipIf(!isLong)("in the long run", () => {
+    const runWriter = async (id: string): Promise<void> => {
+      await run(
+        spec(id, "while echo >>/kept/file; do echo wrote; sleep 1; done", { imageVolumes: ["/kept"] }),
+      );
+      await untilLogged(runtime, id, "wrote");
+    };
+
+    test("a VM whose virtiofsd dies is killed, even while no agent runs", async () => {
+      await runWriter("orphan");
+      await runtime.close();
+      for (const pid of pidsOf("orphan", "virtiofsd")) sendSignal(pid, SIGKILL);
+      await waitFor("the VM is gone", () => pidsOf("orphan").length === 0);
+      runtime = rig.open();
+      expect(await exited("orphan")).toMatchObject({
+        exitCode: 137,
+        message: expect.stringContaining("virtiofsd"),
+      });
+    });
+
+    test("the guard kills a VM and its virtiofsd when the lease expires", async () => {
+      const command = [...musterCommand, "internal-guard"];
+      const guard = new ProcessGuard(
+        { log: silentLogger },
+        { directory: onHost("leases"), command, cgroupParent: rig.options.cgroupParent },
+      );
+      await runWriter("leased-0");
+      await guard.hold("leased", guard.now() + 1_000);
+      await guard.close();
+      await waitFor("the VM is gone", () => pidsOf("leased-0").length === 0);
+      expect((await exited("leased-0")).exitCode).toBe(137);
+    });
+
     test("a CPU limit gives several CPUs, sessions are limited, and a killed QEMU ends them all", async () => {
       await run(spec("wide", "nproc; exec sleep 999", { cpuMillis: 1_500 }));
       await untilLogged(runtime, "wide", String(Math.min(2, navigator.hardwareConcurrency)));

@@ -73,7 +73,7 @@ export class RuntimeRouter implements ContainerRuntime {
     this.#loaded = [ports.oci, ports.process];
   }
 
-  async create(spec: ContainerSpec): Promise<void> {
+  async create(spec: ContainerSpec, signal?: AbortSignal): Promise<void> {
     const kind = runtimeKindOf(spec);
     const unsupported = unsupportedIn(spec, kind);
     if (unsupported !== undefined) throw badSpec(spec.id, unsupported);
@@ -82,6 +82,7 @@ export class RuntimeRouter implements ContainerRuntime {
     this.#routes.set(spec.id, { runtime, kind });
     await runtime.create(
       lacks.length === 0 ? spec : { ...spec, labels: { ...spec.labels, [kindLabel]: kind } },
+      signal,
     );
     if (spec.replaces !== undefined) this.#routes.delete(spec.replaces);
   }

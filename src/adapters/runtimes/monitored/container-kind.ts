@@ -20,6 +20,8 @@ export interface MonitoredContainer {
 /** A container being created. Nothing is on disk until `open` is called. */
 export interface NewContainer extends MonitoredContainer {
   readonly spec: ContainerSpec;
+  /** See `ContainerRuntime.create`. */
+  readonly signal?: AbortSignal | undefined;
   /** Directory of the image volumes, which a replacement container inherits. */
   readonly volumes: string;
   /** Creates the bundle directory, with its metadata and log. */

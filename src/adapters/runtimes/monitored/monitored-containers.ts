@@ -126,18 +126,19 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#logChanges = new LogChanges({ clock, inotify: this.#inotify, changed });
   }
 
-  async create(spec: ContainerSpec): Promise<void> {
+  async create(spec: ContainerSpec, signal?: AbortSignal): Promise<void> {
     const { paths } = this.#container(spec.id);
-    if (!existsSync(paths.pid) || this.#metas.read(paths) === undefined) await this.#createFresh(spec);
+    if (!existsSync(paths.pid) || this.#metas.read(paths) === undefined)
+      await this.#createFresh(spec, signal);
     if (spec.replaces !== undefined) await this.remove(spec.replaces);
   }
 
-  async #createFresh(spec: ContainerSpec): Promise<void> {
+  async #createFresh(spec: ContainerSpec, signal: AbortSignal | undefined): Promise<void> {
     const opened = this.#open();
     await this.#change("create", spec.id, async () => {
       await this.#tearDown(spec.id);
       try {
-        const result = await opened.kind.make(this.#newContainer(spec, opened));
+        const result = await opened.kind.make({ ...this.#newContainer(spec, opened), signal });
         if (!result.ok) throw describeFailure(spec.id, "create", result.detail);
       } catch (error) {
         await this.#tearDown(spec.id);

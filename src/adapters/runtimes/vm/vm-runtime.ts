@@ -4,6 +4,7 @@ import { join } from "node:path";
 import type { ExecSession } from "../../../model/container/exec.ts";
 import type { FileSpec } from "../../../model/deployment/spec.ts";
 import type { LimitCounts } from "../../../model/problems/limit-hits.ts";
+import type { Clock } from "../../../ports/clock.ts";
 import type {
   AttachOptions,
   ContainerSpec,
@@ -35,6 +36,7 @@ export const vmRuntimeDefaults = {
 export class VmRuntime extends MonitoredContainers {
   readonly #opened: { kind?: VmContainers };
   readonly #root: string;
+  readonly #clock: Clock;
 
   constructor(ports: VmRuntimePorts, options: VmRuntimeOptions) {
     const opened: { kind?: VmContainers } = {};
@@ -44,14 +46,15 @@ export class VmRuntime extends MonitoredContainers {
     );
     this.#opened = opened;
     this.#root = options.root;
+    this.#clock = ports.clock;
   }
 
-  override async create(spec: ContainerSpec): Promise<void> {
+  override async create(spec: ContainerSpec, signal?: AbortSignal): Promise<void> {
     try {
-      await super.create(spec);
+      await super.create(spec, signal);
     } catch (error) {
       if (!(error instanceof Error && error.cause instanceof RestoreError)) throw error;
-      await super.create(spec);
+      await super.create(spec, signal);
     }
   }
 
@@ -109,7 +112,7 @@ export class VmRuntime extends MonitoredContainers {
   override async copyOut(id: string, path: string): Promise<AsyncIterable<Uint8Array>> {
     const guest = this.#guest(id);
     if (guest === undefined || guest.isFrozen()) return super.copyOut(id, path);
-    return copyFromGuest(guest.sessions, { id, path }).catch((error: unknown) => {
+    return copyFromGuest(guest.sessions, { id, path }, this.#clock).catch((error: unknown) => {
       throw asRuntimeError(id, "copy from", error);
     });
   }

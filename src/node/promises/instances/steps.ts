@@ -79,8 +79,8 @@ export class InstanceSteps {
   readonly #ports: InstanceStepsPorts;
   readonly #fleetPrefix: string;
   readonly #machineName: string;
-  /** Running pulls, by promise and container. */
-  readonly #pulls = new Map<string, AbortController>();
+  /** Running pulls and creates, by promise and container. */
+  readonly #aborts = new Map<string, AbortController>();
 
   constructor(ports: InstanceStepsPorts, options: { readonly fleetPrefix: string; readonly name: string }) {
     this.#ports = ports;
@@ -88,13 +88,13 @@ export class InstanceSteps {
     this.#machineName = options.name;
   }
 
-  /** Cancels a container's running image pull. */
+  /** Cancels a container's running image pull or create. */
   abort(promise: string, container: string): void {
-    this.#pulls.get(`${promise} ${container}`)?.abort();
+    this.#aborts.get(`${promise} ${container}`)?.abort();
   }
 
   close(): void {
-    for (const pull of this.#pulls.values()) pull.abort();
+    for (const step of this.#aborts.values()) step.abort();
   }
 
   /** Executes one step. Rejects with the adapter's error, which `failureOf` converts for the supervisor. */
@@ -130,7 +130,7 @@ export class InstanceSteps {
     const { step, terms } = effect;
     switch (step) {
       case "create":
-        return this.#create(effect);
+        return this.#abortable(effect, (signal) => this.#create(effect, signal));
       case "start":
         // An earlier agent run may have created the container, so the replica's API socket may not be open
         // yet.
@@ -177,7 +177,10 @@ export class InstanceSteps {
     return { networkNamespace, chosenPorts, ...omitUndefined({ network }) };
   }
 
-  async #create({ terms, endpointId, container, networkNamespace }: StepEffect): Promise<void> {
+  async #create(
+    { terms, endpointId, container, networkNamespace }: StepEffect,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { fabric, runtime, volumes, seal } = this.#ports;
     const unresolved = defined(container, "the container of a step");
     const run = {
@@ -217,6 +220,7 @@ export class InstanceSteps {
         withFencingToken(hasEditor ? withoutDeviceFiles(spec, terms.template) : spec, terms),
         image,
       ),
+      signal,
     );
   }
 
@@ -229,15 +233,22 @@ export class InstanceSteps {
     if (!result.isHealthy) throw new Error(`the hook before the stop failed: ${result.detail}`);
   }
 
-  async #pull({ promise, terms }: StepEffect, { template, pin }: ContainerRun): Promise<PinnedImage> {
-    if (!needsImages(terms.template)) return { image: noImage };
-    const key = `${promise} ${template.name}`;
+  async #pull(effect: StepEffect, { template, pin }: ContainerRun): Promise<PinnedImage> {
+    if (!needsImages(effect.terms.template)) return { image: noImage };
+    return this.#abortable(effect, (signal) => ensurePinned(this.#ports.images, template, pin, signal));
+  }
+
+  async #abortable<T>(
+    { promise, container }: StepEffect,
+    work: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    const key = `${promise} ${container?.template.name}`;
     const abort = new AbortController();
-    this.#pulls.set(key, abort);
+    this.#aborts.set(key, abort);
     try {
-      return await ensurePinned(this.#ports.images, template, pin, abort.signal);
+      return await work(abort.signal);
     } finally {
-      this.#pulls.delete(key);
+      this.#aborts.delete(key);
     }
   }
 

@@ -1,6 +1,7 @@
 /** The boot of a Linux guest, up to the point where its program can start. */
 import { chmodSync, existsSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { readIfExists } from "../../../../linux/files.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import { type Clock, pause } from "../../../../ports/clock.ts";
 import type { BundlePaths } from "../../monitored/bundle/layout.ts";
@@ -15,7 +16,8 @@ import type { QemuLauncher } from "../host/qemu-launcher.ts";
 import { stageShares, startVirtiofsd } from "../host/virtiofs.ts";
 import { vmPaths } from "../host/vm-paths.ts";
 import type { BootPlan } from "./boot-plan.ts";
-import { type ControlChannel, controlFifos, printable, ScriptError } from "./control-channel.ts";
+import { bootFailure } from "./boot-failure.ts";
+import { type ControlChannel, controlFifos, ScriptError } from "./control-channel.ts";
 import { guestFilePath } from "./guest-config.ts";
 import { programLines } from "./program-lines.ts";
 import {
@@ -42,7 +44,7 @@ const pollMs = 10;
 
 /** Boots and configures the guest. Returns the pid of the sandbox's first process. */
 export async function bootGuest(container: NewContainer, plan: BootPlan, ports: BootPorts): Promise<number> {
-  const { id, spec, paths } = container;
+  const { id, spec, paths, signal } = container;
   const { control, clock } = ports;
   const sinceMs = clock.wallMs();
   await createWritableDisk(container);
@@ -57,6 +59,8 @@ export async function bootGuest(container: NewContainer, plan: BootPlan, ports: 
       spec.terminal === true ? "terminal" : spec.stdin === true ? "pipe" : "none",
     ),
   ];
+  signal?.throwIfAborted();
+  signal?.addEventListener("abort", () => control.close());
   try {
     await control.run(allOf(lines), bootTimeoutMs);
     for (const source of plan.config.files) await control.run(allOf(fileLines(readGuestFile(paths, source))));
@@ -65,11 +69,12 @@ export async function bootGuest(container: NewContainer, plan: BootPlan, ports: 
     if (error instanceof ScriptError) throw describeFailure(id, "create", error.message);
     const log = readContainerLog(paths.log, {
       follow: false,
-      tail: 3,
+      tail: 200,
       sinceMs,
       signal: new AbortController().signal,
     });
-    const output = printable((await Array.fromAsync(log, ({ text }) => text)).join("\n"));
+    const output =
+      readIfExists(paths.ended) ?? bootFailure((await Array.fromAsync(log, ({ text }) => text)).join("\n"));
     throw failed(id, "create", `${errorMessage(error)} during its boot${output === "" ? "" : `: ${output}`}`);
   }
   return pid;
@@ -91,7 +96,7 @@ export async function launchGuest(
   chmodSync(code, 0o666);
   const created = await launcher.create(container, launch);
   if (!created.ok) throw failed(id, "create", `cannot create QEMU's sandbox: ${created.detail}`);
-  if (shares.length > 0) startVirtiofsd(container, stageShares(container, shares, mounts), tree);
+  if (shares.length > 0) startVirtiofsd(container, stageShares(container, shares, mounts), tree, created.pid);
   chmodSync(run, 0o770);
   await launcher.start(container);
   const end = clock.now() + bootTimeoutMs;

@@ -14,7 +14,7 @@ const defaultDiskMebibytes = 32 * 1024;
 
 /** Returns the path of the image's read-only EROFS disk, which all its VMs share. */
 export async function rootDisk(
-  { spec, paths }: NewContainer,
+  { spec, paths, signal }: NewContainer,
   cache: ImageCache,
   mounts: KernelMounts,
 ): Promise<string> {
@@ -24,7 +24,7 @@ export async function rootDisk(
     const overlay = { layers: spec.layers, upper: `${image}.upper`, work: `${image}.work` };
     for (const path of [image, overlay.upper, overlay.work]) mkdirSync(path);
     mountOverlay(mounts, image, overlay);
-    await hostTool(["mkfs.erofs", "--quiet", join(directory, name), image]);
+    await hostTool(["mkfs.erofs", "--quiet", join(directory, name), image], "", signal);
     mounts.unmount(image);
     chmodSync(join(directory, name), 0o444);
   });

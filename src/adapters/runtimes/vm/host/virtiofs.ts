@@ -21,9 +21,20 @@ export const virtiofsSocket = "virtiofs";
 /** The separate package of Debian 13, and the program that QEMU included until version 8. */
 const programs = { standalone: "/usr/libexec/virtiofsd", bundled: "/usr/lib/qemu/virtiofsd" };
 
-/** Joins the cgroups before `--`, drops the agent's protection from the OOM killer, and runs the rest. */
-const joinScript = `while [ "$1" != -- ]; do echo $$ >"$1" || exit; shift; done; shift
-echo 0 >/proc/self/oom_score_adj; ulimit -n "$(ulimit -Hn)"; exec "$@"`;
+/**
+ * Joins the cgroups before `--`, drops the agent's protection from the OOM killer, and runs the rest. A guest
+ * would wait forever for a dead virtiofsd, so the script then kills the sandbox, unless the program has exited
+ * or QEMU was already exiting.
+ */
+const superviseScript = `while [ "$1" != -- ]; do echo $$ >"$1" || exit; members=$1; shift; done; shift
+echo 0 >/proc/self/oom_score_adj; ulimit -n "$(ulimit -Hn)"
+"$@"; status=$?
+for pause in 0 0.1 1 1 1 1 1; do
+  sleep $pause
+  [ ! -s "$CODE_FILE" ] && grep -qx "$SANDBOX_PID" "$members" || exit
+done
+printf %s "virtiofsd, which serves the VM's mounts, exited with code $status" >"$REASON_FILE"
+kill -9 "$SANDBOX_PID"`;
 
 /** Mounts each share under its index in a new directory, and returns the directory. */
 export function stageShares(
@@ -52,11 +63,12 @@ export function stageShares(
   return root;
 }
 
-/** Starts virtiofsd in the container's cgroup. virtiofsd outlives the agent, and exits with QEMU. */
+/** Starts virtiofsd in the container's cgroup. virtiofsd outlives the agent, and ends together with QEMU. */
 export function startVirtiofsd(
   { paths, cgroup }: MonitoredContainer,
   directory: string,
   tree: CgroupTree,
+  sandboxPid: number,
 ): void {
   const command = virtiofsdCommand(directory);
   const groups = tree.mounts
@@ -64,9 +76,11 @@ export function startVirtiofsd(
     .filter((path) => existsSync(path));
   const socket = listen(vmPaths(paths).run);
   try {
-    Bun.spawn(["/bin/sh", "-c", joinScript, paths.directory, ...groups, "--", ...command], {
+    Bun.spawn(["/bin/sh", "-c", superviseScript, paths.directory, ...groups, "--", ...command], {
       stdio: ["ignore", "ignore", "ignore", socket],
-      ...{ env: {}, cwd: "/", detached: true },
+      env: { SANDBOX_PID: String(sandboxPid), CODE_FILE: vmPaths(paths).code, REASON_FILE: paths.ended },
+      cwd: "/",
+      detached: true,
     }).unref();
   } finally {
     closeSync(socket);

@@ -1,9 +1,10 @@
 /** Copies between a tar archive and a running guest, with the guest's own busybox, so the image needs no `tar`. */
 import { posix } from "node:path";
 import { ArchiveError } from "../../../../linux/tar-reader.ts";
+import type { Clock } from "../../../../ports/clock.ts";
 import { RuntimeError } from "../../../../ports/container-runtime.ts";
 import { asRuntimeError } from "../../monitored/runtime-failure.ts";
-import { printable } from "../guest/control-channel.ts";
+import { guestTimeoutMs, printable } from "../guest/control-channel.ts";
 import { programPidFile } from "../guest/program-lines.ts";
 import { quote, sh } from "../guest/shell.ts";
 import { checkedArchive } from "./checked-archive.ts";
@@ -21,6 +22,7 @@ const busybox = "/proc/self/fd/9/busybox";
 export async function copyFromGuest(
   sessions: SessionPool,
   target: GuestPath,
+  clock: Pick<Clock, "at" | "now">,
 ): Promise<AsyncIterable<Uint8Array>> {
   const { path, parent, name } = partsOf(target);
   const script = `${sh`[ -e ${path} ] || [ -L ${path} ] || { echo there is no ${path} >&2; exit 1; }`}
@@ -32,7 +34,11 @@ exec ${busybox} ${sh`tar c -C ${parent} ./${name}`}`;
     throw copyFailure(target, error);
   };
   const first = await chunks.next().catch(fail);
+  // A caller may drop the archive unread, which would hold one of the VM's few sessions forever.
+  const cancelExpiry = clock.at(clock.now() + guestTimeoutMs, () => session.abort());
+  void session.exitCode.then(cancelExpiry);
   async function* all(): AsyncGenerator<Uint8Array> {
+    cancelExpiry();
     try {
       for (let next = first; next.done !== true; next = await chunks.next().catch(fail)) yield next.value;
     } finally {
