@@ -30,11 +30,12 @@ export const crashExitCode = 255;
 
 /**
  * Runs QEMU, and exits with its status. If the file `code` exists, a successful QEMU's guest reports the
- * status there. With a terminal, the guest does the line editing.
+ * status there. With a terminal, the guest does the line editing. A clone reads its state from a pipe on
+ * descriptor 5, because QEMU 10 prints a deprecation warning for a regular file.
  */
 export const launchScript: string = `[ ! -t 0 ] || stty raw -echo -onlcr
-[ ! -e ${sandboxFile("state")} ] || exec 5<${sandboxFile("state")}
-"$@" 4>&1 >/dev/null || exit
+state=${sandboxFile("state")}
+if [ -e $state ]; then { cat $state | "$@" 5<&0 <&6 6<&-; } 6<&0; else "$@"; fi 4>&1 >/dev/null || exit
 [ -e code ] || exit 0
 read -r code _ <code
 case $code in [0-9] | [1-9][0-9] | 1[0-9][0-9] | 2[0-4][0-9] | 25[0-5]) exit "$code" ;; esac
