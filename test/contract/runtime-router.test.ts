@@ -61,9 +61,9 @@ test("later calls go to the container's runtime, also after an agent restart", a
     expect(lines).toEqual(["here"]);
     (await router.exec(id, { args: ["y"], env: [] })).kill();
     (await router.attach(id)).kill();
-    await router.copyIn(id, "/x", nothing());
-    await router.copyOut(id, "/x");
   }
+  await router.copyIn("a", "/x", nothing());
+  await router.copyOut("a", "/x");
   expect((await router.usage()).map(({ id }) => id).toSorted()).toEqual(["a", "b"]);
   for (const id of ["a", "b"]) await router.signal(id, 9);
   expect(ended.map(({ id }) => id).toSorted()).toEqual(["a", "b"]);

@@ -72,7 +72,9 @@ describe.skipIf(!canRun("one spec on every runtime", programs))("one spec on eve
         for (const version of ["1", "2"]) await apply(runtime, version);
       });
       for (const { machine, container } of fleet.containers("web"))
-        expect(readdirSync(join(fleet.dataDirectory(machine), runtime, "containers"))).toContain(container);
+        expect(readdirSync(join(fleet.dataDirectory(machine), "runtimes", runtime, "containers"))).toContain(
+          container,
+        );
       expect(await fleet.text("n2", "exec", "web", "--", "sh", "-c", "echo $VERSION")).toBe("2\n");
       if (runtime === "vm") expect(await fleet.text("n3", "ps")).toMatch(/emulated|kvm/);
     });
@@ -110,7 +112,7 @@ describe.skipIf(!canRun("one spec on every runtime", programs))("one spec on eve
       await fleet.lab("start", machine);
       await startDaemons();
       await fleet.untilAllAlive();
-      const state = join(fleet.dataDirectory(machine), runtime, "containers");
+      const state = join(fleet.dataDirectory(machine), "runtimes", runtime, "containers");
       await waitFor(`${machine} removes the old container`, () => readdirSync(state).length === 0);
     });
   });

@@ -11,8 +11,6 @@ import { linuxMachine } from "../guest/linux-machine.ts";
 import { machineArguments, qemuProgram, tscKilohertz } from "../host/qemu-command.ts";
 import { sandboxFile } from "../host/sandbox-config.ts";
 
-export { qemuProgram };
-
 const timeoutSeconds = { kvm: 10, emulated: 600 };
 const pollMs = 10;
 const [input, output] = controlFifos;

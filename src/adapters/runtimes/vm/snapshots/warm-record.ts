@@ -9,7 +9,7 @@ import type { NewContainer } from "../../monitored/container-kind.ts";
 import type { BootPlan } from "../guest/boot-plan.ts";
 import { deviceArguments } from "../guest/devices.ts";
 import { vmPaths } from "../host/vm-paths.ts";
-import { qemuProgram } from "../prepare/trial-boot.ts";
+import { qemuProgram } from "../host/qemu-command.ts";
 import { identityFiles } from "./clone-lines.ts";
 
 export const linksSchema = v.array(v.object({ mac: v.string(), addresses: v.array(v.string()) }));
