@@ -4,8 +4,8 @@ import type { ControlChannel } from "./control-channel.ts";
 
 /** 0A is the state of a listening TCP socket, and 07 that of an unconnected UDP socket. */
 const script =
-  "grep -m 64 -oE '[0-9A-F]+:.... 0+:0000 0[A7]' /proc/net/tcp /proc/net/tcp6 /proc/net/udp /proc/net/udp6; :";
-const line = /^\/proc\/net\/(tcp|udp)6?:([0-9A-F]{8,32}):([0-9A-F]{4}) /gm;
+  "grep -m 64 -F -e ':0000 0A ' -e ':0000 07 ' /proc/net/tcp /proc/net/tcp6 /proc/net/udp /proc/net/udp6; :";
+const line = /^\/proc\/net\/(tcp|udp)6?: *\d+: ([0-9A-F]{8,32}):([0-9A-F]{4}) /gm;
 /** 127.0.0.0/8, also as a mapped address, and ::1. The words of an address are little-endian. */
 const loopback = /^((0{16}FFFF0000)?.{6}7F|0{24}01000000)$/;
 

@@ -15,7 +15,15 @@ import type { GuestLink } from "../host/tap.ts";
 
 const freezer = `/sys/fs/cgroup${guestCgroup}/cgroup.freeze`;
 
-export const freezeScript: string = `echo 1 >${freezer}`;
+/**
+ * Freezes the program once it has used no CPU time for 0.1 s, or after 2 s. Every clone would repeat any
+ * unfinished work, such as closing the probe's connection.
+ */
+export const freezeScript: string = `tries=20 before=
+while read -r _ used </sys/fs/cgroup${guestCgroup}/cpu.stat && [ "$used" != "$before" ] && [ $((tries--)) -gt 0 ]; do
+  before=$used; read -r -t 0.1 _ <>/run/never
+done
+echo 1 >${freezer}`;
 
 /** Sets the clock, which stops while a VM is paused, and the host name. Then lets the program continue. */
 export function thawScript(hostname: string, wallMs: number): string {
