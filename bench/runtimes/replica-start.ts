@@ -34,8 +34,11 @@ export async function timed(work: () => Promise<unknown>): Promise<Sample> {
   return { wallMs: performance.now() - wallMs, cpuMs: busyMs() - cpuMs };
 }
 
+/** Returns the machine's CPU time, without that of this script. */
 function busyMs(): number {
-  return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0);
+  const { user, system } = process.cpuUsage();
+  const all = cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0);
+  return all - (user + system) / 1_000;
 }
 
 /** Polls at a twentieth of the elapsed time, which keeps both the error and the CPU cost small. */
@@ -76,7 +79,8 @@ export async function deploy<Manifest extends { readonly name: string }>(
     const { ipv4 } = await poll(`${name} is ready`, startedAt, async () =>
       (await client.inspect(key)).replicas.find(({ replica, ready }) => replica === kept && ready),
     );
-    // Without a probe, a replica is ready before its program listens.
+    // An HTTP probe has received the first response. Without one, a replica is ready before its program listens.
+    if ("probes" in manifest) return undefined;
     return poll(`${name} responds`, startedAt, async () =>
       "ports" in manifest
         ? run([...inMachine, "busybox", "wget", "-Y", "off", "-qO-", `http://${ipv4}/`]).catch(
