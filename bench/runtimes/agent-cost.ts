@@ -1,7 +1,6 @@
 /** The memory and child processes of agents that run only runc, beside agents of a build without the other runtimes. */
-import { statSync } from "node:fs";
-import { basename } from "node:path";
-import { allPids, argumentsOf } from "../../src/lab/processes.ts";
+import { readdirSync } from "node:fs";
+import { readIfExists } from "../../src/linux/files.ts";
 import { Fleet } from "../../test/e2e/fleet.ts";
 import { buildRelease } from "../../test/e2e/release-programs.ts";
 import { median, memoryUsageOf } from "../node/measure.ts";
@@ -36,14 +35,11 @@ export async function measureAgent(baseline: string | undefined): Promise<void> 
   }
 }
 
-/** Returns the names of the processes in the first machine's PID namespace. */
+/** Returns the names of the first machine's processes, from the machine's own /proc. */
 function processNames(fleet: Fleet): readonly string[] {
-  const own = fleet.agentPids("n1").map(pidNamespaceOf);
-  return allPids()
-    .filter((pid) => own.includes(pidNamespaceOf(pid)))
-    .map((pid) => basename(argumentsOf(pid)?.[0] ?? ""));
-}
-
-function pidNamespaceOf(pid: number): number | undefined {
-  return statSync(`/proc/${pid}/ns/pid`, { throwIfNoEntry: false })?.ino;
+  const proc = `/proc/${fleet.agentPids("n1")[0]}/root/proc`;
+  return readdirSync(proc)
+    .filter((name) => /^\d+$/.test(name))
+    .flatMap((pid) => readIfExists(`${proc}/${pid}/comm`)?.trim() ?? [])
+    .toSorted();
 }
