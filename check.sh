@@ -11,14 +11,15 @@ set -euo pipefail
 
 checks=(types format lint simulation fleets build cross house unit contract integration e2e)
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
-parts=(upgrade ingress failover data network runtime commands)
+parts=(upgrade ingress failover data network vm runtime commands)
 declare -A part_pattern=(
   [upgrade]='/(upgrade|outdated|stored-fleet|packages)\.'
   [ingress]='/(ingress|token-proxy|routes)'
   [failover]='/(death|agent-kill|agent-process|chaos|machine-loss|forget|application|lab)\.'
   [data]='/(store|volume|moving|backup|nightly-copy|full-disk|bootstrap|secrets)'
   [network]='/(transport|relayed|identity|fabric|host-fabric|cni|overlay|tunnel|balancer|name|network|nic|packet|routing|gateways|forward|kept-table|own-addresses|echo|encryption)'
-  [runtime]='/(container|oci|image|node-images|process|runtime|guard|prober|apparmor|systemd|exec|spec|several|streams)'
+  [vm]='[/.](vm|warm|unikernel)[.-]'
+  [runtime]='/(container|daemon|wasm|oci|image|node-images|process|runtime|guard|prober|apparmor|systemd|exec|spec|several|streams)'
   [commands]='.'
 )
 names=("${checks[@]}" "${parts[@]}")
