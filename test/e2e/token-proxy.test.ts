@@ -157,6 +157,27 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     expect(logs.join("")).not.toMatch(/muster_\w{64}/);
   });
 
+  test("the VM of examples/vm-operations restarts a deployment with its token", async () => {
+    // The image differs from the public one in that it trusts the lab's certificate authority.
+    const scripts = { "root.pem": await Bun.file(lab.rootFile).text() };
+    const settings = ["user=nobody", "env=CURL_CA_BUNDLE=/bin/root.pem"];
+    await pushExampleImages(lab.fleet, {
+      "curlimages/curl:8.11.1": { programs: { curl: "curl" }, scripts, settings },
+    });
+    const token = await root("access", "add", "nightly-restart", "--role", "editor", "-n", "shop", "--token");
+    const editor = (words: readonly string[], input?: string) => run(command(words), envOf(tokens.ci), input);
+    const manifest = join(import.meta.dir, "../../examples/vm-operations/nightly-restart.yaml");
+    const before = lab.fleet.containers("web").map(({ container }) => container);
+    expect(await editor(["secret", "set", "restart-token", "-n", "shop"], token)).toMatchObject({ code: 0 });
+    expect(await editor(["apply", "-f", manifest])).toMatchObject({ code: 0 });
+    const ran = await editor(["runs", "begin", "shop/nightly-restart", "--wait"]);
+    expect(await root("logs", "shop/nightly-restart")).toContain("started a rolling restart of shop/web");
+    expect(ran).toMatchObject({ code: 0 });
+    await waitFor("web has a new replica", () =>
+      lab.fleet.containers("web").some(({ container }) => !before.includes(container)),
+    );
+  });
+
   test("CI and the page keep working after a machine dies, until their token is revoked", async () => {
     const { replicas } = await lab.fleet.inspect("n1", "muster/ui");
     expect(new Set(replicas.map(({ node }) => node)).size).toBe(2);
@@ -172,27 +193,5 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     await root("access", "rm", "ci");
     await shows(page, "This page needs another token.");
     expect((await ci("ps -n shop")).errors).toContain("does not accept $MUSTER_TOKEN");
-  });
-
-  test("the VM of examples/vm-operations restarts a deployment with its token", async () => {
-    // The image differs from the public one in that it trusts the lab's certificate authority.
-    const scripts = { "root.pem": await Bun.file(lab.rootFile).text() };
-    const settings = ["user=nobody", "env=CURL_CA_BUNDLE=/bin/root.pem"];
-    await pushExampleImages(lab.fleet, {
-      "curlimages/curl:8.11.1": { programs: { curl: "curl" }, scripts, settings },
-    });
-    const token = await root("access", "add", "nightly-restart", "--role", "editor", "-n", "shop", "--token");
-    const editor = (words: readonly string[], input?: string) =>
-      run(command(words), envOf(token.trim()), input);
-    const manifest = join(import.meta.dir, "../../examples/vm-operations/nightly-restart.yaml");
-    const before = lab.fleet.containers("web").map(({ container }) => container);
-    expect(await editor(["secret", "set", "restart-token", "-n", "shop"], token)).toMatchObject({ code: 0 });
-    expect(await editor(["apply", "-f", manifest])).toMatchObject({ code: 0 });
-    const ran = await editor(["runs", "begin", "shop/nightly-restart", "--wait"]);
-    expect(await root("logs", "shop/nightly-restart")).toContain("started a rolling restart of shop/web");
-    expect(ran).toMatchObject({ code: 0 });
-    await waitFor("web has a new replica", () =>
-      lab.fleet.containers("web").some(({ container }) => !before.includes(container)),
-    );
   });
 });

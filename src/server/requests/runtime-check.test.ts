@@ -3,11 +3,11 @@ import * as v from "valibot";
 import { singleContainer } from "../../model/deployment/template.ts";
 import { specSchema, storedSpecSchema } from "./request-schemas.ts";
 
-const specOf = (runtime: string) => ({
+const specOf = (runtime: string, fields: object = { privileged: true }) => ({
   namespace: "default",
   name: "web",
   replicas: 1,
-  template: singleContainer({ image: "web", privileged: true }, { runtime }),
+  template: singleContainer({ image: "web", ...fields }, { runtime }),
 });
 
 test("the API refuses a field that the runtime cannot honour, but a backup may contain it", () => {
@@ -17,6 +17,6 @@ test("the API refuses a field that the runtime cannot honour, but a backup may c
 });
 
 test("a containerd shim is a valid runtime name", () => {
-  expect(v.is(specSchema, specOf("io.containerd.runc.v2"))).toBe(true);
-  expect(v.is(specSchema, specOf("io.containerd.../x.v2"))).toBe(false);
+  expect(v.is(specSchema, specOf("io.containerd.runc.v2", {}))).toBe(true);
+  expect(v.is(specSchema, specOf("io.containerd.../x.v2", {}))).toBe(false);
 });
