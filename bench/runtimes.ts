@@ -87,7 +87,7 @@ async function measureVm(fleet: Fleet): Promise<void> {
     );
   }
   printRatio("CPU, boot to baseline", toBaseline("boot", "cpuMs"), "at most", 1.5);
-  printRatio("CPU, clone to baseline", toBaseline("clone", "cpuMs"), "at most", 0.1);
+  printRatio("CPU, clone alone to baseline", toBaseline("clone", "ownCpuMs"), "at most", 0.1);
   const [booted, cloned] = [medianOf(samples.boot, "rssMiB"), medianOf(samples.clone, "anonymousMiB")];
   console.log(
     `  RSS of a booted VM: ${booted.toFixed(0)} MiB; anonymous memory of a clone: ${cloned.toFixed(0)} MiB`,
