@@ -7,11 +7,10 @@ import { dirname, join } from "node:path";
 import { tryLock } from "../../../linux/file-lock.ts";
 import { readIfExists } from "../../../linux/files.ts";
 import { errorMessage } from "../../../model/error-message.ts";
+import type { Acceleration } from "../../../model/runtimes/vm.ts";
 import { guestFiles, type GuestFiles } from "./guest-files.ts";
 import { qemuProgram } from "./host/qemu-command.ts";
 import { trialBoot } from "./prepare/trial-boot.ts";
-
-export type Acceleration = "kvm" | "emulated";
 
 const lockRetryMs = 100;
 

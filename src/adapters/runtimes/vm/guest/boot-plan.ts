@@ -9,6 +9,7 @@ import { badSpec } from "../../monitored/runtime-failure.ts";
 import { findInit } from "../../oci/config/init-program.ts";
 import { fillBundle } from "../../oci/make-bundle.ts";
 import type { Bundles } from "../../oci/bundles.ts";
+import { memoryLimitOf } from "../../../../model/runtimes/vm.ts";
 import { acceleration } from "../acceleration.ts";
 import { guestFiles } from "../guest-files.ts";
 import { rootDisk } from "../host/disks.ts";
@@ -16,7 +17,7 @@ import { networkArguments, tscKilohertz, type QemuMachine } from "../host/qemu-c
 import type { QemuLaunch } from "../host/sandbox-config.ts";
 import type { GuestLink } from "../host/tap.ts";
 import { vmPaths } from "../host/vm-paths.ts";
-import { deviceArguments, memoryLimitOf, type GuestDevices } from "./devices.ts";
+import { deviceArguments, type GuestDevices } from "./devices.ts";
 import { guestConfig, type GuestConfig } from "./guest-config.ts";
 import { linuxMachine } from "./linux-machine.ts";
 
@@ -82,7 +83,7 @@ async function fillGuestBundle(container: NewContainer, context: PlanContext): P
   await fillBundle(
     {
       ...container,
-      spec: { ...spec, memoryBytes: memoryLimitOf(spec) },
+      spec: { ...spec, memoryBytes: memoryLimitOf({ runtime: "vm" }, spec.memoryBytes) },
       paths: { ...container.paths, config: vmPaths(container.paths).guestConfig },
     },
     { sandboxes, metas, fills, appArmor, machine: { ...machine, ...features } },

@@ -1,7 +1,6 @@
 /** The size of a Linux guest, and the QEMU arguments for its kernel, disks and serial ports. */
-import { vmMemoryBytesDefault, vmOverhead } from "../../../../model/runtimes/vm.ts";
+import { memoryLimitOf, vmOverhead, type Acceleration } from "../../../../model/runtimes/vm.ts";
 import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
-import type { Acceleration } from "../acceleration.ts";
 import { logChardev, optionList, type QemuMachine } from "../host/qemu-command.ts";
 import { sandboxFile } from "../host/sandbox-config.ts";
 import { virtiofsSocket } from "../host/virtiofs.ts";
@@ -19,11 +18,6 @@ export interface GuestDevices {
 const mebibyte = 2 ** 20;
 const defaultCpus = { kvm: 4, emulated: 1 };
 
-/** Returns the program's memory limit. A VM has a fixed size, so there always is a limit. */
-export function memoryLimitOf({ memoryBytes }: Pick<ContainerSpec, "memoryBytes">): number {
-  return memoryBytes > 0 ? memoryBytes : vmMemoryBytesDefault;
-}
-
 export function guestSize(
   spec: Pick<ContainerSpec, "memoryBytes" | "cpuMillis" | "reservedCpuMillis">,
   host: { readonly cpus: number; readonly acceleration: Acceleration },
@@ -33,7 +27,10 @@ export function guestSize(
   const cpus = Math.min(host.cpus, Math.ceil(millis / 1_000));
   // The kernel's tables grow with the memory, and above 3 GiB it reserves bounce buffers.
   const memoryMebibytes =
-    Math.ceil((1.05 * memoryLimitOf(spec) + vmOverhead.guestBytes) / mebibyte) + 2 * cpus;
+    Math.ceil(
+      (1.05 * memoryLimitOf({ runtime: "vm" }, spec.memoryBytes) + vmOverhead.guestBytes) / mebibyte,
+    ) +
+    2 * cpus;
   return { cpus, memoryMebibytes };
 }
 

@@ -2,7 +2,7 @@
 import { statSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { runProgram } from "../../../../linux/run-program.ts";
-import type { Acceleration } from "../acceleration.ts";
+import type { Acceleration } from "../../../../model/runtimes/vm.ts";
 import { qemuProgram, type QemuMachine } from "../host/qemu-command.ts";
 import { guestSize } from "./devices.ts";
 

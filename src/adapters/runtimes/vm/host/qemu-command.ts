@@ -1,6 +1,6 @@
 /** The parts of QEMU's command line that every guest shares: the machine, its network and its output. */
 import { readFileSync } from "node:fs";
-import type { Acceleration } from "../acceleration.ts";
+import type { Acceleration } from "../../../../model/runtimes/vm.ts";
 import type { GuestLink } from "./tap.ts";
 
 export const qemuProgram: string = process.arch === "arm64" ? "qemu-system-aarch64" : "qemu-system-x86_64";

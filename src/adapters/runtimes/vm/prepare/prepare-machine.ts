@@ -1,6 +1,7 @@
 /** The preparation of a machine for microVMs: its packages, its guest and a trial boot. */
 import { errorMessage } from "../../../../model/error-message.ts";
-import { type Acceleration, tryKvm } from "../acceleration.ts";
+import type { Acceleration } from "../../../../model/runtimes/vm.ts";
+import { tryKvm } from "../acceleration.ts";
 import { guestFiles } from "../guest-files.ts";
 import { buildGuest } from "./build-guest.ts";
 import { DebianPackages } from "./debian-packages.ts";

@@ -2,7 +2,7 @@
 import { mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Acceleration } from "../acceleration.ts";
+import type { Acceleration } from "../../../../model/runtimes/vm.ts";
 import type { GuestFiles } from "../guest-files.ts";
 import { bootFailure } from "../guest/boot-failure.ts";
 import { controlFifos } from "../guest/control-channel.ts";
