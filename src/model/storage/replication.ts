@@ -1,0 +1,116 @@
+/**
+ * Replicated volumes (`copies: 2`): the records that the Raft log and each disk keep about a replica's
+ * copies. See docs/internals/protocols/replication.md.
+ */
+import type { DeploymentId, NodeId } from "../ids.ts";
+
+export const storageBytesDefault = 10 * 1024 ** 3;
+
+/** A period with one primary and at most one link to a secondary. Only the Raft log issues generations. */
+export interface Generation {
+  /**
+   * Identifies one unbroken history of writes. A new lineage starts with a new volume, and whenever a user
+   * chooses to continue from a copy that may lack writes.
+   */
+  readonly lineage: string;
+  /** 0 for a volume that no replica has mounted yet. */
+  readonly number: number;
+}
+
+export function isSameGeneration(a: Generation | undefined, b: Generation | undefined): boolean {
+  return a?.lineage === b?.lineage && a?.number === b?.number;
+}
+
+/** The Raft log's record of one slot's copies. */
+export interface SlotCopies {
+  readonly generation: Generation;
+  /**
+   * The generation that was last confirmed to be on disk. The primary stores `generation` only after the log
+   * has it, so a current copy has one of the two.
+   */
+  readonly stored: Generation;
+  /** The node that began `generation`. */
+  readonly primary: NodeId;
+  /** The nodes whose copies have every acknowledged write. Never empty. */
+  readonly current: readonly NodeId[];
+  /** The node that should have the second copy. The leader chooses it. */
+  readonly secondary?: NodeId;
+  /** The copies that were current until `sinceMs`. */
+  readonly outdated: readonly { readonly node: NodeId; readonly sinceMs: number }[];
+  /**
+   * Set by `recover` and `volume forget`. The next `begin` accepts any consistent copy on a node in
+   * `current`, and starts a new lineage.
+   */
+  readonly isForced?: true;
+  /** Why the second copy is not current, if the primary or the leader knows. */
+  readonly problem?: string;
+}
+
+/**
+ * A request from a promise's node to the leader. The log ignores a change unless the promise still occupies
+ * its slot and `basis` is still the slot's generation. The node reads the outcome from `CopiesResponse`.
+ */
+export type CopiesRequest =
+  /** Changes at most the record's `problem`. The primary polls with this request. */
+  | { readonly kind: "status"; readonly problem?: string }
+  /**
+   * Starts the next generation, in which only the caller's copy is current. That copy must be current
+   * already, and `stored` is the generation on its disk. Without `basis`, creates the slot's record.
+   */
+  | { readonly kind: "begin"; readonly basis?: Generation; readonly stored: Generation }
+  /** Records that the copy on `node` is current too, and that both disks have `basis`. */
+  | { readonly kind: "synced"; readonly basis: Generation; readonly node: NodeId }
+  /** Records that the caller's own copy is missing or has failed. The last current copy stays current. */
+  | { readonly kind: "unusable"; readonly basis: Generation; readonly cause: string }
+  /** Deletes the record, after the caller has durably turned its copy into plain volumes. */
+  | { readonly kind: "exported"; readonly basis: Generation };
+
+/** The committed state after a `CopiesRequest`, from a leader whose leadership a quorum has confirmed. */
+export interface CopiesResponse {
+  /** False if the promise no longer occupies its slot. */
+  readonly isHolder: boolean;
+  readonly copies?: SlotCopies;
+  /** The size that the spec asks for. */
+  readonly storageBytes: number;
+}
+
+/** The record that is stored beside each copy. */
+export interface CopyMetadata {
+  readonly deployment: DeploymentId;
+  readonly namespace: string;
+  readonly name: string;
+  readonly replica: number;
+  /** The names of the volumes in the image. */
+  readonly volumes: readonly string[];
+  readonly generation: Generation;
+  /**
+   * - `inconsistent`: a resync has begun, so the image must not be mounted.
+   * - `consistent`: the image can be mounted. Only the Raft log knows whether the copy is current.
+   * - `closed`: the image equals the other copy, if that is closed in the same generation.
+   */
+  readonly state: "inconsistent" | "consistent" | "closed";
+  /** The primary's latest checkpoint before which this copy has every write on disk. */
+  readonly checkpoint?: string;
+  /** The node of the other copy. */
+  readonly peer?: NodeId;
+  /** Wall clock when this record was written. */
+  readonly writtenMs: number;
+}
+
+/** One replica's copies, for clients. */
+export interface CopiesView {
+  readonly replica: number;
+  readonly copies: readonly {
+    readonly node: NodeId;
+    readonly nodeName: string;
+    readonly isPrimary: boolean;
+    /** A `syncing` copy is on a live node that the leader has chosen as the secondary. */
+    readonly state: "current" | "syncing" | "outdated";
+    readonly isNodeUp: boolean;
+    /** When the copy stopped being current. */
+    readonly outdatedSinceMs?: number;
+  }[];
+  /** The names of the nodes whose loss alone would stop the replica, for lack of data or of a quorum. */
+  readonly stopsWithout: readonly string[];
+  readonly problem?: string;
+}
