@@ -47,3 +47,10 @@ export async function runProgram(
   ]);
   return { exitCode, isKilled: child.signalCode === "SIGKILL", stdout, stderr };
 }
+
+/** Runs a program and returns its stdout. Rejects with the program's message unless it exits with 0. */
+export async function programOutput(argv: readonly string[], options?: ProgramOptions): Promise<string> {
+  const { exitCode, stdout, stderr } = await runProgram(argv, options);
+  if (exitCode === 0) return stdout;
+  throw new Error(stderr.trim().split("\n").slice(-3).join("; ") || `${argv[0]} exited with ${exitCode}`);
+}
