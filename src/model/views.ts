@@ -16,6 +16,7 @@ import type { OpenEnum } from "./open-enum.ts";
 import type { ScaleView } from "./deployment/autoscaling.ts";
 import type { SleepStatus } from "./deployment/sleep.ts";
 import type { RuntimesView } from "./runtimes/advertised.ts";
+import type { CopiesView } from "./storage/replication.ts";
 
 export interface NodeView extends RuntimesView {
   readonly id: NodeId;
@@ -155,6 +156,8 @@ export interface DeploymentView {
    * data.
    */
   readonly homes?: readonly { readonly replica: number; readonly node: NodeId; readonly nodeName: string }[];
+  /** The copies of each slot that has replicated volumes. Absent if there are none, or if no cohort member responds. */
+  readonly copies?: readonly CopiesView[];
   /** Why replicas are not scheduled, with one line per reason. Empty if all are scheduled. */
   readonly unplaced: readonly string[];
   /** The same reasons in structured form. Absent while new offers are being requested. */

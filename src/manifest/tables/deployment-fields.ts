@@ -17,6 +17,9 @@ import { updateForm } from "../schemas/update-schema.ts";
 import type { Table } from "./field.ts";
 import { defaulted, optionalTrueForm, optional, required, textSet } from "./forms.ts";
 import { scaleFlags, scaleForm, type Scaling } from "../schemas/scale-schema.ts";
+import { parseStorage, storageForm } from "../schemas/copies-schema.ts";
+import { exactBytes } from "../../format/bytes.ts";
+import { storageBytesDefault } from "../../model/storage/replication.ts";
 
 /**
  * Deployment fields as written in a manifest. Unlike in a spec, the namespace is optional, both for the
@@ -237,5 +240,22 @@ export const deploymentFields: Table<DeploymentFields> = {
       },
     ],
     compose: undefined,
+  },
+  storageBytes: {
+    name: "storage",
+    form: storageForm,
+    type: "amount of bytes",
+    meaning:
+      "With `copies: 2`, the size of one replica's volumes together, from 64Mi to 4Ti, rounded up to a whole Mi. The size can grow but not shrink. Changing this field does not replace replicas.",
+    example: "20Gi",
+    absent: exactBytes(storageBytesDefault),
+    flags: [
+      {
+        usage: "--storage <amount>",
+        help: "with --copies 2: size of the volumes together (default: 10Gi)",
+        check: parseStorage,
+      },
+    ],
+    compose: { key: "x-muster-storage", as: "text" },
   },
 };

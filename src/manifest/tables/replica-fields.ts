@@ -27,6 +27,7 @@ import type { Table } from "./field.ts";
 import { defaulted, optional, optionalTextMap, optionalTrueForm, textMap, textSet } from "./forms.ts";
 import { oneOffForm } from "../schemas/one-off-schema.ts";
 import { vmFlags, vmForm } from "../schemas/vm-schema.ts";
+import { copiesForm, parseCopies } from "../schemas/copies-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
@@ -128,6 +129,21 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
       { usage: "--warm", help: "with --runtime vm: start later replicas from a snapshot of the first" },
     ],
     compose: { key: "x-muster-warm", as: "flag" },
+  },
+  copies: {
+    form: copiesForm,
+    type: "1 or 2",
+    meaning:
+      "With 2, keeps each replica's volumes, except caches, on two nodes. If the replica's node is lost, the replica restarts on the other one with all the data that it had synced to disk. Implies `guarantee: exclusive`.",
+    example: "2",
+    flags: [
+      {
+        usage: "--copies <number>",
+        help: "2: keep the volumes on two nodes, so that they survive the loss of one",
+        check: parseCopies,
+      },
+    ],
+    compose: { key: "x-muster-copies", as: "text" },
   },
   hostname: {
     form: optional(parsedText("a host name", parseHostname)),

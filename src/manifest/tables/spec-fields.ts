@@ -36,6 +36,7 @@ export function canonicalSpec(
   return {
     ...withCurrentReplicaCount(undefined, spec),
     template: canonicalTemplate(spec.template),
+    ...(spec.template.copies === undefined ? {} : { guarantee: "exclusive" }),
     ...prerequisitesOf(after, spec.namespace),
     ...canonicalPlace(place, spec.namespace),
   };

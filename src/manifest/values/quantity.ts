@@ -99,7 +99,7 @@ function nonZero(value: Outcome<number, string>, min: number): Outcome<number, s
   return value.ok && value.value === 0 ? refused(`is less than ${exactBytes(min)}`) : value;
 }
 
-function parseBytes(text: string, what: string, min: number): Outcome<number, string> {
+export function parseBytes(text: string, what: string, min: number): Outcome<number, string> {
   // Detect Docker's notation, such as `64m` for 64 MiB, so that the error can suggest `64Mi`.
   const [, count, unit = ""] = /^(\d+(?:\.\d+)?)([kmgt])i?b?$/i.exec(text) ?? [];
   const hint = count === undefined ? "" : `; write ${count}${unit.toUpperCase()}i`;

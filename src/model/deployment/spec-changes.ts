@@ -17,7 +17,7 @@ type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | 
  * they must not change.
  */
 export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
-  const { application, after = {}, update = {}, place, guarantee } = spec;
+  const { application, after = {}, update = {}, place, guarantee, storageBytes } = spec;
   const changes: Readonly<Record<Beside, string | false>> = {
     scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,
     sleep: formatSleep(spec.sleep) !== formatSleep(before.sleep) && `sleep ${formatSleep(spec.sleep)}`,
@@ -27,6 +27,9 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
     update: !areSameUpdates(update, before.update) && `update ${formatUpdatePolicy(update)}`,
     place: placeText(place) !== placeText(before.place) && formatPlace(place),
     guarantee: guarantee !== before.guarantee && `guarantee ${guarantee ?? "available"}`,
+    storageBytes:
+      storageBytes !== before.storageBytes &&
+      `storage ${storageBytes === undefined ? "default" : `${storageBytes / 1024 ** 2}Mi`}`,
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
   };
   return [...reachChanges(before, spec), ...Object.values(changes).filter((text) => text !== false)];

@@ -313,6 +313,8 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly vm?: Unikernel;
   /** Starts a node's later replicas and restarts from a snapshot of its first ready VM. */
   readonly warm?: true;
+  /** Keeps the replica's volumes, except caches, on two nodes. Requires `guarantee: exclusive`. */
+  readonly copies?: 2;
   /** Defaults to the deployment's name and the replica's number. */
   readonly hostname?: string;
   /** By default, the replica has its own network namespace with outbound access. */
@@ -362,6 +364,11 @@ export interface DeploymentSpec extends Reach {
    * soon as possible.
    */
   readonly guarantee?: "exclusive";
+  /**
+   * With `copies`: the size of one replica's volumes together. Defaults to `storageBytesDefault`. The size is
+   * not part of the template, so that growth replaces no replica.
+   */
+  readonly storageBytes?: number;
   /** If undefined, the deployment is a service, whose replicas run continuously. */
   readonly job?: JobSpec;
 }
@@ -406,6 +413,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   runtime: 2,
   vm: 4,
   warm: 4,
+  copies: 4,
   hostname: 2,
   restartLimit: 2,
   sharedMemoryBytes: 2,
@@ -431,6 +439,7 @@ export const deploymentSince: Since<DeploymentSpec> = {
   update: 2,
   place: 2,
   guarantee: 2,
+  storageBytes: 4,
   job: 3,
 };
 

@@ -145,6 +145,7 @@ export function sharedOf({
   runtime: _runtime,
   vm: _vm,
   warm: _warm,
+  copies: _copies,
   hostname: _hostname,
   networkMode: _networkMode,
   pid: _pid,

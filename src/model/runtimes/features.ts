@@ -66,6 +66,7 @@ export const fieldFeatures: Readonly<Record<Field, string>> = {
   pid: "pid: host",
   ipc: "ipc: host",
   api: "an API socket",
+  copies: "replicated volumes",
 };
 
 /** Particular values of a field. unsupported.ts detects them. */

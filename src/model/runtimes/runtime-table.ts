@@ -76,6 +76,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
       {
         features: [
           "mounts",
+          "copies",
           "files",
           "readOnlyRoot",
           "userNamespace",
@@ -121,6 +122,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
           "privileged",
           "userNamespace",
           "mounts",
+          "copies",
           "files",
           "readOnlyRoot",
           "ephemeralBytes",
@@ -168,7 +170,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
         reason: "a shim may have its own kernel; remove the field, or use the runtime containerd",
       },
       {
-        features: ["exclusive"],
+        features: ["exclusive", "copies"],
         reason: "a shim may run the program outside the cgroup that the lease guard kills",
       },
     ],

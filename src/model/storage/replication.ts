@@ -3,8 +3,13 @@
  * copies. See docs/internals/protocols/replication.md.
  */
 import type { DeploymentId, NodeId } from "../ids.ts";
+import type { OpenEnum } from "../open-enum.ts";
 
 export const storageBytesDefault = 10 * 1024 ** 3;
+export const storageBytesMin = 64 * 1024 ** 2;
+export const storageBytesMax = 4 * 1024 ** 4;
+/** Every size is a multiple of this. */
+export const storageBytesStep = 1024 ** 2;
 
 /** A period with one primary and at most one link to a secondary. Only the Raft log issues generations. */
 export interface Generation {
@@ -105,7 +110,7 @@ export interface CopiesView {
     readonly nodeName: string;
     readonly isPrimary: boolean;
     /** A `syncing` copy is on a live node that the leader has chosen as the secondary. */
-    readonly state: "current" | "syncing" | "outdated";
+    readonly state: OpenEnum<"current" | "syncing" | "outdated">;
     readonly isNodeUp: boolean;
     /** When the copy stopped being current. */
     readonly outdatedSinceMs?: number;

@@ -33,6 +33,7 @@ import { cpuPercentMax, scaleConflict } from "../../model/deployment/autoscaling
 import { warmConflict } from "../../manifest/validation/warm-conflicts.ts";
 import { sleepSchema, sleepValidationErrors } from "./sleep-body.ts";
 import { runtimeCheck } from "./runtime-check.ts";
+import { storageBytesMax, storageBytesMin } from "../../model/storage/replication.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -108,6 +109,7 @@ export const storedSpecSchema = v.pipe(
     place: v.exactOptional(placeSchema),
     job: v.exactOptional(jobSchema),
     guarantee: v.exactOptional(choiceOf(guarantees)),
+    storageBytes: v.exactOptional(integerInRange(storageBytesMin, storageBytesMax)),
   } satisfies FieldsOf<DeploymentSpec>),
   v.check(
     (spec) => Buffer.byteLength(JSON.stringify(spec)) <= specBytesMax,

@@ -64,6 +64,7 @@ export const specSchema = v.object({
   update: v.exactOptional(updateSchema),
   place: v.exactOptional(placeSchema),
   guarantee: v.exactOptional(v.literal("exclusive")),
+  storageBytes: v.exactOptional(positiveSchema),
   job: v.exactOptional(jobSchema),
 } satisfies FieldsOf<DeploymentSpec>);
 

@@ -258,6 +258,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
       is.object({ boot: is.target, machine: optional(is.choice(vmMachines)) } satisfies FieldsOf<Unikernel>),
     ),
     warm: optional(is.mark),
+    copies: optional(v.literal(2, "expected 2")),
     hostname: optional(is.hostname),
     sharedMemoryBytes: optional(is.sharedMemory),
     extraHosts: optional(is.list("hosts", is.extraHost)),

@@ -37,6 +37,7 @@ import { limitFieldsOf } from "../schemas/quota.ts";
 import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "../schemas/template.ts";
 import { sleepStatuses, type SleepStatus } from "../../model/deployment/sleep.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
+import type { CopiesView } from "../../model/storage/replication.ts";
 
 export interface ViewRules {
   readonly object: TemplateRules["object"];
@@ -254,6 +255,30 @@ export function obstacleOf(is: ViewRules): Checked<Obstacle> {
   ]);
 }
 
+function copiesViewOf(is: ViewRules): Checked<CopiesView> {
+  return is.object({
+    replica: is.count,
+    copies: v.array(
+      is.object({
+        node: text,
+        nodeName: text,
+        isPrimary: v.boolean(),
+        state: described(
+          is.word(["current", "syncing", "outdated"]),
+          "Only a current copy has every acknowledged write.",
+        ),
+        isNodeUp: v.boolean(),
+        outdatedSinceMs: optional(is.count),
+      } satisfies FieldsOf<CopiesView["copies"][number]>),
+    ),
+    stopsWithout: described(
+      texts,
+      "Names of the nodes whose loss alone would stop the replica, for lack of data or of a quorum.",
+    ),
+    problem: optional(described(text, "Why the second copy is not current.")),
+  } satisfies FieldsOf<CopiesView>);
+}
+
 export function deploymentFieldsOf(is: ViewRules) {
   return {
     id: text,
@@ -279,6 +304,9 @@ export function deploymentFieldsOf(is: ViewRules) {
         v.array(is.object({ replica: is.count, node: text, nodeName: text })),
         "The node that has the data of each replica, including replicas that are not running.",
       ),
+    ),
+    copies: optional(
+      described(v.array(copiesViewOf(is)), "The copies of each replica's replicated volumes."),
     ),
     unplaced: described(texts, "Why replicas cannot be scheduled, one line per reason."),
     obstacles: optional(

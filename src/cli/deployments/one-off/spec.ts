@@ -85,6 +85,7 @@ async function specFromDeployment(
     containers,
     restartLimit: _limit,
     warm: _warm,
+    copies: _copies,
     ...shared
   } = view.spec.template;
   const all = [...containers, ...view.spec.template.initContainers];

@@ -1,0 +1,42 @@
+/** The manifest syntax of `copies` and `storage`. */
+import * as v from "valibot";
+import { exactBytes } from "../../format/bytes.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import {
+  storageBytesDefault,
+  storageBytesMax,
+  storageBytesMin,
+  storageBytesStep,
+} from "../../model/storage/replication.ts";
+import type { Form } from "../tables/field.ts";
+import { optional } from "../tables/forms.ts";
+import { parseBytes } from "../values/quantity.ts";
+import { parsedText } from "./text-schemas.ts";
+
+/** One copy is a plain volume, which the spec expresses by omitting the field. */
+export function parseCopies(text: string): Outcome<2 | undefined, string> {
+  if (text === "1") return ok(undefined);
+  return text === "2"
+    ? ok(2)
+    : refused("is not 1 or 2: a volume has at most two copies; use backups for more");
+}
+
+export function parseStorage(text: string): Outcome<number, string> {
+  const bytes = parseBytes(text, "bytes", storageBytesMin);
+  if (!bytes.ok) return bytes;
+  if (bytes.value === 0) return refused(`is less than ${exactBytes(storageBytesMin)}`);
+  return bytes.value > storageBytesMax ? refused(`is more than ${exactBytes(storageBytesMax)}`) : bytes;
+}
+
+export const copiesForm: Form<2 | undefined> = {
+  schema: v.optional(parsedText("1 or 2", parseCopies), "1"),
+  write: String,
+};
+
+export const storageForm: Form<number | undefined> = {
+  ...optional(parsedText("an amount of bytes such as 20Gi", parseStorage), exactBytes),
+  canonical: (bytes) => {
+    const rounded = Math.ceil(bytes / storageBytesStep) * storageBytesStep;
+    return rounded === storageBytesDefault ? undefined : rounded;
+  },
+};
